@@ -1,4 +1,7 @@
-"""Takes over a seat's mailbox that the broker does not lease, and that so keeps a consumer."""
+"""Requeues the messages that a seat's earlier node left unacked, once this node has the seat.
+
+It is for a broker that does not lease mailboxes, and so keeps a consumer for each.
+"""
 
 from __future__ import annotations
 

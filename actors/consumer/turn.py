@@ -1,4 +1,7 @@
-"""A turn as an effect of its consumer: the effect's coroutine, its tag and its outcome."""
+"""Runs a handler beside its consumer actor, and turns its result or error into an outcome.
+
+The call is an *effect*, a task of its own, so an error in it cannot fail the actor.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""What a node keeps of the lease rows that a restored store has lost.
+"""Keeps two nodes from running one seat after the broker was restored from an older copy.
 
-The restored rows say nothing about who runs a seat now. So the node acquires nothing until every
-session that it knew has expired, and then continues the epochs that it knew (ADR 9).
+The restored lease rows say nothing about who runs a seat now. So the node acquires nothing until
+every session that it knew has expired, and then continues the epochs that it knew (ADR 9).
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""What all adapters share: the course of a turn around one run of a framework."""
+"""`Adapter` is the base of the handlers that run an agent of pydantic-ai, LangGraph or OpenAI.
+
+It has the course of a turn around one run of the framework. Each adapter supplies `drive`.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Keeps the calls that the logged messages lack, such as a subgraph's, for a resumed model."""
+"""Notes the tool calls that a framework makes outside its messages, as in a subgraph.
+
+A turn that is run again tells its model of them, so that it does not repeat a write.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""The `agent` handler, and the part that it shares with the `openai` handler."""
+"""The `agent` handler, which runs a seat's turns with the company's models and its tools.
+
+`LoopHandler` is the part that it shares with the `openai` handler. The rounds are in `loop`.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""What the sandbox and the gateway need to know of the work that they serve."""
+"""`Job` describes a turn, or a check outside any turn, to the sandbox and its gateway.
+
+Both kinds of work run commands in the same way, so those parts need no `Turn`.
+"""
 
 from __future__ import annotations
 

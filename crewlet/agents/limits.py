@@ -1,4 +1,4 @@
-"""What a turn has used, and when its limits end it. This module does no I/O."""
+"""Counts a turn's rounds, tokens and cost, and decides when its limits end it. No I/O."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Names the work that has no conversation, so that all turns of one task share that name."""
+"""Finds the log of the task that a turn continues, if that task has no conversation.
+
+A turn on a colleague's reply or on the end of a run then remembers what the earlier turn did.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Decides a call that reads or changes stored tasks. `Client` explains the arguments."""
+"""The logic of a client's calls about stored tasks, such as `status` and `cancel`.
+
+`Client` explains the arguments, and does the I/O.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a node advises: a command for a shell, and the same as a verb for a browser's button."""
+"""`Remedy` is the node's advice for a problem: a command for a shell, or a dashboard's button."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Keeps what follows from a company alone, so that no call or turn walks all its seats."""
+"""Caches a value that is computed from the company file, until the next revision.
+
+Otherwise each call or turn would walk all seats.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Bounds a listing of things that stay stored for a while after their end."""
+"""Pages a listing that has all open things, and only the latest of those that have ended."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Repeats a step in the background, so that an outage neither loses it nor runs a turn again."""
+"""Retries an action in the background, so that an outage neither loses it nor repeats a turn.
+
+The action must be safe to repeat. Its tries end with the node.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +18,7 @@ from actors.ports import BrokerError
 from actors.tasks import Tasks
 from crewlet.errors import CrewletError
 
-Step: TypeAlias = Callable[[], Awaitable[None]]
+Action: TypeAlias = Callable[[], Awaitable[None]]
 
 WAITS_S: Final = tuple(islice(Backoff(10.0, 600.0).waits(), 40))
 """About six hours in all."""
@@ -26,34 +29,34 @@ log = structlog.get_logger(__name__)
 
 
 class Retrying:
-    """A step must be safe to repeat. The tries end with the node."""
+    """An action must be safe to repeat. The tries end with the node."""
 
     def __init__(self, what: str, closers: AsyncExitStack) -> None:
         self._what = what
         self._tasks = Tasks()
         closers.push_async_callback(self._tasks.stop, 0)
 
-    async def run(self, step: Step) -> None:
+    async def run(self, action: Action) -> None:
         """Wait for the first try only."""
-        if not await self._try(step):
-            self.start(step, WAITS_S)
+        if not await self._try(action):
+            self.start(action, WAITS_S)
 
-    def start(self, step: Step, waits_s: tuple[float, ...] = (0.0, *WAITS_S)) -> None:
+    def start(self, action: Action, waits_s: tuple[float, ...] = (0.0, *WAITS_S)) -> None:
         if len(self._tasks) < MAX_WAITING:
-            self._tasks.start(self._repeat(step, waits_s), name=self._what)
+            self._tasks.start(self._repeat(action, waits_s), name=self._what)
         else:
             log.warning("step_given_up", what=self._what)
 
-    async def _repeat(self, step: Step, waits_s: tuple[float, ...]) -> None:
+    async def _repeat(self, action: Action, waits_s: tuple[float, ...]) -> None:
         for wait_s in waits_s:
             await asyncio.sleep(wait_s)
-            if await self._try(step):
+            if await self._try(action):
                 return
         log.warning("step_given_up", what=self._what)
 
-    async def _try(self, step: Step) -> bool:
+    async def _try(self, action: Action) -> bool:
         try:
-            await step()
+            await action()
         except (BrokerError, CrewletError, TimeoutError) as error:
             log.info("step_postponed", what=self._what, error=str(error))
             return False

@@ -1,4 +1,4 @@
-"""Lets a feature's guard finish a message that needs no turn."""
+"""Lets a feature mark a waiting message as done without a turn, and records the reason."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""A row of a person's inbox, and the rows for open requests and failed work."""
+"""`Todo` is one thing that waits for a person, as `crewlet todo` and the dashboard list it.
+
+The functions build it from an open request, such as an approval, or from failed work.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
-"""Stores the tasks that ended badly and that no item follows, for the inbox and the report.
+"""Stores the tasks that ended badly, so that a person sees them in the inbox and the report.
 
-They are not read from the history, which lacks the events of a node that is down.
+Work on an item needs no such row, because the item stays open. The rows are not read from the
+history, which lacks the events of a node that is down.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""The deliveries of the last five minutes, so that a node that routes alone needs no claims."""
+"""Remembers the webhooks of the last five minutes, to recognise one that a vendor sends again.
+
+With several routing nodes, each delivery is claimed in the shared store for that. A node that
+routes alone can save this write.
+"""
 
 from __future__ import annotations
 

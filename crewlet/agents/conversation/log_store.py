@@ -1,4 +1,7 @@
-"""Encodes the rows of a conversation log, and stores values under a fence (ADR 22)."""
+"""Encodes the rows of a conversation's log, and stores values of any size for it (ADR 22).
+
+Each write is *fenced*: the store refuses it if this node has lost the seat meanwhile.
+"""
 
 from __future__ import annotations
 

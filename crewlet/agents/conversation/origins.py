@@ -1,6 +1,7 @@
-"""Finds a turn's log. A colleague's answer or the end of a run belongs to the turn that caused it.
+"""Finds the conversation log that a turn continues.
 
-That turn leaves a small row when it asks or is suspended.
+A turn on a colleague's answer, or on the end of a run, belongs to the log of the turn that caused
+it. So that turn leaves a small row, its *origin*, when it asks or is suspended.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Takes the TTL from the logs and the origins of the turns that releases up to 0.9.1 left open."""
+"""Migration: keeps the logs of the turns that releases up to 0.9.1 left open from expiring."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Tells an agent and a person which key opens what a sandboxed process has missed."""
+"""Explains a failure in the sandbox: which host or path was closed, and which key opens it.
+
+The key is one of the company file. Both the agent and a person are told.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Words what a turn was refused, and records it with the way to allow it."""
+"""Writes the message for a host, path or port that the sandbox has refused to a turn.
+
+Each refusal is also recorded once, with the edit that would allow it.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""The listeners of one turn. A node that has lost the turn's seat forwards nothing."""
+"""The gateway's HTTP server: the only way out of one turn's sandbox.
+
+It serves routes that add the node's secrets, and a proxy. A node that has lost the turn's seat
+forwards nothing.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Decides how long a chain passes over a model that failed. This module does no I/O."""
+"""Decides how long a failed model is skipped (*benched*) in favour of the next one. No I/O."""
 
 from __future__ import annotations
 

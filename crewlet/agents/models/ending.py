@@ -1,4 +1,8 @@
-"""How a model request ended, and the one rule for what it then counts. No I/O."""
+"""Decides which tokens a model request is charged for, also if it was cut off. No I/O.
+
+The provider's own count is used if there is one. Otherwise it is estimated from what was sent and
+what arrived, so that no budget is passed unseen.
+"""
 
 from __future__ import annotations
 

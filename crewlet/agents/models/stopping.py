@@ -1,4 +1,4 @@
-"""Ends what an `agent` or `openai` turn waits for at a model, when the turn is asked to stop."""
+"""Cancels the wait for a model's answer when its `agent` or `openai` turn is asked to stop."""
 
 from __future__ import annotations
 

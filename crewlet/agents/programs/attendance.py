@@ -1,4 +1,8 @@
-"""Attends one start of a program: serves its gateway, follows its output and waits for its end."""
+"""Stays with a running agent program, such as Claude Code, until it ends.
+
+It serves the program's gateway and tools, and follows its output. A later node can take over a
+program that has outlived its own.
+"""
 
 from __future__ import annotations
 

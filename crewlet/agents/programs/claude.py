@@ -1,4 +1,4 @@
-"""Claude Code."""
+"""The preset for Claude Code: how to start it, and how to read its output."""
 
 from __future__ import annotations
 

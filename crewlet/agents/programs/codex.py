@@ -1,4 +1,4 @@
-"""Codex CLI."""
+"""The preset for Codex CLI: how to start it, and how to read its output."""
 
 from __future__ import annotations
 

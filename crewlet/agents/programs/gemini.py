@@ -1,4 +1,4 @@
-"""Gemini CLI."""
+"""The preset for Gemini CLI: how to start it, and how to read its output."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""The party that waits for a tool call: it hears of progress and answers the server's questions."""
+"""`Caller` stands for whoever waits for an MCP tool call: a turn or an operator.
+
+It gets the server's reports of progress, and answers the questions that the server asks meanwhile.
+"""
 
 from __future__ import annotations
 

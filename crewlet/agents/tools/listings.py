@@ -1,4 +1,4 @@
-"""What a node knows of each server, so that a turn starts only the servers that it calls."""
+"""Caches each MCP server's list of tools, so that a turn starts only those that it calls."""
 
 from __future__ import annotations
 

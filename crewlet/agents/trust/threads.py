@@ -1,4 +1,7 @@
-"""The earlier messages of a conversation, as a feature reads them for a seat that lacks them."""
+"""The types for a conversation's earlier messages, which a seat needs if it joins late.
+
+A feature reads them from the chat or the item.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
-"""Keeps the base of a person's own checkout, for a `workspace` that names none.
+"""Remembers the base branch of a person's own checkout, if `workspace` names none.
 
-The default branch of such a repository is whichever its owner has checked out.
+The default branch of such a repository is whichever its owner has checked out. Without this, the
+agents' base would change with each `git switch`.
 """
 
 from __future__ import annotations

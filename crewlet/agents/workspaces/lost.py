@@ -1,4 +1,7 @@
-"""Tells a branch's own commits from those that came from its base, which has lost them. No I/O."""
+"""Tells a branch's own commits from those that its base once had and has lost. No I/O.
+
+After a forced push to the base, a merge of the branch would bring the removed commits back.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""An `Archive` on a store that has only the methods of `Store`, as that of a user's own broker."""
+"""Emulates history and listings of keys for a store that has only the basic methods.
+
+A user's own broker may have such a store. This builds `Archive` from the methods of `Store`.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Sends verdicts to the durables of shared mailboxes, and remembers them for a reconnect."""
+"""Tells JetStream the result of each delivery from a shared mailbox: ack, retry or requeue.
+
+Such a *verdict* may be lost with a connection, so the last ones are kept and sent again after a
+reconnect.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""The options and the request that the commands of all domains share."""
+"""The options and the request that `crewlet work`, `page` and the like share.
+
+These commands read or write a state log, so they take a level of freshness or an operation id.
+"""
 
 from __future__ import annotations
 

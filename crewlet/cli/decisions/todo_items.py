@@ -1,4 +1,4 @@
-"""The tracker's rows of `crewlet todo`, from a node that is too old to serve the report."""
+"""Reads the tracker's rows of `crewlet todo`, for a caller that is refused the report."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""What the place of the data folder does to a repository's tests, and the advice against it."""
+"""Warns if the data folder's path could break a repository's tests, and says how to move it.
+
+Agents' checkouts lie below that folder, and some tools skip or misread certain folder names.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""What a domain offers on a node: its verbs, its tools, and the access that their functions get."""
+"""The types with which a domain, such as the tracker, declares its verbs and its tools.
+
+A domain is one kind of data on a state log. `Access` is what its functions get, to read and write
+that log for one caller.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""`StateLog` declares a feature's domain. `Domains` knows which of them the company uses."""
+"""`StateLog` declares a feature's replicated data (its *domain*), such as the tracker.
+
+`Domains` knows which of them the company file turns on. Only those are imported and run.
+"""
 
 from __future__ import annotations
 

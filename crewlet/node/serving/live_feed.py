@@ -1,4 +1,4 @@
-"""Feeds the live projection from the broadcast, the seats, the alarms and the history."""
+"""Collects what the dashboard's live view shows: events, seats, alarms and recent history."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""Opens a node's event store and connects it to the publisher and the broker.
+"""Opens a node's event store, so that it records each event that the node publishes.
 
-A leaf hands its events over, and its members take them into custody.
+A leaf is a node without storage. It sends its events to the cluster's members, which store them.
 """
 
 from __future__ import annotations

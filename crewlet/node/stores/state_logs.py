@@ -1,4 +1,7 @@
-"""Runs the domains that the company uses, from the node's start and through its revisions."""
+"""Starts and stops a node's copies of the tracker, the pages and the other state logs.
+
+It runs those that the company file uses, and follows each revision.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Records `operator_acted`: who did what, through which transport, and never with what."""
+"""Records an operator's act as the event `operator_acted`: who, what, and by which way.
+
+The arguments are left out, because they may hold private text.
+"""
 
 from __future__ import annotations
 

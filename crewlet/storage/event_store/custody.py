@@ -1,8 +1,9 @@
-"""Takes the batches of nodes without data into a data node's event store.
+"""Stores the events of nodes that have no disk of their own, in a data node's event store.
 
-The broker may deliver a batch to several nodes. Each writes it to its staging area and then claims
-it in the coordination store, and only the first claimant inserts it. So a batch is on a disk before
-it is acknowledged, and in one store only, which keeps counts and sums exact.
+They arrive in batches, and the broker may deliver one to several nodes. Each writes it to its
+staging area and then claims it in the coordination store, and only the first claimant inserts it.
+So a batch is on a disk before it is acknowledged, and in one store only, which keeps counts and
+sums exact.
 """
 
 from __future__ import annotations

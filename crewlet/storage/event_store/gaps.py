@@ -1,4 +1,7 @@
-"""What the store is missing, and from when it must be refilled. A file keeps both over restarts."""
+"""Tracks the periods for which a node's event store lacks events, as after a crash.
+
+It also knows from when they must be copied again from the broker. A file keeps both over restarts.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""One read of the fleet: one instant, one time budget, and one or two rounds of questions.
+"""Puts a question about the past to every node's event store, within one time limit.
 
 Each node is asked on its own subject. So a node whose process is gone costs no waiting, and an
 unreadable reply can be attributed. The broker stores nothing of it.

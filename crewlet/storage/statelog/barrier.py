@@ -1,4 +1,8 @@
-"""Decides which readers share a barrier. A reader may rely only on one sent after it arrived."""
+"""Lets concurrent reads share one *barrier*: an empty record that finds a log's current end.
+
+A read that must see all earlier writes waits until its copy has reached a barrier. It may rely only
+on one that was sent after it arrived.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""The positions that a node's seats must see: its own writes, and the changes that woke them."""
+"""Tracks the lowest position of each log that a read by this node's seats must include.
+
+That *floor* covers the node's own writes, and the changes that woke its seats. Otherwise a turn
+could be woken for a comment and then not find it.
+"""
 
 from __future__ import annotations
 

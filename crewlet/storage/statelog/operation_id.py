@@ -1,4 +1,8 @@
-"""Operation ids: a UUID of version 7, a dot and the name of a step. They sort by their time."""
+"""Builds and parses operation ids, which name a write so that a repeat has no second effect.
+
+An id is a UUID of version 7, a dot, and a name for one write of that operation. Ids sort by their
+time.
+"""
 
 from __future__ import annotations
 

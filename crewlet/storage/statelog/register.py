@@ -1,4 +1,4 @@
-"""The register of domains: the name of each log, and whether it can be read at linearizable."""
+"""Lists the state logs, each with its name and whether it allows linearizable reads."""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Decides the level of a read from its surface and from what the caller asked. No I/O."""
+"""Decides how fresh a read of a state log must be (its *level*). No I/O.
+
+That depends on what the caller asked for, and on the way by which the read came (its *surface*),
+such as a seat's tool or REST.
+"""
 
 from __future__ import annotations
 

@@ -1,8 +1,11 @@
-"""Decides how far a log may be trimmed, and defines the rows that the decision rests on.
+"""Decides which old records of a state log no node needs, so that they may be deleted.
+
+The *floor* is the position below which records may be gone. The rows that the decision rests on are
+defined here too.
 
 The caller publishes the floor, reads positions and holds again, and only then purges. A node
-registers first and reads the floor second. So either the node sees the floor, or the purge sees
-the node.
+registers first and reads the floor second. So either the node sees the floor, or the purge sees the
+node.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Decides what an applier does with a record. Every fact is as of the record's own position.
+"""Decides whether a node applies a record of a state log to its copy, drops it, or keeps it.
+
+Every fact is as of the record's own position, so all nodes decide alike. A record is kept for later
+(*retained*) if this build cannot read it.
 
 A retained record is judged again when a later build can read it. It then gets the verdict that it
 got on the nodes that could read it at once, because each later record that could change one of its

@@ -1,4 +1,7 @@
-"""What HTTP adds to a domain's verb: `If-Match`, `ETag` and the status of an open outcome."""
+"""Adds HTTP's conventions to the routes of the tracker, the pages and the other state logs.
+
+A version becomes `ETag` and `If-Match`. A write that may not have taken effect yet answers 202.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
-"""What was said in a conversation, without the work between. No I/O.
+"""Extracts what was said in a conversation, without the tool calls between. No I/O.
 
-Each message keeps its own mark, so a later turn fences it exactly if its own turn did.
+Later turns remember this. Each message keeps its mark, which says whether a stranger may have
+written it. So a later turn presents it as mere data (*fences* it) exactly if its own turn did.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Folds a turn into the row that starts the next one. No I/O.
+"""Builds the row that starts a conversation's next turn, with what it remembers. No I/O.
 
-All that a model keeps is in `Start.previous`. Each reader builds the same messages from it,
-which the index in `Replaced.count` relies on.
+All that a model keeps of earlier turns is in `Start.previous`. Each reader builds the same messages
+from it, which the index in `Replaced.count` relies on.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
-"""The loop's marks on logged messages, and the request that is made of them. No I/O.
+"""Builds a model's request from the logged messages, and defines the node's marks on them.
 
-A mark is stored under a key of its own in the message and is never sent. A user message without a
-mark may come from strangers, so the request presents it as data.
+A *mark* says what the node knows of a message, such as who wrote it. It is stored under a key of
+its own in the message and is never sent. A user message without a mark may come from strangers, so
+the request presents it as data. No I/O.
 """
 
 from __future__ import annotations

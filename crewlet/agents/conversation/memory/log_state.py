@@ -1,4 +1,8 @@
-"""What the rows of a conversation log add up to. No I/O."""
+"""Replays the rows of a conversation's log into its current state. No I/O.
+
+That state has the turn's messages, its open tool calls and its writes, and what is kept of earlier
+turns.
+"""
 
 from __future__ import annotations
 

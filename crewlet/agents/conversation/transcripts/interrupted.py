@@ -1,7 +1,8 @@
-"""Keeps a copy without a TTL of each turn that was folded before its end.
+"""Keeps a copy, which never expires, of each turn that was packed away before its end.
 
-Such a turn may wait for a person, a paused seat or the replay of its dead letter for longer than
-its segment lasts. A log whose segments have all expired goes on from its latest copy.
+A log's rows are packed (*folded*) into segments, which expire. But an unfinished turn may wait
+longer than that: for a person, a paused seat or the replay of its dead letter. A log whose segments
+have all expired goes on from its latest copy.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Folds the logs that no turn has folded: after a crash, and of unfinished turns."""
+"""Packs the loose rows of the conversation logs that no turn has packed (*folded*) itself.
+
+They are left after a crash, and by unfinished turns, and would cost the broker memory.
+"""
 
 from __future__ import annotations
 

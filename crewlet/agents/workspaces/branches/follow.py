@@ -1,4 +1,8 @@
-"""Decides how a checkout follows its repository, and what its turn is told. No I/O."""
+"""Decides how a checkout catches up with its repository before a turn. No I/O.
+
+Work that exists only in the checkout is never dropped. The turn is told whatever it would not
+expect.
+"""
 
 from __future__ import annotations
 

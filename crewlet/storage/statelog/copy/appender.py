@@ -1,4 +1,8 @@
-"""Appends the barriers of one log, and keeps ordinary appends out of its gate reserve."""
+"""Appends the empty records (*barriers*) by which a read finds the end of a state log.
+
+It also refuses ordinary writes when the log is almost full. The last room is reserved for the
+records that repair it (*gates*).
+"""
 
 from __future__ import annotations
 

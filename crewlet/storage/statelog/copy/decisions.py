@@ -1,4 +1,7 @@
-"""Turns a command into a record, inside one read transaction of a copy."""
+"""Turns a caller's write into the record to append, from one read of this node's copy.
+
+If the same operation was applied before, it returns that earlier result instead.
+"""
 
 from __future__ import annotations
 

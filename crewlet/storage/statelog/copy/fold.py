@@ -1,4 +1,8 @@
-"""Applies records to a copy. Rows, ledger, marks and checkpoint change in one transaction."""
+"""Applies a batch of a state log's records to this node's SQLite copy, in one transaction.
+
+The domain's rows, the results of the operations and the copy's position change together, so a crash
+applies no record twice.
+"""
 
 from __future__ import annotations
 

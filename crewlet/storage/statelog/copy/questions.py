@@ -1,4 +1,7 @@
-"""Runs a question, and checks its coverage, inside one read transaction of a copy."""
+"""Runs one read on this node's copy of a state log, and says what its result may lack.
+
+It may lack the effect of records that this build could not read.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Writes through one copy: decides, appends, and reports its own applier's verdict."""
+"""Makes one write to a state log: builds its record, appends it, and waits for its result.
+
+The result is known once this node's copy has applied the record. A write that loses a race is
+decided again.
+"""
 
 from __future__ import annotations
 

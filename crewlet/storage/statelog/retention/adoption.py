@@ -1,4 +1,7 @@
-"""Replaces a copy that cannot follow its log by the snapshot of another node."""
+"""Replaces a copy that cannot follow its log by the snapshot of another node.
+
+That is needed if the log has already lost the records that the copy would have to apply next.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Reads the facts of the identity check, in the order that `identity.judge` needs."""
+"""Checks that a node's copy still fits its state log, which may have been restored or trimmed.
+
+It reads the facts in the order that `identity.judge` needs.
+"""
 
 from __future__ import annotations
 

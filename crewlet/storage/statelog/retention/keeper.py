@@ -1,4 +1,7 @@
-"""`LogKeeper`: the heartbeat of one replica. It checks the log, reports, and starts adoptions."""
+"""`LogKeeper` periodically checks one node's copy of a state log, and reports its position.
+
+If the copy can no longer follow the log, it has it replaced by another node's snapshot.
+"""
 
 from __future__ import annotations
 

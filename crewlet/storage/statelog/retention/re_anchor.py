@@ -1,4 +1,6 @@
-"""Makes one node's rows the history of a log: the next generation begins at the log's end.
+"""Recovers a state log that has lost its history, by making one node's copy the new truth.
+
+An operator orders this *re-anchor*. The log's next generation then begins at its end.
 
 The generation record comes first, the node's own file second and the floor last. If the node dies
 between them, the operator runs the command again.
