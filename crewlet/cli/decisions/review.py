@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Final
+from typing import Final, Literal
 
 import click
 from msgspec import Struct
@@ -165,10 +165,13 @@ def _go_through(cases: Sequence[Case], data: Path, person: str | None) -> None:
         click.echo(f"\n{tally['decided']} decided, {left} left.")
 
 
-def _take_up(listed: Case, place: str, data: Path, person: str | None) -> str:
-    """Return `decided`, `skipped`, `gone` or `quit`.
+def _take_up(
+    listed: Case, place: str, data: Path, person: str | None
+) -> Literal["decided", "skipped", "gone", "quit"]:
+    """Show one row, and ask for keys until the person has decided, skipped it or quit.
 
-    After a refusal by the node, the row is shown anew, and a typed text is kept."""
+    After a refusal by the node, the row is shown anew, and a typed text is kept.
+    """
     draft = ""
     while (case := _current(listed, data, person)) is not None:
         _show(case, place)

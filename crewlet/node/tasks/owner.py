@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Collection, Iterable
 from contextlib import suppress
 from datetime import datetime
-from typing import Final
+from typing import Final, Literal
 
 from actors.consumer.leased_mailbox import is_leased
 from actors.delivery import Ack, Defer, FreeDefer, Outcome, ReceivedMessage
@@ -107,11 +107,13 @@ class TaskOwner:
         messages = [message for work in turns for message in work.messages]
         return frozenset().union(*[await self._tasks_of(handle, one) for one in messages])
 
-    async def cancel(self, seat: SeatCancels, task: str, cancel: Cancel) -> bool:
+    async def cancel(
+        self, seat: SeatCancels, task: str, cancel: Cancel
+    ) -> Literal["cancelled", "shared"]:
         """Store the cancel, and stop or end the task.
 
-        Return False, and change nothing, if a turn for this task and others has begun during the
-        write. Stopping that turn would fail the others too.
+        If a turn for this task and others has begun during the write, it is `shared` and nothing
+        changes. Stopping that turn would fail the others too.
         """
         await seat.remove_if_outdated(task, cancel.at)
         await seat.store(task, cancel)
@@ -119,10 +121,10 @@ class TaskOwner:
         served = (trigger for work in turns for trigger in _triggers(work))
         if task not in seat.rows and _serves_others(seat, task, served):
             await seat.remove(task)
-            return False
+            return "shared"
         seat.remember(task, cancel)
         await self._carry_out(seat, task)
-        return True
+        return "cancelled"
 
     async def expire(self, seat: SeatCancels, task: str, id: str, at: datetime) -> bool:
         """End the task if it has not begun by `at`. False if that cannot be told yet."""

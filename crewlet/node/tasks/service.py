@@ -360,6 +360,6 @@ class Tasks:
         facts = structs.replace(await self._facts(seat.handle, question.id), activity=activity)
         note = why_not_cancelled(status_of(seat.handle, question.id, facts), activity)
         cancel = Cancel(question.id, question.by, self._host.clock.now())
-        if not note and not await self.owner.cancel(seat, event_id, cancel):
+        if not note and await self.owner.cancel(seat, event_id, cancel) == "shared":
             note = IS_SHARED
         return Answer(is_done=True, note=note)

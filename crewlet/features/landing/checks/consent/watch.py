@@ -20,11 +20,20 @@ from crewlet.features.landing.checks.marks.recorder import Recorder
 from crewlet.features.landing.checks.people.holds import Holds
 
 
+class _Signs(Struct, frozen=True):
+    """Values that are cheap to read. While they stay equal, the lineage is not read again."""
+
+    row_changed_at: datetime
+    last_item_change: int
+    marks_stored_here: int
+    is_in_turn: bool
+
+
 class _Seen(Struct, frozen=True):
-    """What a lineage was read for: the row, the last change of its items, and this node's marks."""
+    """The items of a lineage, and its signs, at the last read."""
 
     item_ids: tuple[str, ...]
-    signs: tuple[datetime, int, int, bool]
+    signs: _Signs
 
 
 class LineageWatch:
@@ -56,10 +65,8 @@ class LineageWatch:
         self._seen = {id: one for id, one in self._seen.items() if id in self._keeper.rows}
         self._seen[row.id] = _Seen(item_ids, signs)
 
-    async def _signs(
-        self, row: Landing, item_ids: tuple[str, ...]
-    ) -> tuple[datetime, int, int, bool]:
+    async def _signs(self, row: Landing, item_ids: tuple[str, ...]) -> _Signs:
         recorder = self._host.find(Recorder)
         news = recorder.news if recorder else 0
         last_change = await self._holds.last_change(item_ids)
-        return row.changed_at, last_change, news, is_in_turn(self._keeper, row)
+        return _Signs(row.changed_at, last_change, news, is_in_turn(self._keeper, row))
