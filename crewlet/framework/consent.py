@@ -18,7 +18,7 @@ from crewlet.turns.runs.state_machine import Run
 
 
 class Consents(ABC):
-    """Methods raise StoreUnavailable, and those with a caller also Refused."""
+    """Records acts for a merge. Methods raise StoreUnavailable, and with a caller also Refused."""
 
     @abstractmethod
     async def before_filing(self, turn: Turn) -> None:

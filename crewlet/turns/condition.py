@@ -29,7 +29,7 @@ class Condition(Struct, frozen=True, omit_defaults=True):
 
 
 def braked(holds: Sequence[str], flags: Sequence[str]) -> Condition:
-    """Name one brake. A hold comes first: it is the one that a person has to lift."""
+    """Name one reason why a seat is stopped. A hold comes first, because a person must lift it."""
     if hold := next((name for name in _NAMED_HOLDS if name in holds), ""):
         return Condition(hold.replace(" ", "_"))
     if holds:

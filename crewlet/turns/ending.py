@@ -34,7 +34,7 @@ class Ending(Struct, frozen=True, kw_only=True):
 
     @property
     def has_given_up(self) -> bool:
-        """False for the `Abandon` that a user's code has chosen."""
+        """Whether the node or a model abandoned the turn. False if a user's code chose to."""
         if not isinstance(self.outcome, Abandon):
             return False
         return self.has_model or bool(self.state.guard) or isinstance(self.outcome, Unusable)

@@ -31,7 +31,7 @@ class Stop(Struct, frozen=True, kw_only=True):
     reason: str
 
     def covers(self, message: ReceivedMessage) -> bool:
-        """A later task may have the same id."""
+        """Whether the stop is for this message, and not for a later task with the same id."""
         is_later = (message.timestamp or 0.0) > (self.at + SAME_TASK).timestamp()
         return message.id in self.messages and not is_later
 

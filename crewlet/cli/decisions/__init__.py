@@ -1,1 +1,4 @@
-"""What waits for a person, and how the commands settle it."""
+"""Commands for what waits for a person: `todo`, `review`, `approve`, `refuse` and `answer`.
+
+From `crewlet.cli` it may import only `common/` and `work/`.
+"""

@@ -113,7 +113,7 @@ async def _sweep_if_overdue(host: TaskHost) -> None:
 
 
 async def sweep(host: TaskHost) -> None:
-    """Raises one of OUTAGES, and may then be repeated."""
+    """Erase all old rows that no open work needs. Raises one of OUTAGES, and may be repeated."""
     now = host.clock.now()
     await erase_covered_values(host.store)
     await _delete_returned_timers(host)

@@ -1,4 +1,8 @@
-"""Masks secrets in a text that arrives in pieces, which may be split inside a secret."""
+"""Masks secrets in a streamed text, where a secret may be split between two pieces.
+
+To mask each piece alone would show both halves. So an end that could begin a secret is held back
+until the next piece decides.
+"""
 
 from __future__ import annotations
 

@@ -1,1 +1,5 @@
-"""The durable steps of a user's handler on a node: `rows` stores them, and `attempt` runs them."""
+"""Stores the results of a handler's `turn.step` calls, so that a retry does not repeat them.
+
+`attempt` runs the steps, and `rows` stores them. From `crewlet.turns` it may import only
+`contract/`, `ledger/` and the top-level modules.
+"""

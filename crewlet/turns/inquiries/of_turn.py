@@ -44,7 +44,7 @@ NOTED: Final = 100
 
 
 class TurnInquiries:
-    """The part of one attempt. Every method raises StoreUnavailable, and may then be repeated."""
+    """One attempt's part in inquiries. Methods raise StoreUnavailable, and may be repeated."""
 
     def __init__(
         self, store: InquiryStore, ledger: Ledger, work: PendingTurn, state: AttemptState
@@ -130,14 +130,17 @@ class TurnInquiries:
         return await self._store.of(self._seat, ids)
 
     def _may_be_reply(self, id: str) -> bool:
-        """Of a message from before a suspension, only the id is left."""
+        """Whether the message may be a colleague's reply.
+
+        Of a message from before a suspension only the id is left, so its form decides.
+        """
         event = next((one for one in self._events if one.id == id), None)
         if event is None:
             return is_derived(id) and not is_named(id)
         return event.type == types.A2A_MESSAGE
 
     def _handled(self) -> tuple[str, ...]:
-        """A turn also finishes an interrupted one whose log it continues."""
+        """The ids of the turn's messages, and those of an interrupted turn that it continues."""
         session = self._state.session
         logged = session.log.event_ids if session else ()
         return tuple(dict.fromkeys((*self._triggers, *logged)))
@@ -153,6 +156,6 @@ class TurnInquiries:
         return msgspec.json.decode(note, type=list[str]) if note else []
 
     def _asked_on(self) -> str:
-        """A colleague's question is never merged with other messages."""
+        """The channel of the turn's message, if that is a colleague's question. It comes alone."""
         first = self._events[0]
         return first.value("channel_id", str, "") if first.type == types.A2A_REQUEST else ""

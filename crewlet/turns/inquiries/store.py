@@ -33,7 +33,7 @@ LINKS: Final = StoreTable(
 
 
 class InquiryStore:
-    """Every method raises StoreUnavailable, and may then be repeated."""
+    """Inquiries and their links. Methods raise StoreUnavailable, and may then be repeated."""
 
     def __init__(self, store: Store) -> None:
         self._store = store
@@ -59,13 +59,16 @@ class InquiryStore:
         return await ROWS.values(self._store)
 
     async def unlink(self, seat: str, task: str) -> None:
-        """Part an id from its ended inquiries, so that a new task can have it."""
+        """Delete the link from a task to its ended inquiries, so that a new task can have its id."""
         link = await LINKS.read(self._store, ledger_key(seat, task))
         if link is not None and all(one.result for one in await self.of(seat, [task])):
             await LINKS.discard(self._store, link.key, link.revision)
 
     async def erase_ended(self, links: Iterable[Row[list[str]]], open_ids: Collection[str]) -> None:
-        """Read the `links` before the `open_ids`, so that those have the messages of new links."""
+        """Erase the inquiries and links whose messages are all forgotten.
+
+        Read the `links` before the `open_ids`, so that those have the messages of new links.
+        """
         digests = set(map(ledger_digest, open_ids))
         for link in links:
             seat, _, digest = link.key.partition(".")

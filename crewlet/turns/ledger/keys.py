@@ -41,7 +41,7 @@ class LedgerKeys:
 
     @cached_property
     def _bits(self) -> bytearray:
-        """A ledger that is only read needs none."""
+        """The filter, made on first use: a ledger that is only read needs none."""
         return bytearray(BITS // 8)
 
     def add(self, keys: Iterable[str]) -> None:

@@ -36,7 +36,7 @@ SAME_TASK: Final = timedelta(days=1)
 
 
 async def note_cancelled(store: Store, handle: str, messages: Iterable[str], at: datetime) -> None:
-    """Raises StoreUnavailable, and may then be repeated."""
+    """Note these messages as cancelled. Raises StoreUnavailable, and may then be repeated."""
     for id in sorted(messages):
         await NOTES.put(store, ledger_key(handle, id), at)
 

@@ -43,7 +43,7 @@ def serves_outsider(turn: Turn) -> bool:
 
 
 def is_outsiders(state: AttemptState) -> bool:
-    """Only the log knows of an outsider who woke an earlier attempt, or whose work goes back."""
+    """Whether an outsider woke this attempt or, as only the log knows, an earlier one."""
     return state.woken_from_outside or (state.session is not None and not state.session.insiders)
 
 

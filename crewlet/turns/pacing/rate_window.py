@@ -1,4 +1,7 @@
-"""Decides when a seat with a `rate` may start its next turn. Times are monotonic seconds."""
+"""Decides when a seat with a `rate`, such as ten turns a minute, may start its next turn.
+
+It keeps the times of the latest starts, as a sliding window. Times are monotonic seconds.
+"""
 
 from __future__ import annotations
 

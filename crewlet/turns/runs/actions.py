@@ -29,7 +29,10 @@ class Raise(Struct, frozen=True):
 
 
 def action_of(tool: str, arguments: str) -> str:
-    """Empty for the call of another tool, whose arguments a person must see as they are."""
+    """Put one of the node's own requests into words.
+
+    It is empty for the call of another tool, whose arguments a person must see as they are.
+    """
     if asked := publication_of(tool, arguments):
         return asked.action
     if more := raise_of(tool, arguments):
@@ -45,7 +48,7 @@ def raise_of(tool: str, arguments: str) -> Raise | None:
 
 
 def visible_json(value: object) -> str:
-    """With sorted keys, and with escapes for invisible characters."""
+    """Encode as JSON with sorted keys, and with escapes for invisible characters."""
     text = json.dumps(value, sort_keys=True, ensure_ascii=False)
     return "".join(c if c.isprintable() else json.dumps(c)[1:-1] for c in text)
 

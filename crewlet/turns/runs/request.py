@@ -55,7 +55,7 @@ class Request(Struct, frozen=True, kw_only=True):
 
     @property
     def waits_for_lander(self) -> bool:
-        """The answer to a merge stays unpublished until its landing has used it."""
+        """Whether this is an answer to a merge that is not applied yet. It stays unpublished."""
         return self.tool == MERGE and self.verdict is not None and not self.used_in
 
     @property

@@ -1,4 +1,7 @@
-"""Ends a turn's conversation log after its handler has returned, if the turn has opened one."""
+"""Ends a turn's conversation log after its handler has returned, if the turn has opened one.
+
+It also checks that the log has worked throughout. If not, the turn runs again.
+"""
 
 from __future__ import annotations
 
@@ -20,10 +23,11 @@ log = structlog.get_logger(__name__)
 
 
 async def end_log(attempt: Attempt, outcome: Outcome | Stopped) -> Settlement | None:
-    """Return None if the outcome stands. Raises Fenced if another node owns the seat.
+    """Write the log's last row. Return None if the outcome stands, or else a deferral.
 
     If the log failed during the turn, the outcome may rest on a call that was never made. The
-    messages then go back with their attempts, whatever the handler made of the error.
+    messages then go back with their attempts, whatever the handler made of the error. Raises Fenced
+    if another node owns the seat.
     """
     session = attempt.context.state.session
     if session is None:

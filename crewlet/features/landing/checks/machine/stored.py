@@ -14,6 +14,6 @@ def encode(row: Landing) -> bytes:
 
 
 def decode(value: bytes) -> Landing:
-    """Raises MsgspecError."""
+    """Read a row of this or an earlier release. Raises MsgspecError."""
     fields = msgspec.json.decode(value)
     return upgraded(msgspec.convert(fields, Landing), fields)

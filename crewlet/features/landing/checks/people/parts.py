@@ -26,7 +26,10 @@ MAX_PARTS: Final = 200
 
 
 async def diff_of_parts(host: Host, key: str, *, binary: bool) -> PartsDiff:
-    """Raises Refused, LogRefusal, StoreUnavailable, SeatBlocked, GitFailed and OSError."""
+    """Return the combined diff of the item `key` and all its parts, within the limits of size.
+
+    Raises Refused, LogRefusal, StoreUnavailable, SeatBlocked, GitFailed and OSError.
+    """
     rows, keys, has_more = await _rows(host, key)
     by_repo = defaultdict[str, list[Landing]](list)
     for row in sorted(rows, key=lambda row: row.changed_at):
