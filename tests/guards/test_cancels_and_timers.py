@@ -316,7 +316,7 @@ async def test_a_cancel_leaves_a_shared_turn_whole_and_stores_nothing():
         answers.append(await host.cancel())
 
     assert await host.serve(work, cancel, Nak("it broke")) == Nak("it broke")
-    assert (answers, work.cancel, await host.keys(CANCELS)) == ([False], None, [])
+    assert (answers, work.cancel, await host.keys(CANCELS)) == (["shared"], None, [])
 
 
 @pytest.mark.parametrize(("names", "ran"), [("a", []), ("ab", [[B]])])

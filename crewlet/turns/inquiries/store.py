@@ -59,7 +59,7 @@ class InquiryStore:
         return await ROWS.values(self._store)
 
     async def unlink(self, seat: str, task: str) -> None:
-        """Delete the link from a task to its ended inquiries, so that a new task can have its id."""
+        """Unlink a task from its ended inquiries, so that a new task can have its id."""
         link = await LINKS.read(self._store, ledger_key(seat, task))
         if link is not None and all(one.result for one in await self.of(seat, [task])):
             await LINKS.discard(self._store, link.key, link.revision)

@@ -171,10 +171,10 @@ def a_cancel_ends_only_a_delayed_task(patch: Patches) -> None:
     """A cancelled task runs all the same if it is in the inbox already."""
     real = TaskOwner.cancel
 
-    async def if_delayed(self: TaskOwner, seat: Any, task: str, cancel: Any) -> bool:
+    async def if_delayed(self: TaskOwner, seat: Any, task: str, cancel: Any) -> str:
         if (row := await self._rows.get(task)) is None or row.due_at is not None:
             return await real(self, seat, task, cancel)
-        return True
+        return "cancelled"
 
     patch.set(TaskOwner, "cancel", if_delayed)
 
@@ -236,11 +236,11 @@ def a_failed_timer_is_not_tried_again(patch: Patches) -> None:
     """After one error of the store, a task waits until the scheduler reads all timers again."""
     act = Timers._act
 
-    async def once(self: Timers, key: str) -> bool:
+    async def once(self: Timers, key: str) -> str:
         try:
             return await act(self, key)
         except OUTAGES:
-            return True
+            return "done"
 
     patch.set(Timers, "_act", once)
 
