@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from structlog.testing import capture_logs
 
 from actors.delivery import Mailbox
 from actors.system.virtual import run_virtual
@@ -49,6 +50,26 @@ def test_the_five_streams_have_their_retention_subjects_and_age(tmp_path: Path) 
                 assert config["max_age"] == age_s * SECOND
                 assert config["storage"] == "file"
                 assert config["max_consumers"] > 1000
+
+    asyncio.run(play())
+
+
+@pytest.mark.real
+@pytest.mark.parametrize(("stored", "warned"), [(3, []), (topology.FORMAT, [names.DLQ])])
+def test_an_age_of_dead_letters_is_a_warning_unless_the_migration_ends_it(
+    tmp_path: Path, stored: int, warned: list[str]
+) -> None:
+    async def play() -> None:
+        async with connected(tmp_path, memory=False) as client:
+            for stream, change in (
+                (names.AGENT, {"metadata": {topology.FORMAT_KEY: str(stored)}}),
+                (names.DLQ, {"max_age": 30 * 24 * 3600 * SECOND}),
+            ):
+                config = await _config(client, stream)
+                await client._api.call(f"STREAM.UPDATE.{stream}", config | change)
+            with capture_logs() as logged:
+                await client._topology.provision()
+            assert [one["stream"] for one in logged if one["log_level"] == "warning"] == warned
 
     asyncio.run(play())
 

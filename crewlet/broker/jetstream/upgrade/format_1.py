@@ -39,12 +39,13 @@ from crewlet.broker.jetstream.shared_mailboxes import Mailboxes
 from crewlet.broker.jetstream.streams import (
     FORMAT,
     FORMAT_KEY,
+    RESHAPED,
     Config,
     Topology,
     compare,
 )
 from crewlet.broker.jetstream.upgrade.durables import Durable, DurableDeleted, OldDurables
-from crewlet.broker.jetstream.upgrade.format_4 import PURGED, RESHAPED
+from crewlet.broker.jetstream.upgrade.format_4 import PURGED
 from crewlet.broker.jetstream.upgrade.permissions import check_permissions
 from crewlet.broker.jetstream.wire.api import (
     MAILBOX_MISSING,

@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from typing import Final
 
 from crewlet.broker.coordination.archive import TRANSCRIPTS
 from crewlet.broker.coordination.store import BUCKETS, LEASES
 from crewlet.broker.jetstream import names
-from crewlet.broker.jetstream.streams import FORMAT, FORMAT_KEY, Config, Topology
+from crewlet.broker.jetstream.streams import (
+    FORMAT,
+    FORMAT_KEY,
+    RESHAPED,
+    Config,
+    Topology,
+    has_older_format,
+)
 from crewlet.broker.jetstream.upgrade.permissions import check_permissions
 from crewlet.broker.jetstream.wire.api import Api
-
-RESHAPED: Final[Mapping[str, tuple[str, ...]]] = {names.DLQ: ("max_age",)}
-"""For a stream's name, the fields of its configuration that take today's values."""
 
 PURGED: Final = (LEASES,)
 """One bucket of each stream from which a step erases values."""
@@ -28,7 +31,7 @@ class StreamUpgrade:
 
     async def is_due(self) -> bool:
         seats = await self._topology.present(names.AGENT)
-        return seats is not None and (seats.get("metadata") or {}).get(FORMAT_KEY) != str(FORMAT)
+        return seats is not None and has_older_format(seats)
 
     async def check(self) -> None:
         """Raise BrokerRefused if the account may not do all of the migration. Changes nothing."""
