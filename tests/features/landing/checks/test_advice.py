@@ -55,14 +55,14 @@ def vetoed(row, *vetoes):
 @pytest.mark.certifies(2253)
 def test_the_step_includes_each_request_for_changes(row, lines, step):
     (found,) = told(row, lines)
-    assert step in found.step
+    assert step in found.way
     assert not (row.pull.vetoes[0].is_disabled and "bob" in found.text)
 
 
 @pytest.mark.certifies(2253)
 def test_an_approval_of_an_earlier_commit_delays_no_hint():
     assert told(IN_CI, "bob: (approves)") == []
-    assert told(IN_CI, "bob: (approves the commit before)")[0].step == hint.BY_REVIEW
+    assert told(IN_CI, "bob: (approves the commit before)")[0].way == hint.BY_REVIEW
 
 
 @pytest.mark.certifies(1505)
@@ -80,7 +80,7 @@ def test_the_pull_request_names_an_objector_who_wrote_elsewhere_by_their_login()
     on_pull, on_item = hint.hints(IN_CI, whole, ["ada"], {"ada": "octo-ada"})
     assert (on_pull.post.place, on_item.post.place) == (2, 0)
     assert "`octo-ada` may have asked to wait" in on_pull.text
-    assert on_pull.step == "Ask `octo-ada` to comment `crewlet approve` to merge."
+    assert on_pull.way == "Ask `octo-ada` to comment `crewlet approve` to merge."
 
 
 @pytest.mark.certifies(2251)
@@ -101,13 +101,13 @@ def test_the_hint_says_whether_the_objectors_own_review_merges(objector, said):
 def test_with_several_requests_the_step_names_one_and_then_works():
     other = replace(REQUEST, run_id="approval-aaaaaaaaaa")
     (found,) = told(ASKING, "ada: go ahead", has_several=True)
-    assert found.step == f"Comment `crewlet approve {ID}` to merge."
+    assert found.way == f"Comment `crewlet approve {ID}` to merge."
     assert (
         effects(ASKING, thread(f"ada: go ahead | ada: crewlet approve {ID}", REQUEST, other))[-1][1]
         == "yes"
     )
     (found,) = told(IN_CI, "bob: Wait | ada: go ahead", has_several=True)
-    assert found.step == "Run `crewlet approve ENG-1` to merge."
+    assert found.way == "Run `crewlet approve ENG-1` to merge."
 
 
 HELD = with_pull(ASKING, objections=Objections(by=("ada",), reviewers=("ada",)))
@@ -155,5 +155,5 @@ def test_a_yes_that_did_not_count_is_told_why_and_anew(days, why):
     late = replace(whole.posts[1], read_at=at(20) + timedelta(days=days))
     row = replace(IN_CI, taken=(Taken(late.position, "words", "e"),))
     (found,) = hint.hints(row, replace(whole, posts=(whole.posts[0], late)), ["ada"])
-    assert why in found.text and found.step == hint.BY_COMMENT
+    assert why in found.text and found.way == hint.BY_COMMENT
     assert found.since > told(IN_CI, "ada: Why")[0].since

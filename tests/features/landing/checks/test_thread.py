@@ -162,7 +162,7 @@ BOTH = ", and also approve in a review without a text, to merge."
 )
 def test_the_named_step_is_one_that_ends_the_hold(row, lines, approvers, step):
     (told,) = hint.hints(row, thread(lines), approvers)
-    assert told.step.endswith(step)
+    assert told.way.endswith(step)
     assert hint.without_hint(f"Reply\n\n{told.text}") == "Reply"
 
 
@@ -170,7 +170,7 @@ def test_the_named_step_is_one_that_ends_the_hold(row, lines, approvers, step):
 def test_a_change_of_the_task_holds_the_work_against_a_review():
     edits = (Remark(by="ada", position=1, at=at(1)),)
     whole = replace(thread("bob: Why"), edits=edits)
-    assert hint.hints(UNCLAIMED, whole, ["ada"])[0].step != hint.BY_REVIEW
+    assert hint.hints(UNCLAIMED, whole, ["ada"])[0].way != hint.BY_REVIEW
 
     review = Review(by="bob", commit="a", approves=True, id=1, at=at(20))
     found = PullRequest(number=2, head="a", base=IN_CI.base)
