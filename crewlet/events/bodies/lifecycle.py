@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from datetime import datetime
 
-from crewlet.events.event_type import Body, event_type, outcome_in
+from crewlet.events.envelope import Event
+from crewlet.events.event_type import Body, event_type, text_of
 
 
 @event_type("org_started", "lifecycle", "{node} started {company}")
@@ -67,7 +68,13 @@ class ConfigRevisionApplied(Body, frozen=True, kw_only=True):
     tries: int = 0
 
 
-@event_type("operator_acted", "lifecycle", failed=outcome_in("refused", "failed"))
+def _act_has_failed(event: Event) -> bool:
+    """A write that meets a later change is no failure: its sender merges both, and writes again."""
+    is_outdated = text_of(event, "refusal") == "version_mismatch"
+    return text_of(event, "outcome") in ("refused", "failed") and not is_outdated
+
+
+@event_type("operator_acted", "lifecycle", failed=_act_has_failed)
 class OperatorActed(Body, frozen=True, kw_only=True):
     """An operator ran a command on a node. Records who, the verb and the target, never arguments.
 
