@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from msgspec import Struct
+from msgspec import UNSET, Struct, UnsetType
 
 from crewlet.features.work.tracker.budgets import Limited
 from crewlet.storage.statelog.corpus import Ranking
@@ -24,7 +24,9 @@ class OpenQuestion(Struct, frozen=True):
 
 
 class Summary(Struct, frozen=True, kw_only=True):
-    """An item in a list. `waits_for` has the keys of its blockers that are still open."""
+    """An item in a list. `waits_for` has the keys of its blockers that are still open.
+
+    After a search for words that the title lacks, `snippet` is the passage that has them."""
 
     key: str
     title: str
@@ -39,6 +41,7 @@ class Summary(Struct, frozen=True, kw_only=True):
     version: int
     changed_at: str
     changed_by: str
+    snippet: str | UnsetType = UNSET
 
 
 class Listing(Struct, frozen=True, kw_only=True, omit_defaults=True):

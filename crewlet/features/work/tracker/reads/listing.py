@@ -14,6 +14,7 @@ from crewlet.features.work.tracker.queries import Filter, start_of
 from crewlet.features.work.tracker.results import Listing, OpenQuestion, Summary
 from crewlet.features.work.tracker.schema import time_text, token
 from crewlet.storage.statelog.domain import Rejected, Search, Tables, Value
+from crewlet.storage.statelog.search.snippet import snippet
 
 MAX_MATCHES: Final = 1000
 """The best matches of a search to which the other filters are applied."""
@@ -24,6 +25,9 @@ _BLOCKED: Final = "IN (SELECT item FROM link WHERE link.open)"
 _HAS_WORD: Final = (
     "instr(lower(title || ' ' || coalesce((SELECT text FROM body WHERE item = id), '') || ' ' ||"
     " coalesce((SELECT group_concat(text, ' ') FROM comment WHERE item = id), '')), lower(?))"
+)
+_TEXTS: Final = (
+    "SELECT text FROM body WHERE item = ? UNION ALL SELECT text FROM comment WHERE item = ?"
 )
 _ORDERS: Final = {"priority": "rank, opened", "newest": "opened DESC", "changed": "changed DESC"}
 
@@ -41,7 +45,7 @@ def list_items(tables: Tables, args: Filter) -> Listing:
     rows = tables.all(f"SELECT * FROM item WHERE id IN ({page}) ORDER BY {order}", values)
     items = [Item(*row) for row in rows[: args.limit]]
     cursor = _cursor(args, items[-1]) if len(rows) > args.limit else None
-    return Listing(items=[Summary(**summary_of(tables, one)) for one in items], next=cursor)
+    return Listing(items=[_listed(tables, one, args.text) for one in items], next=cursor)
 
 
 def search_items(tables: Tables, args: Filter, search: Search) -> Listing:
@@ -64,7 +68,7 @@ def search_items(tables: Tables, args: Filter, search: Search) -> Listing:
         f" CROSS JOIN item ON id = found WHERE {where} ORDER BY place LIMIT ? OFFSET ?",
         (msgspec.json.encode(ids).decode(), *values, args.limit + 1, start),
     )
-    items = [Summary(**summary_of(tables, Item(*row))) for row in rows[: args.limit]]
+    items = [_listed(tables, Item(*row), args.text) for row in rows[: args.limit]]
     return Listing(
         items=items,
         next=f"match/{start + args.limit}" if len(rows) > args.limit else None,
@@ -73,6 +77,15 @@ def search_items(tables: Tables, args: Filter, search: Search) -> Listing:
         ranking=found.ranking,
         unembedded=found.unembedded,
     )
+
+
+def _listed(tables: Tables, item: Item, query: str) -> Summary:
+    fields = summary_of(tables, item)
+    heading = f"{item.key} {item.title}".casefold()
+    if not all(word in heading for word in query.casefold().split()):
+        texts = (text for (text,) in tables.all(_TEXTS, (item.id, item.id)))
+        fields["snippet"] = snippet("\n".join(texts), query).text
+    return Summary(**fields)
 
 
 def summary_of(tables: Tables, item: Item) -> dict[str, Any]:

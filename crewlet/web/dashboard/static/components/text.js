@@ -33,6 +33,14 @@ export function Prose({ text }) {
   </span>`;
 }
 
+/** The text, with the words of a search marked. */
+export function marked(text, query) {
+  const words = query.match(/[\p{L}\p{N}]{2,}/gu);
+  if (!words) return text;
+  const parts = text.split(new RegExp(`(${words.join("|")})`, "iu"));
+  return parts.map((part, index) => (index % 2 ? html`<mark>${part}</mark>` : part));
+}
+
 function Ago({ date }) {
   now.use();
   const seconds = (Date.now() - date) / 1000;

@@ -3,7 +3,7 @@
 import { get, useLoad, useOperator } from "../api.js";
 import { Avatar, Badge, Card, CheckFilter, Empty, Filters, Icon, notify } from "../components.js";
 import { IconButton, Person, SelectFilter, Table, Tabs, TextFilter } from "../components.js";
-import { PickFilter, UNASSIGNED, searchLabels, useSeatChoices } from "../components.js";
+import { PickFilter, UNASSIGNED, marked, searchLabels, useSeatChoices } from "../components.js";
 import { domains, readRows, useReading } from "../domains.js";
 import { number } from "../format.js";
 import { inbox } from "../inbox.js";
@@ -57,6 +57,8 @@ function ItemCard({ item, activity, drag }) {
     <span class="assignee" title=${assignee}>
       <${Avatar} name=${item.assignee} size="sm" /><span class="unseen">${assignee}</span>
     </span>
+    ${item.snippet &&
+    html`<p class="flag" dir="auto">${marked(item.snippet, route.get().query.text ?? "")}</p>`}
     <${Status} status=${statusOf(item, activity)} />
     ${isOpen(item.state) && item.waits_for.length > 0 &&
     html`<p class="flag bad">

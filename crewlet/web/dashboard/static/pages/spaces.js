@@ -2,7 +2,7 @@
 
 import { useOperator } from "../api.js";
 import { Card, CheckFilter, Empty, Filters, SelectFilter, Table } from "../components.js";
-import { Icon, Page, Person, TextFilter, Time } from "../components.js";
+import { Icon, Page, Person, TextFilter, Time, marked } from "../components.js";
 import { domains, readRows, useReading } from "../domains.js";
 import { counted, number } from "../format.js";
 import { groupBy, html, useEffect, useRef } from "../lib.js";
@@ -59,13 +59,6 @@ function Tree({ title, pages, more, showMore }) {
       <button type="button" onClick=${showMore}>Show more</button>
     </div>`}
   <//>`;
-}
-
-function marked(text, query) {
-  const words = query.match(/[\p{L}\p{N}]{2,}/gu);
-  if (!words) return text;
-  const parts = text.split(new RegExp(`(${words.join("|")})`, "iu"));
-  return parts.map((part, index) => (index % 2 ? html`<mark>${part}</mark>` : part));
 }
 
 /** A snippet is Markdown on one line, where its marks only hinder reading. */

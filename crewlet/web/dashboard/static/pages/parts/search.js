@@ -1,7 +1,7 @@
 // The one search box: the menu, agents, items, pages, and ids or their starts.
 
 import { get, useLoad, useOperator } from "../../api.js";
-import { Avatar, Chooser, Dialog, Icon } from "../../components.js";
+import { Avatar, Chooser, Dialog, Icon, marked } from "../../components.js";
 import { ITEM_KEY, domains } from "../../domains.js";
 import { inbox, isMine } from "../../inbox.js";
 import { html, useEffect, useState } from "../../lib.js";
@@ -26,8 +26,9 @@ function option(link, icon, text, note) {
   return { key: link, view };
 }
 
-function itemOption({ key, title, state }) {
-  return option(href("work", key), html`<${StateMark} state=${state} />`, title, key);
+function itemOption({ key, title, state, snippet = "" }, query = "") {
+  const why = snippet && html` <span class="muted small">${marked(snippet, query)}</span>`;
+  return option(href("work", key), html`<${StateMark} state=${state} />`, [title, why], key);
 }
 
 function idOptions({ id, kinds, turns = [], events = [] }) {
@@ -56,7 +57,7 @@ async function ask(text) {
     rows.length === EACH ? [option(href(place, { text }), "search", `All matching ${noun}`, "")] : [];
   return {
     exact: !exact.length && SURELY_ID.test(text) ? [further] : exact,
-    items: [...(items?.items.map(itemOption) ?? []), ...rest(items?.items, "work", "items")],
+    items: [...(items?.items.map((one) => itemOption(one, text)) ?? []), ...rest(items?.items, "work", "items")],
     pages: [...(hits?.hits.map(page) ?? []), ...rest(hits?.hits, "pages", "pages")],
     failed: [...new Set(failed)],
   };
@@ -91,7 +92,7 @@ function useNearby(text, file) {
     ],
     actions: some(actions, ([, action]) => has(action)).map(([id, action]) =>
       option(`#/?id=${encodeURIComponent(id)}`, "inbox", action, "Inbox")),
-    items: some(items.values(), (one) => has(one.key, one.title)).map(itemOption),
+    items: some(items.values(), (one) => has(one.key, one.title)).map((one) => itemOption(one)),
   };
 }
 
