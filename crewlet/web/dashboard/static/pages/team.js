@@ -2,7 +2,7 @@
 
 import { useGet, useOperator } from "../api.js";
 import { Avatar, Badge, Dialog, Diff, Empty, Loaded, Meter, Name, Page } from "../components.js";
-import { Rows, Tabs, Time } from "../components.js";
+import { Failure, Rows, Tabs, Time } from "../components.js";
 import { domains } from "../domains.js";
 import { counted, money } from "../format.js";
 import { inbox } from "../inbox.js";
@@ -11,7 +11,7 @@ import { href } from "../router.js";
 import { State } from "../states.js";
 import { CompanyForm, HireForm, UnitForm } from "./parts/company-forms.js";
 import { ChangeDialog, Download, FormButton, modelOf, useCompany } from "./parts/company.js";
-import { spentOf } from "./parts/seat-tabs.js";
+import { leftOf } from "./parts/seat-tabs.js";
 import { useSeats } from "./parts/status.js";
 import { commas } from "./parts/work.js";
 
@@ -33,17 +33,20 @@ function midnightIn(timeZone) {
   return new Date(now.getTime() - (hours * 60 + minutes) * 60_000).toISOString();
 }
 
-/** Returns a function of a handle, for what its card says beside the chart. */
+/** `activity(handle)` is what a seat's card says beside the chart. `failed` is a read that failed. */
 function useActivity(chart) {
   const seats = useSeats();
   const requests = inbox.use().data?.rows ?? [];
   const since = midnightIn(chart.timezone);
-  const spend = useGet(since && "/spend", { since }, { every: 15 }).data?.by_seat;
-  const budgets = groupBy(useGet("/budgets", null, REFRESH).data?.rows ?? [], (row) => row.scope);
-  const turns = useGet("/turns", { limit: RECENT_TURNS }, REFRESH).data?.rows ?? [];
+  const spending = useGet(since && "/spend", { since }, { every: 15 });
+  const limits = useGet("/budgets", null, REFRESH);
+  const recent = useGet("/turns", { limit: RECENT_TURNS }, REFRESH);
   const open = useGet(domains.use().tracker && "/work", { read_level: "stale" }, REFRESH);
+  const spend = spending.data?.by_seat;
+  const budgets = groupBy(limits.data?.rows ?? [], (row) => row.scope);
+  const turns = recent.data?.rows ?? [];
   const items = open.data?.items ?? [];
-  return (handle) => {
+  function activity(handle) {
     const isAsking = requests.some((row) => row.handle === handle && row.kind !== "failed");
     const own = seats.get(handle)?.state;
     const state = own === "idle" && isAsking ? "run" : own;
@@ -54,13 +57,15 @@ function useActivity(chart) {
     const task = item?.title ?? (turn?.conversation.startsWith("chat:") ? "In a chat" : "");
     const spent = spend && (spend.find(({ key }) => key === handle)?.cost_usd ?? 0);
     return { state, task, spent, budget: budgets.get(`seat ${handle}`)?.[0] };
-  };
+  }
+  return { activity, failed: [spending, limits, recent, open].find(({ error }) => error) };
 }
 
 function Spent({ spent, budget }) {
-  if (!budget) return html`<p class="muted small">${money(spent)} today</p>`;
-  return html`<p class="muted small">${spentOf(budget)}</p>
-    <${Meter} used=${budget.spent} limit=${budget.limit} />`;
+  return html`<p class="muted small">${money(spent)} today</p>
+    ${budget &&
+    html`<p class="muted small">${leftOf(budget)}</p>
+      <${Meter} used=${budget.spent} limit=${budget.limit} />`}`;
 }
 
 function Member({ seat, chart, lead, activity }) {
@@ -111,8 +116,9 @@ function Unit({ unit, chart, members, inner, activity }) {
 function Units({ chart }) {
   const members = groupBy(chart.seats, (seat) => JSON.stringify(seat.unit));
   const inner = groupBy(chart.units, (unit) => JSON.stringify(unit.path.slice(0, -1)));
-  return html`<${Unit} chart=${chart} members=${members} inner=${inner}
-    activity=${useActivity(chart)} />`;
+  const { activity, failed } = useActivity(chart);
+  return html`<${Failure} error=${failed?.error} retry=${failed?.reload} />
+    <${Unit} chart=${chart} members=${members} inner=${inner} activity=${activity} />`;
 }
 
 /** A seat stands once, below its first manager. Seats that manage each other start at the top. */

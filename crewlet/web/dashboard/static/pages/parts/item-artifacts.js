@@ -1,7 +1,7 @@
 // The artifacts of an item, in its thread and beside it.
 
 import { useGet } from "../../api.js";
-import { Name, Section } from "../../components.js";
+import { Failure, Name, Section } from "../../components.js";
 import { domains } from "../../domains.js";
 import { html } from "../../lib.js";
 import { href } from "../../router.js";
@@ -9,10 +9,11 @@ import { ATTACHMENT } from "./attach.js";
 import { Change } from "./thread.js";
 
 const REFRESH_S = 5;
+const LINK = /\[([^[\]]*)\]\(#\/artifacts\/([0-9a-f]{16})\)/g;
 
 function useArtifacts(item) {
   const path = domains.use().artifacts && item ? "/artifacts" : null;
-  return useGet(path, { item: item?.key }, { every: REFRESH_S }).data?.artifacts ?? [];
+  return useGet(path, { item: item?.key }, { every: REFRESH_S });
 }
 
 function link({ id, title, version, latest_version: latest }) {
@@ -22,7 +23,8 @@ function link({ id, title, version, latest_version: latest }) {
 
 export function useEntries(item) {
   // An attachment is shown by the text that links it.
-  return useArtifacts(item).filter((one) => one.note !== ATTACHMENT).map((one) => ({
+  const artifacts = useArtifacts(item).data?.artifacts ?? [];
+  return artifacts.filter((one) => one.note !== ATTACHMENT).map((one) => ({
     at: Date.parse(one.at),
     view: html`<${Change} key="artifact ${one.id}" at=${one.at}>
       <b><${Name} handle=${one.by} /></b> published ${one.version > 1 && `version ${one.version} of `}
@@ -32,9 +34,14 @@ export function useEntries(item) {
 }
 
 export function Aside({ item }) {
-  const artifacts = useArtifacts(item);
-  if (!artifacts.length) return null;
+  const { data, error, reload } = useArtifacts(item);
+  // A file from the form New item was stored before its item, so only the description names it.
+  const linked = [...item.body.matchAll(LINK)].map(([, title, id]) => ({ id, title }));
+  const byId = new Map([...linked, ...(data?.artifacts ?? [])].map((one) => [one.id, one]));
+  const artifacts = [...byId.values()];
+  if (!artifacts.length && !error) return null;
   return html`<${Section} title="Artifacts">
+    <${Failure} error=${error} retry=${reload} />
     <ul class="plain related">${artifacts.map((one) => html`<li key=${one.id}>${link(one)}</li>`)}</ul>
   <//>`;
 }

@@ -81,7 +81,9 @@ export function Answers({ row }) {
 const letterPath = (row) => `/dead-letters/${encodeURIComponent(row.id)}`;
 
 function FailedMessage({ row }) {
-  const event = useGet(letterPath(row)).data?.rows[0]?.event;
+  const { data, error, reload } = useGet(letterPath(row));
+  if (error && error.status !== 404) return html`<${Failure} error=${error} retry=${reload} />`;
+  const event = data?.rows[0]?.event;
   const text = event?.text || event?.notification?.body;
   return text && html`<figure class="agent-words">
     <figcaption class="muted small">The message</figcaption>

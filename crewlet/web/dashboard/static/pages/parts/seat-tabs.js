@@ -17,11 +17,13 @@ const PERIODS = { day: "today", week: "this week", month: "this month" };
 
 export const pathOf = (handle, rest = "") => `/seats/${encodeURIComponent(handle)}${rest}`;
 
-/** A row of /budgets as "$1.20 of $5.00 today". */
-export function spentOf({ spent, limit, unit, period }) {
-  const of = unit === "USD" ? `${money(spent)} of ${money(limit)}`
-    : `${number(spent)} of ${number(limit)} tokens`;
-  return `${of} ${PERIODS[period] ?? period}`;
+/** A row of /budgets as "$3.80 of $5.00 left today". It does not show the budget's own sum, which
+ *  counts from when the budget was set and so may differ from the day's spend. */
+export function leftOf({ spent, limit, unit, period }) {
+  const left = Math.max(0, limit - spent);
+  const of = unit === "USD" ? `${money(left)} of ${money(limit)}`
+    : `${number(left)} of ${number(limit)} tokens`;
+  return `${of} left ${PERIODS[period] ?? period}`;
 }
 
 export function Items({ handle }) {
@@ -98,18 +100,20 @@ export function Memory(props) {
 }
 
 export function Budgets({ handle, chart }) {
-  const rows = useGet("/budgets", { handle }, REFRESH).data?.rows ?? [];
+  const budgets = useGet("/budgets", { handle }, REFRESH);
   const whose = (scope) =>
     scope.startsWith("seat ") ? "Own" : scope.replace(/^unit /, "").replace(/^company$/, "Company");
   const row = (budget) => html`<li class="row">
     <b class="grow">${whose(budget.scope)}</b>
-    <span class="used">${spentOf(budget)}<${Meter} used=${budget.spent} limit=${budget.limit} /></span>
+    <span class="used">${leftOf(budget)}<${Meter} used=${budget.spent} limit=${budget.limit} /></span>
   </li>`;
   const edit = chart?.editable &&
     html`<button type="button" onClick=${() => setQuery({ edit: "budget" })}>Change budget</button>`;
   return html`<${Section} title="Budgets" actions=${edit}>
-    ${rows.length
-      ? html`<${Rows}>${rows.toReversed().map(row)}<//>`
-      : html`<p class="muted">No budget limits this agent.</p>`}
+    <${Loaded} of=${budgets}>
+      ${({ rows }) => rows.length
+        ? html`<${Rows}>${rows.toReversed().map(row)}<//>`
+        : html`<p class="muted">No budget limits this agent.</p>`}
+    <//>
   <//>`;
 }

@@ -14,17 +14,24 @@ const TONES = new Map(
   Object.entries({ ack: "good", running: "info", stopped: "", misconfigured: "bad" }),
 );
 
+function isRetryOf(turn, later) {
+  const same = (field) => turn[field] === later[field];
+  if (turn.outcome === "nak") return ["outcome", "conversation", "reason"].every(same);
+  return HOLDS.includes(turn.outcome) && same("outcome");
+}
+
 export function toneOfTurn({ outcome, failed }) {
   return failed ? "bad" : (TONES.get(outcome) ?? "warn");
 }
 
-/** A held agent tries again and again. Of such a series, newest first, only the latest is kept,
+/** A held agent tries again and again, and so does one that fails for the same reason.
+ *  Of such a series, newest first, only the latest is kept,
  *  and its `attempts` count the others. `series` is the id of the first. */
 export function withoutRetries(turns) {
   const last = new Map();
   return turns.flatMap((turn) => {
     const later = last.get(turn.seat);
-    if (HOLDS.includes(turn.outcome) && later?.outcome === turn.outcome) {
+    if (later && isRetryOf(turn, later)) {
       later.attempts = (later.attempts ?? 1) + 1;
       later.series = turn.id;
       return [];
