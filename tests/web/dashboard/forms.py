@@ -285,6 +285,9 @@ FORMS = {
     "company": Form(
         "company-forms.js CompanyForm", at("/team"), ("Edit company",), "Mission", APPLY, company,
         edit=True),
+    "schedule": Form(
+        "company-forms.js ScheduleForm", at("/schedules"), ("Add",), "Name", APPLY, company,
+        also=filling("Task", "Report")),
     "budget": Form(
         "company-forms.js BudgetForm", at("/spend"), ("Edit the budget",), "Per day", APPLY,
         company, text=lambda: f"{7000 + next(_NUMBERS)} USD", edit=True),
@@ -330,6 +333,8 @@ WITHOUT_FIELDS = [
     "dead-letters.js Drop", "dead-letters.js Replay", "delayed.js Task", "fleet.js Drain",
     "lessons.js Acts", "page.js RestoreButton", "people.js Ending", "people.js Revoke",
     "remedies.js Remedy", "requests.js Answers", "requests.js Retry", "team.js RevertForm",
+    "page-acts.js PurgeForm", "table-forms.js DropForm",
+    "page-acts.js MoveForm",  # its field is a picker: see test_parity.py
 ]
 BUILDING_BLOCKS = [
     "acts.js ActButton", "acts.js Confirm", "company.js ChangeDialog", "editor.js Editor",

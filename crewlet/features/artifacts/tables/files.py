@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 from random import SystemRandom
-from typing import Annotated, Any, Final
+from typing import Annotated, Any, Final, Literal
 
 import msgspec
 from msgspec import Meta, Struct, structs
@@ -44,6 +44,8 @@ class DataImport(OfStore, frozen=True, kw_only=True):
     base64: Annotated[bytes, Meta(max_length=MAX_IMPORT_BYTES)]
     key: Name = ""
     no_key: bool = False
+    delimiter: Literal["", ",", ";", "\t", "|"] = ""
+    header_line: Annotated[int, Meta(ge=0)] = 0
     decimal: Mark | None = None
     dates: DayOrder | None = None
     encoding: Name = "utf-8"
@@ -85,6 +87,8 @@ async def _sheet(access: Access, store: str, args: DataImport) -> tuple[Sheet, i
     options = Options(
         known=present.columns if present else {},
         key=NO_KEY if args.no_key else args.key,
+        delimiter=args.delimiter,
+        header_line=args.header_line,
         decimal=args.decimal,
         dates=args.dates,
         encoding=args.encoding,

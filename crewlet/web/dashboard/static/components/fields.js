@@ -11,6 +11,9 @@ export const FormContext = createContext(null);
 /** The state of the form around the component: its `values`, and `set(name, value)`. */
 export const useForm = () => useContext(FormContext);
 
+/** The node begins an error with the key of the file. Beside the field, its label says that. */
+const KEY = /^`[^`]+`: /;
+
 let fields = 0;
 
 /** A label around a control. Below it stands the `hint`, or the form's error if that is about
@@ -18,7 +21,7 @@ let fields = 0;
 export function Field({ label, name = null, hint = "", below = null, children }) {
   const [id] = useState(() => `note-${++fields}`);
   const failure = useForm()?.error;
-  const error = name && failure?.details?.field === name && failure.message;
+  const error = name && failure?.details?.field === name && failure.message.replace(KEY, "");
   /** @type {Ref<HTMLLabelElement>} */
   const element = useRef();
   useLayoutEffect(() => void (error && element.current.control?.focus()), [failure]);
@@ -96,8 +99,8 @@ export function SelectField({ label, name, hint, options, first = null, replaces
   <//>`;
 }
 
-/** A `SelectField` for seats, which are found by typing. `options` are [handle, name]. */
-export function SeatField({ label, name, hint, options, first = null }) {
+/** A `SelectField` for many options, such as seats, which are found by typing. Each is [value, text]. */
+export function PickField({ label, name, hint, options, first = null, replaces = false }) {
   const { values, set, isEdit } = useForm();
   const value = values[name] ?? first ?? options[0]?.[0] ?? "";
   const shown = new Map(options).get(value) ?? value;
@@ -105,7 +108,7 @@ export function SeatField({ label, name, hint, options, first = null }) {
   return html`<${Field} label=${label} name=${name} hint=${hint}>
     ${(tied) => html`<input type="hidden" name=${name} value=${value} />
       <${Picker} label=${label} aria-label="${label}: ${shown}" options=${choices} chosen=${[value]}
-        onPick=${(handle) => set(name, handle, { isChoice: isEdit })} ...${tied}>
+        onPick=${(handle) => set(name, handle, { isChoice: replaces || isEdit })} ...${tied}>
         <span class="cut">${shown}</span><${Icon} name="chevron-down" />
       <//>`}
   <//>`;

@@ -12,6 +12,7 @@ import { nameOf } from "../roster.js";
 import { href, navigate } from "../router.js";
 import { useRemembered } from "../visits.js";
 import { write } from "../writes.js";
+import { MoveOrPurge } from "./parts/page-acts.js";
 import { EditPage, pagePath } from "./parts/page-editor.js";
 import { linksOf, relativeLinksOf, titleOf } from "./parts/page-links.js";
 import { Author, DomainPage } from "./parts/served.js";
@@ -161,10 +162,12 @@ function Above({ page }) {
   return html`<a href=${href("pages", { space })}>${space}</a>${above.map(step)}`;
 }
 
-function Actions({ page: { id, space, trashed } }) {
+function Actions({ page }) {
+  const { id, space, trashed } = page;
   const toggle = () => write("PATCH", pagePath(id), { trashed: !trashed }).catch(notifyFailure);
-  if (trashed) return html`<button type="button" onClick=${toggle}>Restore</button>`;
-  return html`<${IconButton} icon="trash" label="Move to the trash" onClick=${toggle} />
+  const more = html`<${MoveOrPurge} key=${trashed} page=${page} />`;
+  if (trashed) return html`${more}<button type="button" onClick=${toggle}>Restore</button>`;
+  return html`<${IconButton} icon="trash" label="Move to the trash" onClick=${toggle} />${more}
     <a class="button" href=${href("pages", { tab: "new", space, parent: id })}>New page below</a>
     <a class="button primary" href=${href("pages", id, { tab: "edit" })}>
       <${Icon} name="pencil" />${hasDraft(`page ${id}`) ? "Edit my draft" : "Edit"}

@@ -2,7 +2,7 @@
 
 import { session, useGet } from "../api.js";
 import { Badge, CheckField, Confirm, Dialog, Empty, Filters, IconButton } from "../components.js";
-import { Loaded, Page, Person, SeatField, SelectField, Table, Tabs, TextField } from "../components.js";
+import { Loaded, Page, Person, PickField, SelectField, Table, Tabs, TextField } from "../components.js";
 import { Prose, ShownField, TextFilter, Time, notify, notifyFailure } from "../components.js";
 import { readLatest, readRows, useReading } from "../domains.js";
 import { html, useState } from "../lib.js";
@@ -100,7 +100,7 @@ function PersonForm({ person, people, onClose }) {
   return html`<${Confirm} title="Edit ${person.login}" draft="person ${person.id}" label="Save"
     initial=${valuesOf(person)} reread=${reread} run=${run} onClose=${onClose}>
     <${SelectField} label="Role" name="role" options=${ROLES} />
-    <${SeatField} label="Seat" name="seat" options=${[["", "None"], ...seats]}
+    <${PickField} label="Seat" name="seat" options=${[["", "None"], ...seats]}
       hint="They comment, take work and approve as this seat." />
     <${TextField} label="E-mail address" name="email" inputmode="email"
       hint="Their first sign-in finds them by it." />

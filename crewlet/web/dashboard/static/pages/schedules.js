@@ -9,6 +9,8 @@ import { href } from "../router.js";
 import { sentNote } from "../states.js";
 import { word } from "../words.js";
 import { Said } from "./parts/bits.js";
+import { ScheduleForm } from "./parts/company-forms.js";
+import { FormButton, useCompany } from "./parts/company.js";
 import { WorkLine } from "./parts/transcript.js";
 import { Outcome } from "./parts/turns-table.js";
 
@@ -97,10 +99,12 @@ export default function Schedules({ query }) {
     <${Table} label="Schedules" columns=${COLUMNS} rows=${listed(rows, text)}
       empty="No schedule matches." />`;
   const none = html`<${Empty} icon="clock" title="No schedules">
-    Add <code>schedules</code> to a role or a unit in the company file.
+    Add one here, or as <code>schedules</code> of a role or a unit in the company file.
   <//>`;
   const about = "Tasks that seats receive at fixed times.";
-  return html`<${Page} title="Schedules" about=${about} coverage=${coverage.use()}>
+  const add = html`<${FormButton} form=${ScheduleForm} chart=${useCompany().data?.rows[0]} label="Add"
+    icon="plus" class="primary" />`;
+  return html`<${Page} title="Schedules" about=${about} actions=${add} coverage=${coverage.use()}>
     <${Loaded} of=${useGet("/schedules", null, { every: 10 })}>
       ${({ rows }) => html`<${Card}>${rows.length ? list(rows) : none}<//>
         <${Results} rows=${listed(rows, text)} />`}

@@ -1,6 +1,6 @@
 // The forms that change the company file. An input is named by its key, and only changes are sent.
 
-import { CheckField, IconButton, SeatField, SelectField, TextField } from "../../components.js";
+import { CheckField, IconButton, PickField, SelectField, TextField } from "../../components.js";
 import { useForm } from "../../components.js";
 import { html, useState } from "../../lib.js";
 import { same } from "../../merge.js";
@@ -15,6 +15,7 @@ const SYSTEM_KEYS = {
   program: "handler.system",
 };
 const BLANK = { values: {}, locked: [] };
+const WEEKDAYS = "0 9 * * MON-FRI";
 const NO_MANAGER = "(none)";
 
 /** The values of a level's `Text` fields with these keys. */
@@ -57,7 +58,7 @@ function Budget({ form, title = "Budget", prefix = "" }) {
 function Schedules({ form }) {
   const { values: { schedules }, set } = useForm();
   if (form.locked.includes("schedules")) return null;
-  const add = () => set("schedules", [...schedules, { name: "", cron: "0 9 * * MON-FRI", text: "" }]);
+  const add = () => set("schedules", [...schedules, { name: "", cron: WEEKDAYS, text: "" }]);
   function row(schedule, at) {
     const typed = (key) => (event) =>
       set("schedules", schedules.with(at, { ...schedule, [key]: event.target.value }));
@@ -113,7 +114,7 @@ function Place({ chart, seat, manager = null }) {
   const others = seatOptions(chart.seats.filter((one) => one.handle !== seat?.handle));
   return html`<div class="pairs">
     <${SelectField} name="unit" label="Unit" options=${unitOptions(chart)} />
-    <${SeatField} name="manager" label="Reports to" options=${[[NO_MANAGER, none], ...others]}
+    <${PickField} name="manager" label="Reports to" options=${[[NO_MANAGER, none], ...others]}
       first=${manager?.handle} />
   </div>`;
 }
@@ -257,6 +258,24 @@ export function SeatForm({ chart, seat, onClose }) {
   <//>`;
 }
 
+/** Adds a schedule to any agent. Its own form edits and removes them. */
+export function ScheduleForm({ chart, onClose }) {
+  const agents = chart.seats.filter(({ kind, form }) => kind === "agent" && !form.locked.includes("schedules"));
+  function edit({ seat: handle, name, cron, text }, _was, now) {
+    const { form } = seatIn(now, { handle, name: handle });
+    const schedules = [...(form.values.schedules ?? []), { name: name.trim(), cron, text }];
+    return { changes: [{ seat: handle, set: { schedules } }] };
+  }
+  return html`<${ChangeDialog} title="Add a schedule" chart=${chart} edit=${edit} done="Added"
+    valuesOf=${() => ({ cron: WEEKDAYS })} fieldOf=${(key) => key.split(".").at(-1)} onClose=${onClose}>
+    <${PickField} name="seat" label="Agent" options=${seatOptions(agents)} />
+    <${TextField} name="name" label="Name" required />
+    <${TextField} name="cron" label="When (cron)" required
+      hint="Minute, hour, day, month and weekday, in the time zone ${chart.timezone}." />
+    <${TextField} name="text" label="Task" rows=${3} required />
+  <//>`;
+}
+
 /** Without `unit`, it adds one. */
 export function UnitForm({ chart, unit, onClose }) {
   const [removes, setRemoves] = useState(false);
@@ -280,7 +299,7 @@ export function UnitForm({ chart, unit, onClose }) {
     onClose=${onClose}>
     <div class="pairs">
       <${Text} form=${form} name="name" label="Name" required />
-      <${SeatField} name="lead" label="Lead"
+      <${PickField} name="lead" label="Lead"
         options=${[["", "No lead"], ...seatOptions(chart.seats)]} />
     </div>
     ${!unit && html`<${SelectField} name="in" label="Part of" options=${unitOptions(chart)} />`}

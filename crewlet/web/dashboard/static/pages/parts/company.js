@@ -55,9 +55,15 @@ function NotSaved({ note, onClose }) {
 /** A form that ends in a diff and the next revision. The children are its fields.
  *
  *  `valuesOf(chart)` returns the values that a chart has for them. `edit(values, was, chart)` returns
- *  `{changes}` or `{revert_to}`. `done` is the notice after Apply. */
+ *  `{changes}` or `{revert_to}`. `done` is the notice after Apply. `fieldOf(key)` names the field
+ *  of a key of the file, if they differ. */
 export function ChangeDialog(props) {
-  const { chart, valuesOf = () => ({}), edit, done, onDone, onClose, ...form } = props;
+  const { chart, valuesOf = () => ({}), edit, done, onDone, onClose, ...rest } = props;
+  const { fieldOf = (key) => key, ...form } = rest;
+  function besideField(error) {
+    if (error.details?.field) error.details.field = fieldOf(error.details.field);
+    throw error;
+  }
   const [unsaved, setUnsaved] = useState(null);
   async function reread() {
     const now = await latest();
@@ -68,7 +74,8 @@ export function ChangeDialog(props) {
     if (now.revision !== version) throw outdated();
     const body = { revision: version, ...edit(values, was, now) };
     if (body.changes?.length === 0) throw new Error("Nothing was changed.");
-    const [tried] = (await request("PATCH", "/company", { ...body, dry_run: true })).rows;
+    const trial = request("PATCH", "/company", { ...body, dry_run: true });
+    const [tried] = (await trial.catch(besideField)).rows;
     if (!tried.diff.length) throw new Error("Nothing was changed.");
     return { ...tried, body };
   }

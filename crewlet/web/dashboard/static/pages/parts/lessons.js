@@ -2,7 +2,7 @@
 
 import { get, useGet, useOperator } from "../../api.js";
 import { ActButton, Badge, Card, Dialog, Empty, Loaded, Name, Person } from "../../components.js";
-import { Rows, Section, SeatField, TextField, Time } from "../../components.js";
+import { Failure, Rows, Section, PickField, TextField, Time } from "../../components.js";
 import { counted } from "../../format.js";
 import { html, useState } from "../../lib.js";
 import { href } from "../../router.js";
@@ -146,7 +146,7 @@ export function LessonList({ title, rows, seat = false, actions = null }) {
 export function Teach({ handle = "", agents = [], primary = false }) {
   return html`<${ActButton} verb="lesson.add" args=${(values) => ({ handle, ...values })}
     label="Teach" confirm="Teach a lesson" primary=${primary} done=${() => "The lesson is active"}>
-    ${!handle && html`<${SeatField} label="Agent" name="handle" options=${agents} />`}
+    ${!handle && html`<${PickField} label="Agent" name="handle" options=${agents} />`}
     <${LessonText} />
   <//>`;
 }
@@ -175,8 +175,15 @@ export function TurnLessons({ turn }) {
   const last = (type) => (operator ? turn.events.findLast((row) => row.type === type) : null);
   const [summary, changed] = [last("prefetch_summary"), last("lesson_changed")];
   const event = useGet(summary && `/events/${encodeURIComponent(summary.id)}`);
-  const all = useGet(summary && "/lessons", { seat }).data?.rows ?? [];
-  const wrote = useGet(changed && "/lessons", { seat, turn: id }).data?.rows ?? [];
+  const ofSeat = useGet(summary && "/lessons", { seat });
+  const ofTurn = useGet(changed && "/lessons", { seat, turn: id });
+  const failed = [event, ofSeat, ofTurn].find(({ error }) => error);
+  if (failed) {
+    return html`<${Card} title="Lessons">
+      <${Failure} error=${failed.error} retry=${failed.reload} />
+    <//>`;
+  }
+  const [all, wrote] = [ofSeat, ofTurn].map(({ data }) => data?.rows ?? []);
   const ids = event.data?.event?.lessons ?? [];
   const read = ids.map((one) => inState(all, "active").find((row) => row.id === one) ?? { id: one });
   if (!read.length && !wrote.length) return null;

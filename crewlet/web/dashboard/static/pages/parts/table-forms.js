@@ -1,4 +1,4 @@
-// Makes a shared table, adds columns to one, and imports and exports its rows.
+// Makes and deletes a shared table, adds columns to one, and imports and exports its rows.
 
 import { request, useGet, useOperator } from "../../api.js";
 import { CheckField, Confirm, FileField, Icon, IconButton, Prose } from "../../components.js";
@@ -20,6 +20,18 @@ const KINDS = [
 ];
 const DECIMALS = [["", "As the file shows"], [".", "1.5"], [",", "1,5"]];
 const DATES = [["", "As the file shows"], ["dmy", "Day first"], ["mdy", "Month first"]];
+const DELIMITERS = [["", "As the file shows"], [",", "Comma"], [";", "Semicolon"], ["\t", "Tab"], "|"];
+
+/** The node's advice names these options of the command, and the form has a field for each. */
+const OPTIONS = {
+  "--key": "Column with the ids",
+  "--no-key": "Give every row a new id",
+  "--delimiter": "Between cells",
+  "--header-line": "Line of the header",
+  "--decimal": "Decimal mark",
+  "--dates": "Dates",
+  "--encoding": "Encoding",
+};
 const INTO_EXISTING = [
   ["replace", "Replace the rows that have the file's ids"],
   ["append", "Append all rows under new ids"],
@@ -33,6 +45,9 @@ const about = (field) => (error) => {
   if (error.status) error.details.field = field;
   throw error;
 };
+
+const withLabels = (text) =>
+  text.replace(/--[a-z-]+/g, (flag) => (flag in OPTIONS ? `"${OPTIONS[flag]}"` : flag));
 
 function TableName() {
   return html`<${TextField} label="Name of the table" name="store" required maxlength="64"
@@ -85,7 +100,7 @@ function FirstRows({ imported, columns, notes, overwritten, first_rows: rows }) 
   return html`<p>The file has ${counted(imported, "row")}.</p>
     ${overwritten > 0 &&
     html`<p class="banner warn">This overwrites ${counted(overwritten, "row")} of the table.</p>`}
-    ${notes.map((text) => html`<p class="banner"><${Prose} text=${text} /></p>`)}
+    ${notes.map((text) => html`<p class="banner"><${Prose} text=${withLabels(text)} /></p>`)}
     <${Table} label="The first rows" columns=${[id, ...Object.entries(columns).map(column)]}
       rows=${rows} />`;
 }
@@ -107,17 +122,21 @@ function ExistingTable() {
 
 function ImportForm({ store, onClose }) {
   const [file, setFile] = useState(null);
-  async function argsOf({ key, no_key: noKey, existing, decimal, dates, encoding }) {
+  async function argsOf({ key, no_key: noKey, existing, header, delimiter, decimal, dates, encoding }) {
     if (!file || file.size > MAX_MIB * 2 ** 20) {
       const why = `Choose a file of up to ${MAX_MIB} MiB. \`crewlet data import\` takes larger ones.`;
       throw Object.assign(new Error(why), { details: { field: "file" } });
     }
     const mode = { is_new: !store && !existing, no_key: noKey || existing === "append" };
-    const given = Object.entries({ key, ...mode, decimal, dates, encoding });
+    const reading = { key, header_line: Number(header), delimiter, decimal, dates, encoding };
+    const given = Object.entries({ ...mode, ...reading });
     return { base64: await base64Of(file), ...Object.fromEntries(given.filter(([, one]) => one)) };
   }
   const path = (values) => `${pathOf(store ?? values.store)}/import`;
-  const beside = (error) => about(error.status === 412 ? "store" : "file")(error);
+  function beside(error) {
+    error.message = withLabels(error.message);
+    about(error.status === 412 ? "store" : "file")(error);
+  }
   async function preview(values, { isRepeat }) {
     // The first attempt of a repeat may have made the table.
     const args = { ...(await argsOf(values)), ...(isRepeat && { is_new: false }) };
@@ -137,12 +156,21 @@ function ImportForm({ store, onClose }) {
     <${FileField} label="File" name="file" hint="CSV or JSON lines, of up to ${MAX_MIB} MiB."
       onFiles=${([one]) => setFile(one)} />
     <${Fold} class="details" head="Options">
-      <${TextField} label="Column with the ids" name="key" placeholder="id" />
-      <${CheckField} label="Give every row a new id" name="no_key" />
-      <${SelectField} label="Decimal mark" name="decimal" options=${DECIMALS} />
-      <${SelectField} label="Dates" name="dates" options=${DATES} />
-      <${TextField} label="Encoding" name="encoding" placeholder="utf-8" />
+      <${TextField} label=${OPTIONS["--key"]} name="key" placeholder="id" />
+      <${CheckField} label=${OPTIONS["--no-key"]} name="no_key" />
+      <${SelectField} label=${OPTIONS["--delimiter"]} name="delimiter" options=${DELIMITERS} />
+      <${TextField} label=${OPTIONS["--header-line"]} name="header" type="number" min="1" />
+      <${SelectField} label=${OPTIONS["--decimal"]} name="decimal" options=${DECIMALS} />
+      <${SelectField} label=${OPTIONS["--dates"]} name="dates" options=${DATES} />
+      <${TextField} label=${OPTIONS["--encoding"]} name="encoding" placeholder="utf-8" />
     <//>
+  <//>`;
+}
+
+function DropForm({ store, onClose }) {
+  return html`<${Confirm} title="Delete the table ${store}?" label="Delete" danger onClose=${onClose}
+    run=${(_values, { write }) => write("DELETE", pathOf(store))} onDone=${() => navigate(href("data"))}>
+    <p>All its rows are deleted. This cannot be undone.</p>
   <//>`;
 }
 
@@ -150,7 +178,9 @@ function ImportForm({ store, onClose }) {
 export function TableButtons({ store = null }) {
   const [open, setOpen] = useState(null);
   if (!useOperator()) return null;
-  return html`<button type="button" onClick=${() => setOpen({ View: ImportForm })}>
+  return html`${store &&
+    html`<${IconButton} icon="trash" label="Delete the table" onClick=${() => setOpen({ View: DropForm })} />`}
+    <button type="button" onClick=${() => setOpen({ View: ImportForm })}>
       <${Icon} name="upload" />Import
     </button>
     <button type="button" class=${store ? "" : "primary"} onClick=${() => setOpen({ View: ColumnsForm })}>

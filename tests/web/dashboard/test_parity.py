@@ -1,0 +1,102 @@
+"""A page can do what the command line can, and shows one figure or row for one fact."""
+
+import pytest
+
+from tests.end_to_end.harness import until
+from tests.web.dashboard import forms
+from tests.web.dashboard.form_companies import studio
+from tests.web.dashboard.test_work_pages import button, shows
+from tests.web.dashboard.work_company import read, write
+
+pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.certifies(3406)]
+
+
+@pytest.fixture(scope="module")
+def node():
+    with studio() as running:
+        yield running
+
+
+@pytest.fixture
+def tab(open_tab, node):
+    return open_tab(node)
+
+
+def test_a_page_is_moved_and_deleted(node, tab):
+    top, moved = (write(node, "page.new", space="eng", title=one)["id"] for one in ("Top", "Moved"))
+    main, dialog = tab.go(f"/pages/{moved}"), tab.page.get_by_role("dialog")
+    button(main, "Move").click()
+    dialog.get_by_role("button", name="Below:").click()
+    dialog.get_by_role("option", name="Top", exact=True).click()
+    tab.shot("move-page")
+    button(dialog, "Move").click()
+    until(lambda: [one["id"] for one in read(node, "page.show", page=moved)["above"]] == [top], 45)
+    button(main, "Move to the trash").click()
+    button(main, "Delete for good").click()
+    shows(dialog, "cannot be undone")
+    button(dialog, "Delete").click()
+    tab.page.wait_for_url("**/pages?space=eng")
+    assert read(node, "page.ls", trashed=True)["pages"] == []
+
+
+def test_a_table_is_deleted(node, tab):
+    route = forms.table(node)
+    button(tab.go(route), "Delete the table").click()
+    button(tab.page.get_by_role("dialog"), "Delete").click()
+    until(lambda: forms.last(route) not in forms.stores(node, route), 45)
+
+
+def test_errors_name_the_fields_of_their_form(node, tab):
+    dialog = tab.page.get_by_role("dialog")
+    button(tab.go("/schedules"), "Add").click()
+    for label, text in (("Name", "daily"), ("When (cron)", "often"), ("Task", "Report")):
+        dialog.get_by_label(label, exact=True).fill(text)
+    button(dialog, "Review").click()
+    assert "schedules[" not in dialog.locator(".field-note.bad").inner_text()
+    assert dialog.get_by_label("When (cron)").get_attribute("aria-invalid") == "true"
+    tab.shot("add-schedule")
+    button(dialog, "Close").click()
+
+    button(tab.go("/data"), "Import").click()
+    dialog.get_by_label("Name of the table").fill("days")
+    forms.a_file(dialog, "01/02/2027")
+    button(dialog, "Review").click()
+    shows(dialog.get_by_role("alert"), '"Dates" dmy')
+    tab.shot("import-error")
+
+
+def test_a_hit_shows_the_comment_that_matched(node, tab):
+    key = forms.last(forms.item(node))
+    write(node, "work.comment", key=key, text="The invoice names a zeppelin.")
+    until(lambda: read(node, "work.ls", text="zeppelin")["items"], 45)
+    assert tab.go("/work?text=zeppelin").locator("mark").inner_text() == "zeppelin"
+    tab.page.keyboard.press("/")
+    tab.page.keyboard.type("zeppelin")
+    shows(tab.page.get_by_role("dialog"), "The invoice names a zeppelin.")
+    tab.shot("search-passage")
+
+
+def test_a_file_of_a_new_item_is_among_its_artifacts(node, tab):
+    button(tab.go("/work"), "New item").click()
+    dialog = tab.page.get_by_role("dialog")
+    dialog.get_by_label("Title").fill("With a file")
+    forms.a_file(dialog, "x")
+    until(lambda: "a.csv" in dialog.get_by_label("Description").input_value(), 45)
+    button(dialog, "File it").click()
+    shows(tab.page.locator(".related"), "a.csv")
+
+
+def test_a_merged_edit_is_no_failure(node, tab):
+    page = write(node, "page.new", space="eng", title="Both", body="a\nb\nc")["id"]
+    main = tab.go(f"/pages/{page}?tab=edit")
+    main.get_by_label("Text", exact=True).fill("A\nb\nc")
+    version = read(node, "page.show", page=page)["version"]
+    write(node, "page.set", page=page, body="a\nb\nC", if_match=version)
+    button(main, "Save").click()
+    until(lambda: read(node, "page.show", page=page)["body"] == "A\nb\nC", 45)
+
+    def refusals():
+        (found,) = node.call("history.details", type="operator_acted")
+        return [one["row"] for one in found["rows"] if one["event"].get("refusal")]
+
+    assert [row["failed"] for row in until(refusals, 45) if "page.set" in row["summary"]] == [False]
