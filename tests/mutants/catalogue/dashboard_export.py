@@ -21,6 +21,6 @@ def a_csv_cell_is_only_quoted(patch: Patches) -> None:
     folder = tempfile.mkdtemp()
     atexit.register(shutil.rmtree, folder)
     copy = Path(shutil.copytree(static.ROOT, Path(folder) / "static"))
-    script = copy / "pages" / "parts" / "export.js"
+    script = copy / "pages" / "system" / "export.js"
     script.write_text(script.read_text().replace(""".replace(FORMULA, "'")""", ""))
     patch.set(static, "ROOT", copy)

@@ -273,7 +273,7 @@ def test_no_cell_of_a_csv_file_is_a_formula(browser):
     texts = ["=1+1", "+1", "-1", "@SUM(A1)", "\t=1", " =1", "\r=1", "a\n=1", "a;=1", 'a;"=1']
     texts += ['a",=1', "a\t+1", "\uff1d1", "\u200b=1", "\n\n=1", "plain, with a - dash"]
     rows = [{"summary": text, "conversation": text} for text in texts]
-    written = module(browser, "pages/parts/export.js", "(m, rows) => m.csv(rows)", rows)[1:]
+    written = module(browser, "pages/system/export.js", "(m, rows) => m.csv(rows)", rows)[1:]
     for delimiter in ",;\t":
         read = csv.reader(io.StringIO(written, newline=""), delimiter=delimiter)
         cells = [cell.lstrip(' \t\r\n"\u200b') for line in read for cell in line]
@@ -289,7 +289,7 @@ def test_spans_that_form_a_cycle_lose_no_step(browser):
 
     script = "(m, rows) => m.lines(m.treeOf(rows)).map(({step}) => step.key).sort()"
     rows = [event("a", "b"), event("b", "a"), event("c", "c"), event("d", "missing")]
-    assert module(browser, "pages/parts/steps.js", script, rows) == list("abcd")
+    assert module(browser, "pages/activity/steps.js", script, rows) == list("abcd")
 
 
 def test_a_bare_id_opens_what_it_names(open_tab, demo):

@@ -3,7 +3,7 @@
 import { epoch, get, session, useLoad } from "./api.js";
 import { store, useEffect } from "./lib.js";
 import { frames, useNews } from "./live.js";
-import { announce } from "./notifications.js";
+import { announce } from "./frame/notifications.js";
 import { nameOf } from "./roster.js";
 import { INBOX_KINDS } from "./routes.js";
 import { capital, word } from "./words.js";
@@ -39,7 +39,7 @@ export function isMine({ kind, people }) {
 
 /** A feature that is off, or that this session may not read, has no rows. */
 async function addedSection([kind, file], todo) {
-  const { title, icon, load, default: Row } = await import(`./pages/parts/${file}.js`);
+  const { title, icon, load, default: Row } = await import(`./pages/inbox/${file}.js`);
   const loaded = (await load?.().catch(() => null)) ?? [];
   return { title, icon, Row, rows: [...todo.filter((row) => row.kind === kind), ...loaded] };
 }

@@ -9,55 +9,55 @@
  *  @type {{ path: string, file: string, title?: string, icon?: string, under?: string,
  *    needs?: string[], role?: string, fleet?: boolean, css?: boolean }[]} */
 export const ROUTES = [
-  { path: "/", file: "inbox", title: "Inbox", icon: "inbox" },
-  { path: "/alarms", file: "alarms", under: "/" },
-  { path: "/approvals", file: "approvals", under: "/" },
-  { path: "/dead-letters", file: "dead-letters", under: "/" },
-  { path: "/chat", file: "chat", title: "Chat", icon: "message-circle" },
-  { path: "/work", file: "board", title: "Board", icon: "square-kanban", needs: ["tracker"] },
-  { path: "/work/:key", file: "item", under: "/work" },
+  { path: "/", file: "inbox/inbox", title: "Inbox", icon: "inbox" },
+  { path: "/alarms", file: "inbox/alarms", under: "/" },
+  { path: "/approvals", file: "inbox/approvals", under: "/" },
+  { path: "/dead-letters", file: "inbox/dead-letters", under: "/" },
+  { path: "/chat", file: "chat/chat", title: "Chat", icon: "message-circle" },
+  { path: "/work", file: "work/board", title: "Board", icon: "square-kanban", needs: ["tracker"] },
+  { path: "/work/:key", file: "work/item", under: "/work" },
 
-  { path: "/pages", file: "spaces", title: "Pages", icon: "file-text", needs: ["pages"] },
-  { path: "/pages/:id", file: "page", under: "/pages" },
-  { path: "/artifacts", file: "artifacts", title: "Artifacts", icon: "paperclip", under: "/pages",
+  { path: "/pages", file: "knowledge/spaces", title: "Pages", icon: "file-text", needs: ["pages"] },
+  { path: "/pages/:id", file: "knowledge/page", under: "/pages" },
+  { path: "/artifacts", file: "artifacts/artifacts", title: "Artifacts", icon: "paperclip", under: "/pages",
     needs: ["artifacts"] },
-  { path: "/artifacts/:id", file: "artifact", under: "/artifacts", css: true },
-  { path: "/data", file: "stores", title: "Data", icon: "table", under: "/pages",
+  { path: "/artifacts/:id", file: "artifacts/artifact", under: "/artifacts", css: true },
+  { path: "/data", file: "data/stores", title: "Data", icon: "table", under: "/pages",
     needs: ["artifact_data"] },
-  { path: "/data/:store", file: "store", under: "/data" },
+  { path: "/data/:store", file: "data/store", under: "/data" },
 
-  { path: "/team", file: "team", title: "Team", icon: "users", css: true },
-  { path: "/people", file: "people", title: "People", icon: "user", under: "/team",
+  { path: "/team", file: "team/team", title: "Team", icon: "users", css: true },
+  { path: "/people", file: "team/people", title: "People", icon: "user", under: "/team",
     needs: ["iam"] },
-  { path: "/learning", file: "learning", title: "Learning", icon: "graduation-cap", under: "/team",
+  { path: "/learning", file: "team/learning", title: "Learning", icon: "graduation-cap", under: "/team",
     role: "operator" },
-  { path: "/seats/:handle", file: "seat", under: "/team", css: true },
+  { path: "/seats/:handle", file: "team/seat", under: "/team", css: true },
 
-  { path: "/spend", file: "spend", title: "Spend", icon: "circle-dollar-sign" },
+  { path: "/spend", file: "team/spend", title: "Spend", icon: "circle-dollar-sign" },
 
-  { path: "/activity", file: "activity", title: "Activity", icon: "activity" },
-  { path: "/turns", file: "turns", title: "Turns", icon: "repeat", under: "/activity" },
-  { path: "/conversations", file: "conversations", title: "Conversations", icon: "list",
+  { path: "/activity", file: "activity/activity", title: "Activity", icon: "activity" },
+  { path: "/turns", file: "activity/turns", title: "Turns", icon: "repeat", under: "/activity" },
+  { path: "/conversations", file: "activity/conversations", title: "Conversations", icon: "list",
     under: "/activity" },
-  { path: "/turns/:id", file: "turn", under: "/activity" },
-  { path: "/traces/:id", file: "trace", under: "/activity" },
+  { path: "/turns/:id", file: "activity/turn", under: "/activity" },
+  { path: "/traces/:id", file: "activity/trace", under: "/activity" },
 
   ...[
-    { path: "/overview", file: "overview", title: "Overview", icon: "layout-dashboard" },
-    { path: "/asks", file: "asks", title: "Asks", icon: "circle-question-mark" },
-    { path: "/integrations", file: "integrations", title: "Integrations", icon: "link" },
-    { path: "/schedules", file: "schedules", title: "Schedules", icon: "clock" },
-    { path: "/events", file: "events", title: "Events", icon: "zap" },
-    { path: "/fleet", file: "fleet", title: "Fleet", icon: "server", fleet: true },
-    { path: "/replication", file: "replication", title: "Replication", icon: "network", fleet: true,
+    { path: "/overview", file: "system/overview", title: "Overview", icon: "layout-dashboard" },
+    { path: "/asks", file: "system/asks", title: "Asks", icon: "circle-question-mark" },
+    { path: "/integrations", file: "system/integrations", title: "Integrations", icon: "link" },
+    { path: "/schedules", file: "system/schedules", title: "Schedules", icon: "clock" },
+    { path: "/events", file: "system/events", title: "Events", icon: "zap" },
+    { path: "/fleet", file: "system/fleet", title: "Fleet", icon: "server", fleet: true },
+    { path: "/replication", file: "system/replication", title: "Replication", icon: "network", fleet: true,
       needs: ["iam", "tracker", "pages", "artifacts"] },
   ].map((page) => ({ ...page, under: "system" })),
-  { path: "/conversations/:id", file: "conversation", under: "/conversations" },
-  { path: "/events/:id", file: "events", under: "/events" },
+  { path: "/conversations/:id", file: "activity/conversation", under: "/conversations" },
+  { path: "/events/:id", file: "system/events", under: "/events" },
   { path: "/find", file: "find" },
 ];
 
-/** Further kinds of rows in the inbox: `kind: "FILE"`, in pages/parts/. The file exports `title`
+/** Further kinds of rows in the inbox: `kind: "FILE"`, in pages/inbox/. The file exports `title`
  *  and `icon` for its section, and by default a component of `{row}` that renders one `<li>`. The
  *  rows are those of /todo with that kind, and those that its optional `load()` returns.
  *  @type {Record<string, string>} */
@@ -65,7 +65,7 @@ export const INBOX_KINDS = {
   lesson: "lesson-row",
 };
 
-/** Files in pages/parts/ that add to an item's page. Each may export the hook `useEntries(item)`,
+/** Files in pages/work/ that add to an item's page. Each may export the hook `useEntries(item)`,
  *  which returns `[{at, view}]` for the thread (milliseconds, and an `<li>` with a key), and the
  *  component `Aside` of `{item}`, which stands below the item's fields. Its component `NewField`
  *  joins the form of a new item, and `newArgs(values)` makes arguments of that form's inputs.

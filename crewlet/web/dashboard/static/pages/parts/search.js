@@ -5,12 +5,12 @@ import { Avatar, Chooser, Dialog, Icon, marked } from "../../components.js";
 import { ITEM_KEY, domains } from "../../domains.js";
 import { inbox, isMine } from "../../inbox.js";
 import { html, useEffect, useState } from "../../lib.js";
-import { useEntries } from "../../menu.js";
+import { useEntries } from "../../frame/menu.js";
 import { nameOf, roster } from "../../roster.js";
 import { href, navigate } from "../../router.js";
 import { known, readRecent } from "../../titles.js";
-import { titleOf } from "./page-links.js";
-import { StateMark, itemPath } from "./work.js";
+import { titleOf } from "../knowledge/page-links.js";
+import { StateMark, itemPath } from "../work/work.js";
 
 const TYPING_MS = 150;
 const EACH = 6;

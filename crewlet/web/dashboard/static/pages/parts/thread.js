@@ -11,9 +11,9 @@ import { nameOf } from "../../roster.js";
 import { href } from "../../router.js";
 import { word } from "../../words.js";
 import { costOf } from "./bits.js";
-import { Fold, Request } from "./requests.js";
-import { Transcript, WorkLine } from "./transcript.js";
-import { toneOfTurn } from "./turns-table.js";
+import { Fold, Request } from "../inbox/requests.js";
+import { Transcript, WorkLine } from "../activity/transcript.js";
+import { toneOfTurn } from "../activity/turns-table.js";
 
 const EVERY_S = 4;
 const NEWS_MS = 300;

@@ -1,0 +1,143 @@
+// The approvals and questions that wait for a person. An operator answers them here.
+
+import { useGet, useOperator } from "../../api.js";
+import { ActButton, Badge, Card, Empty, Facts, Filters, Loaded, Page } from "../../components.js";
+import { Prose, SeatLink, Table, Time } from "../../components.js";
+import { Markdown } from "../../components/markdown.js";
+import { counted } from "../../format.js";
+import { html } from "../../lib.js";
+import { coverage } from "../../live.js";
+import { href } from "../../router.js";
+import { AutomergeField, automergeOf } from "../work/automerge.js";
+import { Chips, ConversationLink, IdLink } from "../parts/bits.js";
+import { MERGE, actionOf, publicationOf } from "../work/code.js";
+import { Publication, Words, indented } from "./requests.js";
+
+const EVERY_S = 5;
+const AT_ONCE = 10;
+
+/** All that is asked. It is never cut, because an approval releases exactly these arguments. */
+function Request({ run }) {
+  const asked = publicationOf(run);
+  if (asked) {
+    return html`<p>It wants to ${actionOf(asked)}.</p>
+      <${Publication} handle=${run.handle} id=${run.run_id} asked=${asked} />`;
+  }
+  if (run.kind !== "approval") return html`<div class="question"><${Markdown} text=${run.text} /></div>`;
+  return html`<pre class="json arguments">${indented(run.arguments)}</pre>`;
+}
+
+function Answers({ run }) {
+  if (!useOperator()) return html`<p class="muted">Only an operator can answer here.</p>`;
+  const about = { handle: run.handle, run_id: run.run_id };
+  const button = (label, text, props, children) =>
+    html`<${ActButton}
+      verb="run.answer"
+      args=${(values) => ({ ...about, text: text(values.words?.trim()), ...automergeOf(values) })}
+      label=${label}
+      done=${([row]) => `${run.handle}: ${row.note}`}
+      ...${props}
+      >${children}<//
+    >`;
+  const request = html`<${Request} run=${run} />`;
+  const yes = () => "yes";
+  const no = (words) => (words ? `no: ${words}` : "no");
+  const why = html`<${Words} label="Reason for the seat (optional)" />
+    ${run.tool === MERGE && html`<${AutomergeField} />`}`;
+  const answer = html`${request}<${Words} label="Your answer" required /><${AutomergeField} />`;
+  const held = counted(run.held_messages, "held message");
+  let buttons = [
+    button("Answer", (words) => words, { primary: true, confirm: `Answer ${run.handle}` }, answer),
+  ];
+  if (run.kind === "approval") {
+    const approve = { primary: true, confirm: `Let ${run.handle} call ${run.tool} once?` };
+    const refuse = { danger: true, confirm: `Refuse the call of ${run.tool}?` };
+    buttons = [button("Approve", yes, approve, request), button("Refuse", no, refuse, why)];
+  } else if (run.kind === "loop") {
+    const back = { primary: true, confirm: `Return ${held} to ${run.handle}?` };
+    const drop = { danger: true, confirm: `Drop ${held} for good?` };
+    buttons = [button("Continue", yes, back, request), button("Drop", no, drop, request)];
+  }
+  return html`<div class="actions">${buttons}</div>`;
+}
+
+function titleOf(run) {
+  if (run.kind === "approval") return `${run.handle} wants to call ${run.tool}`;
+  return run.kind === "loop" ? `${run.handle} may be in a loop` : `${run.handle} has a question`;
+}
+
+function Waiting({ row }) {
+  const path = ["/runs", ...[row.handle, row.run_id].map(encodeURIComponent)].join("/");
+  const shown = useGet(path);
+  const run = shown.data?.rows[0];
+  const facts = run && [
+    ["Seat", html`<${SeatLink} handle=${run.handle} />`],
+    ["Waits for", run.waits_for || "any sender"],
+    ["Asked", html`<${Time} at=${row.since} ago />`],
+    run.expires_at && ["Expires", html`<${Time} at=${run.expires_at} ago />`],
+    run.conversation && ["Conversation", html`<${ConversationLink} id=${run.conversation} />`],
+    run.turn_id && ["Turn", html`<${IdLink} to="turns" id=${run.turn_id} short />`],
+    run.not_notified && ["Not notified", html`<${Prose} text=${run.not_notified} />`],
+  ];
+  const id = html`<span class="mono muted">${row.run_id}</span>`;
+  return html`<${Card} class="waiting" title=${titleOf(run ?? row)} actions=${id}>
+    <${Loaded} of=${shown}>
+      ${() => html`<${Request} run=${run} /><${Facts} items=${facts} /><${Answers} run=${run} />`}
+    <//>
+  <//>`;
+}
+
+const TONES = new Map([
+  ["asking", "warn"],
+  ["completed", "good"],
+  ["failed", "bad"],
+]);
+
+const COLUMNS = [
+  { title: "Since", class: "time", minor: true, cell: (row) => html`<${Time} at=${row.since} />` },
+  { title: "Seat", width: "8rem", cell: (row) => html`<${SeatLink} handle=${row.handle} />` },
+  {
+    title: "State",
+    width: "7rem",
+    cell: (row) =>
+      row.state === "asking"
+        ? html`<a href=${href("approvals", { run: row.run_id })}>answer</a>`
+        : html`<${Badge} tone=${TONES.get(row.state) ?? "info"}>${row.state}<//>`,
+  },
+  { title: "Text", cell: (row) => html`<span title=${row.text}>${row.text}</span>` },
+  { title: "Run", width: "12rem", minor: true, class: "mono muted", cell: (row) => row.run_id },
+];
+
+function Runs({ rows }) {
+  const oldestFirst = rows.toSorted((a, b) => Date.parse(a.since) - Date.parse(b.since));
+  const waiting = oldestFirst.filter((row) => row.state === "asking");
+  const others = oldestFirst.filter((row) => row.state !== "asking").reverse();
+  const table = (title, some) =>
+    some.length > 0 &&
+    html`<${Card} title=${title}>
+      <${Table} label=${title} columns=${COLUMNS} rows=${some} windowed />
+    <//>`;
+  const card = (row) =>
+    html`<${Waiting} key="${row.handle} ${row.run_id} ${row.since}" row=${row} />`;
+  return html`${!waiting.length &&
+    html`<${Card}>
+      <${Empty} title="Nothing waits for a person">
+        Tool calls that need an approval and the questions of seats appear here.
+      <//>
+    <//>`}
+    ${waiting.slice(0, AT_ONCE).map(card)} ${table("Also waiting", waiting.slice(AT_ONCE))}
+    ${table("Answered, and other runs", others)}`;
+}
+
+export default function Approvals({ query }) {
+  const runs = useGet("/runs", { handle: query.seat }, { every: EVERY_S });
+  const wanted = (row) => !query.run || row.run_id === query.run;
+  return html`<${Page}
+    title="Approvals"
+    about="What waits for a person, the oldest first."
+    coverage=${coverage.use()}
+  >
+    ${(query.seat || query.run) && html`<${Filters}><${Chips} names=${["seat", "run"]} /><//>`}
+    <${Loaded} of=${runs}>${({ rows }) => html`<${Runs} rows=${rows.filter(wanted)} />`}<//>
+  <//>`;
+}

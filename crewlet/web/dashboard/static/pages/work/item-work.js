@@ -1,0 +1,149 @@
+// The work on an item: its branch, verdict and diff, and the buttons that decide on it.
+
+import { useGet, useOperator } from "../../api.js";
+import { Failure, Icon, Link, Name, Prose, Section } from "../../components.js";
+import { counted } from "../../format.js";
+import { isMine } from "../../inbox.js";
+import { html } from "../../lib.js";
+import { Changes, DiffAt, publicationOf } from "./code.js";
+import { Quotes, WordsSince } from "../inbox/merge-facts.js";
+import { AgentWords, Answers, Fold } from "../inbox/requests.js";
+import { ReviewButtons } from "./review.js";
+import { isOpen, isUnmerged, itemPath } from "./work.js";
+
+const REFRESH_S = 3;
+const TONES = { passed: "good", merged: "good", failed: "bad" };
+
+/** The item's branches. A viewer may not read code, and gets none. */
+export function useBranches(key, every = 0, query = {}) {
+  return useGet(useOperator() && key ? `${itemPath(key)}/branches` : null, query, { every });
+}
+
+/** The merges among `rows` whose very commit the page shows. */
+export function useWork(item, rows) {
+  const result = useBranches(item?.key, REFRESH_S);
+  const branches = result.data?.rows ?? [];
+  const isShown = (row) => branches.some((work) => isMergeOf(row, work));
+  return { result, branches, merges: rows.filter((row) => isMine(row) && isShown(row)) };
+}
+
+function isMergeOf(row, { seat, head }) {
+  const asked = publicationOf(row);
+  return row.handle === seat && asked?.commit === head && !asked.tree;
+}
+
+function Verdict({ work: { check, sent_back: back } }) {
+  if (!check) return html`<p class="muted">No check has judged this commit.</p>`;
+  const hasWarning = check.obstacle || check.doubt || check.skipped;
+  const tone = (!hasWarning && TONES[check.verdict]) || "warn";
+  const times = back === 1 ? "once" : `${back} times`;
+  return html`<div class="banner verdict ${tone}">
+    <${Icon} name=${tone === "good" ? "circle-check" : "circle-alert"} tone=${tone} />
+    <span><${Prose} text=${check.text} />${back > 0 && ` It failed its check ${times} before.`}</span>
+  </div>`;
+}
+
+/** The verdict on a part, for the page of its goal. */
+export function PartVerdict({ part }) {
+  const { data } = useBranches(part.state !== "todo" && part.key);
+  const check = data?.rows[0]?.check;
+  if (!check && !(data && part.state === "done")) return null;
+  const judged = check && !check.skipped ? check.verdict : "not checked";
+  const verdict = part.state === "done" && data.rows.some(isUnmerged) ? "not merged" : judged;
+  return html`<span class="status small ${TONES[verdict] ?? "warn"}">${verdict}</span>`;
+}
+
+export function PullRequest({ work: { pull_request: url, waits_for: wait, state } }) {
+  if (!url && state !== "submitted") return null;
+  const name = url ? `Pull request ${url.split("/").pop()}` : "The work";
+  return html`<p class="muted">
+    <${Link} url=${url}>${name}<//>${wait && html` waits for <${Prose} text=${wait} />`}
+  </p>`;
+}
+
+function Branch({ item, work, merge, hasDiff = true }) {
+  const { seat, branch, head, commits, commit_count: count, file_count: files, check } = work;
+  const commit = ({ id, subject }) =>
+    html`<li><code>${id.slice(0, 7)}</code> <bdi>${subject}</bdi></li>`;
+  return html`<div class="branch">
+    <p class="muted">
+      <${Name} handle=${seat} /> · <code>${branch}</code> · ${counted(files, "file")}
+    </p>
+    ${!isOpen(item.state) && isUnmerged(work) && !work.approved &&
+    html`<p class="banner warn">
+      <span>
+        <b>Not merged.</b> ${item.key} is closed, and its work stays on <code>${branch}</code>.
+        ${check?.verdict === "passed" && work.merges && " Reopen it to merge that work."}
+      </span>
+    </p>`}
+    ${(check || files > 0) && html`<${Verdict} work=${work} />`}
+    ${work.mergeable && item.assignee !== seat && work.state === "withdrawn" &&
+    html`<p class="muted">Merge gives the item back to <${Name} handle=${seat} />.</p>`}
+    <${Quotes} quotes=${check?.quotes} />
+    <${WordsSince} words=${work.words} />
+    ${work.reason && html`<p class="muted">Reason for the merge: ${work.reason}.</p>`}
+    ${work.mergeable &&
+    html`<${AgentWords} handle=${seat} id=${merge?.id} latest=${work.answer} />`}
+    <${PullRequest} work=${work} />
+    ${work.unpushed && html`<p class="banner warn">Not pushed: ${work.unpushed}.</p>`}
+    <div class="folds">
+      ${check?.output &&
+      html`<${Fold} class="details" head="Output of the check">
+        <pre class="json" tabindex="0">${check.output}</pre>
+      <//>`}
+      ${count > 0 &&
+      html`<${Fold} class="details" head=${counted(count, "commit")}>
+        <ul class="plain">
+          ${count > commits.length && html`<li class="muted">The latest ${commits.length}:</li>`}
+          ${commits.map(commit)}
+        </ul>
+      <//>`}
+    </div>
+    ${files > 0 && hasDiff &&
+    html`<${Changes} handle=${seat} of=${merge?.id ?? item.key} head=${head} />`}
+  </div>`;
+}
+
+/** What colleagues were asked for. The inbox decides on it, because the item does not merge it. */
+export function AskedWork({ item, work: { branches } }) {
+  const rows = useBranches(item.key, REFRESH_S, { asked: true }).data?.rows ?? [];
+  if (!rows.length) return null;
+  // The item's key names one diff for each seat.
+  const firstOf = ({ seat }) => [...branches, ...rows].find((one) => one.seat === seat && one.file_count);
+  const branch = (work) => html`<${Branch} key=${work.branch} item=${item} work=${work}
+    hasDiff=${firstOf(work) === work} />`;
+  return html`<div class="item-work">
+    <${Section} title="Asked of colleagues">
+      ${rows.some((work) => work.state === "waiting") &&
+      html`<p class="muted">The request to merge it is in the <a href="#/">inbox</a>.</p>`}
+      ${rows.map(branch)}
+    <//>
+  </div>`;
+}
+
+/** It is read when it is opened, and again when a part changes its state. */
+export function PartsWork({ item: { key, children } }) {
+  const isShown = useOperator() && children.some((part) => part.state !== "todo");
+  return isShown && html`<${Fold} class="details" head="Show the combined diff of its parts">
+    <${DiffAt} path="${itemPath(key)}/diff" version=${children.map((part) => part.state).join()} />
+  <//>`;
+}
+
+/** `busy`: a request waits or a turn runs, and either may still merge the work. */
+export function Work({ item, work: { result, branches, merges }, busy }) {
+  const isFree = !busy || branches.some((work) => work.approved);
+  const isReady = item.state === "review" || branches.some((work) => work.mergeable);
+  const decides = useOperator() && isReady && isFree && !result.loading;
+  if (!branches.length && !decides) return html`<${Failure} error=${result.error} />`;
+  const actions = merges.length
+    ? html`<${Answers} key=${merges[0].id} row=${merges[0]} />`
+    : decides && html`<${ReviewButtons} item=${item} branches=${branches} />`;
+  const branch = (work) => html`<${Branch} key=${work.seat} item=${item} work=${work}
+    merge=${merges.find((row) => isMergeOf(row, work))} />`;
+  return html`<div class="item-work">
+    <${Section} title=${branches.length ? "Changes" : "In review"} actions=${actions}>
+      ${actions && html`<p><span class="key">${item.key}</span> <b><bdi>${item.title}</bdi></b></p>`}
+      <${Failure} error=${result.error} retry=${result.reload} />${branches.map(branch)}
+    <//>
+  </div>`;
+}
