@@ -1,8 +1,12 @@
 """A page can do what the command line can, and shows one figure or row for one fact."""
 
+import re
+
 import pytest
 
+from tests.doubles import Failure
 from tests.end_to_end.harness import until
+from tests.features.landing.checks import shop
 from tests.web.dashboard import forms
 from tests.web.dashboard.form_companies import studio
 from tests.web.dashboard.test_work_pages import button, shows
@@ -61,7 +65,7 @@ def test_errors_name_the_fields_of_their_form(node, tab):
     dialog.get_by_label("Name of the table").fill("days")
     forms.a_file(dialog, "01/02/2027")
     button(dialog, "Review").click()
-    shows(dialog.get_by_role("alert"), '"Dates" dmy')
+    shows(dialog.get_by_role("alert"), 'give the option "Dates"')
     tab.shot("import-error")
 
 
@@ -100,3 +104,36 @@ def test_a_merged_edit_is_no_failure(node, tab):
         return [one["row"] for one in found["rows"] if one["event"].get("refusal")]
 
     assert [row["failed"] for row in until(refusals, 45) if "page.set" in row["summary"]] == [False]
+
+
+def test_a_request_that_the_model_refuses_is_one_row_with_a_retry(open_tab):
+    with shop.running({"dev": {"repo": "none"}}) as running:
+        refusals = [Failure(400, "the prompt is not allowed")] * 3
+        key = running.file("dev", *refusals, "It works now.")
+        tab = open_tab(running)
+        thread = tab.go(f"/work/{key}").get_by_role("list", name="Thread")
+        button(thread, "Retry").wait_for()
+        shows(thread, "3 tries")
+        assert thread.locator(".turn-entry").count() == 1
+        assert thread.inner_text().count("the prompt is not allowed") == 1
+        tab.shot("refused-request")
+        button(thread, "Retry").click()
+        shows(thread, "It works now.")
+
+
+def test_a_first_budget_leaves_the_days_spend_as_it_is(open_tab):
+    with shop.running({"dev": {"repo": "none"}}, price={"input": 3000, "output": 15}) as running:
+        running.after(running.file("dev", "Done."))
+        tab = open_tab(running)
+        card = tab.go("/team").locator(".member", has_text="Dev")
+        spent = card.get_by_text(re.compile(r"^\$[1-9][\d.]* today$")).inner_text()
+        dialog = tab.page.get_by_role("dialog")
+        tab.go("/seats/dev?edit=budget")
+        dialog.get_by_label("Per day").fill("900 USD")
+        for name in forms.APPLY:
+            button(dialog, name).click()
+        dialog.wait_for(state="detached")
+        tab.go("/team")
+        shows(card, "left today")
+        shows(card, spent)
+        tab.shot("team-budget")

@@ -46,8 +46,14 @@ const about = (field) => (error) => {
   throw error;
 };
 
-const withLabels = (text) =>
-  text.replace(/--[a-z-]+/g, (flag) => (flag in OPTIONS ? `"${OPTIONS[flag]}"` : flag));
+/** Turns "give --dates dmy or --dates mdy" into 'give the option "Dates"'. */
+function withLabels(text) {
+  return text
+    .replace(/(--[a-z]+) \S+ or \1 \S+/g, "$1")
+    .replace(/--key .+(?= takes ids)/, "--key")
+    .replaceAll("`--encoding ", "`")
+    .replace(/--[a-z-]+/g, (flag) => (flag in OPTIONS ? `the option "${OPTIONS[flag]}"` : flag));
+}
 
 function TableName() {
   return html`<${TextField} label="Name of the table" name="store" required maxlength="64"

@@ -6,15 +6,21 @@ import { read, readRows } from "../../domains.js";
 import { html, useState } from "../../lib.js";
 import { href, navigate } from "../../router.js";
 import { pagePath } from "./page-editor.js";
-import { titleOf } from "./page-links.js";
 
 const PAGES = 5000;
 const TOP = "top";
 
+/** The pages that are neither the page `id` nor below it. */
+function outside(id, pages) {
+  const parents = new Map(pages.map((one) => [one.id, one.parent]));
+  const isWithin = (other) => Boolean(other) && (other === id || isWithin(parents.get(other)));
+  return pages.filter((one) => !isWithin(one.id));
+}
+
 function MoveForm({ page: { id, space, title, above }, onClose }) {
   const pages = useLoad(space, () => readRows(read, "/pages", { space }, { field: "pages", count: PAGES }));
-  const others = (pages.data?.rows ?? []).filter((one) => one.id !== id);
-  const options = [[TOP, `The top of ${space}`], ...others.map((one) => [one.id, titleOf(one.page)])];
+  const others = outside(id, pages.data?.rows ?? []);
+  const options = [[TOP, `The top of ${space}`], ...others.map((one) => [one.id, one.title])];
   const run = ({ parent }, { write }) => write("PATCH", pagePath(id), { parent: parent === TOP ? null : parent });
   return html`<${Confirm} title="Move ${title}" draft="move ${id}" label="Move" run=${run}
     initial=${{ parent: above.at(-1)?.id ?? TOP }} onDone=${() => notify("Moved")} onClose=${onClose}>

@@ -58,7 +58,7 @@ function ItemCard({ item, activity, drag }) {
       <${Avatar} name=${item.assignee} size="sm" /><span class="unseen">${assignee}</span>
     </span>
     ${item.snippet &&
-    html`<p class="flag" dir="auto">${marked(item.snippet, route.get().query.text ?? "")}</p>`}
+    html`<p class="passage" dir="auto">${marked(item.snippet, route.get().query.text ?? "")}</p>`}
     <${Status} status=${statusOf(item, activity)} />
     ${isOpen(item.state) && item.waits_for.length > 0 &&
     html`<p class="flag bad">
