@@ -1,4 +1,7 @@
-"""Lets the node look at a turn's work before its answer counts, and send it back in that turn."""
+"""Calls a handler again in the same turn, until the node accepts its answer.
+
+A failed check, for example, goes back to the model as new input.
+"""
 
 from __future__ import annotations
 

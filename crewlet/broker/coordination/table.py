@@ -67,7 +67,7 @@ class Changed[T](Struct, frozen=True):
 
 
 class StoreTable[T]:
-    """Each method that takes a store raises StoreUnavailable if its result is unknown.
+    """One kind of row. A method raises StoreUnavailable if its result is unknown.
 
     `layout` is the form of the stored keys, such as `due.{handle}.{event}`. A method's `key` has
     only the variable tokens, with dots between them; the last may have dots itself. A `prefix` has

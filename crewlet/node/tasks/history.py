@@ -65,7 +65,10 @@ async def read_history(
     limit: int,
     before: str,
 ) -> HistoryPage:
-    """Raises NodeRefused for a wrong seat or argument, StoreUnavailable and a BrokerError."""
+    """Return the latest `limit` tasks before the cursor `before`, the oldest first.
+
+    Raises NodeRefused for a wrong seat or argument, StoreUnavailable and a BrokerError.
+    """
     check_history(conversation, limit, before)
     await tasks.check_seat(handle)
     key = CHAT + conversation.removeprefix(CHAT)

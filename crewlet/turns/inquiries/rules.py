@@ -106,13 +106,16 @@ def may_be_silent(inquiry: Inquiry, handled: Collection[str]) -> bool:
 
 
 def _words_that_stand(inquiry: Inquiry, handled: Collection[str]) -> str:
-    """Words from before a reply, such as "I have asked QA", are no answer once it is heard."""
+    """Return the answer so far, unless this turn hears a reply.
+
+    Words from before a reply, such as "I have asked QA", are no answer once it is heard.
+    """
     hears_reply = not inquiry.replies.intersection(inquiry.due).isdisjoint(handled)
     return "" if hears_reply else inquiry.words
 
 
 def with_callers(inquiry: Inquiry, callers: Collection[str], triggers: Collection[str]) -> Inquiry:
-    """A caller is due if it is among the turn's `triggers`, which return if the turn fails."""
+    """Add callers. One is due if it is among the `triggers`, which return if the turn fails."""
     if inquiry.result is not None:
         return inquiry
     new = [id for id in callers if id not in inquiry.callers]
@@ -133,7 +136,10 @@ def without_question(inquiry: Inquiry, question: Question) -> Inquiry:
 
 
 def after_turn(inquiry: Inquiry, end: TurnEnd) -> Inquiry:
-    """A turn that is stopped or given up ends the inquiry at once. A repeat changes nothing."""
+    """Take in a turn's result, and end the inquiry if no message is due any more.
+
+    A turn that is stopped or given up ends it at once. A repeat changes nothing.
+    """
     due = still_due(inquiry, end.messages)
     if due == inquiry.due:
         return inquiry
@@ -163,7 +169,10 @@ def _words_after(inquiry: Inquiry, end: TurnEnd) -> str:
 
 
 def _work_after(earlier: tuple[Work, ...], new: Work) -> tuple[Work, ...]:
-    """A line replaces those about its branch, but only a verdict replaces a failed check."""
+    """Add the line about a turn's work. It replaces earlier ones about the same branch.
+
+    Only a new verdict replaces a failed check.
+    """
     if not new.line or (earlier and new.line.startswith(NO_CHANGE)):
         return earlier
 

@@ -1,4 +1,8 @@
-"""The log of one seat's conversation: its journal, its memory and its record."""
+"""`ConversationLog` records what a seat was told, said and did in one conversation.
+
+Each message and tool call is stored before the turn goes on. So a turn that is run again continues
+from the log, later turns remember it, and people can read it.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""A pushed branch merged into the current base, in a checkout that no turn has had."""
+"""Runs `setup` and the check on a branch merged into the current base, in a fresh checkout.
+
+No turn has had that checkout, so only the agent's pushed commits can affect the result.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Checks a branch on its current base."""
+"""Gives the verdict on a branch, merged into its current base: passed, failed or unchanged."""
 
 from __future__ import annotations
 

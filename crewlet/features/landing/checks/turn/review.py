@@ -1,4 +1,8 @@
-"""The node's look at one answer: it gives the row the turn's claims, and checks the work."""
+"""Checks the work behind one answer of an agent, and returns what goes back to the agent.
+
+It stores what the turn has called finished, and has the branch checked. A failure, or a reminder to
+call new work finished, is new input for the same turn.
+"""
 
 from __future__ import annotations
 
