@@ -15,8 +15,8 @@ def test_a_false_claim_stands_beside_the_facts(open_tab):
         main = tab.go("/chat")
         main.get_by_label("Message").fill(running.task(shop.run("touch a; exit 3"), claim, claim))
         tab.page.keyboard.press("Enter")
-        main.get_by_text("not pushed: 1 changed file", exact=True).wait_for(timeout=120_000)
-        assert main.locator(".reason-text.bad").inner_text() == "not pushed: 1 changed file"
+        line = main.locator(".reason-text.bad").inner_text(timeout=120_000)
+        assert line == "not pushed: 1 changed file"
         main.get_by_role("button", name="Transcript").click()
         main.get_by_text("failed, exit code 3").wait_for()
         tab.shot("work-line")

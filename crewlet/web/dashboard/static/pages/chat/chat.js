@@ -61,14 +61,18 @@ function MakeTask({ seat, conversation, source, exchanges, answer }) {
   return html`<button type="button" class="link" onClick=${file}>Make this a task</button>`;
 }
 
-const textsOf = ({ answer, work, verdict }) => ({ answer, work, work_failed: verdict === "failed" });
+function textsOf({ answer, work, verdict }, recorded) {
+  return { answer, work, work_failed: verdict === "failed" || recorded?.work_failed };
+}
 
-/** `exchanges` are those that ended with this turn. Only a turn without one is read by itself,
- *  such as one that has asked a colleague. */
+/** `exchanges` are those that ended with this turn. A turn is read by itself, once, if it has none,
+ *  as after it has asked a colleague. So is one with a checkout: only its record says whether work
+ *  was left unpushed. */
 function ChatTurn({ turn, exchanges, retry, children }) {
   const answered = exchanges.findLast(({ answer }) => answer);
-  const reading = useTurnTexts(!answered && turn.outcome === "ack" ? turn : null);
-  const texts = answered ? textsOf(answered) : reading.data;
+  const needsRecord = turn.outcome === "ack" && (!answered || answered.work);
+  const reading = useTurnTexts(needsRecord ? turn : null);
+  const texts = answered ? textsOf(answered, reading.data) : reading.data;
   const answer = texts?.answer ?? "";
   const task = html`<${MakeTask} seat=${turn.seat} conversation=${turn.conversation}
     source=${turn.id} exchanges=${exchanges} answer=${answer} />`;
