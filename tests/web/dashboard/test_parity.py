@@ -4,15 +4,23 @@ import re
 
 import pytest
 
-from tests.doubles import Failure
+from tests.doubles import Failure, Vendor
 from tests.end_to_end.harness import until
 from tests.features.landing.checks import shop
-from tests.web.dashboard import forms
+from tests.web.dashboard import forms, site
 from tests.web.dashboard.form_companies import studio
 from tests.web.dashboard.test_work_pages import button, shows
 from tests.web.dashboard.work_company import read, write
 
 pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.certifies(3406)]
+
+ONE_AGENT = """
+name: Lumen
+project: LUM
+models: {{main: {{openai: m, base_url: "{url}/v1", context_tokens: 100000}}}}
+handler: {{agent: {{models: [main]}}}}
+roles: [{{name: Ada, kind: human}}, {{name: Dev}}]
+"""
 
 
 @pytest.fixture(scope="module")
@@ -107,16 +115,23 @@ def test_a_merged_edit_is_no_failure(node, tab):
 
 
 def test_a_request_that_the_model_refuses_is_one_row_with_a_retry(open_tab):
-    with shop.running({"dev": {"repo": "none"}}) as running:
-        refusals = [Failure(400, "the prompt is not allowed")] * 3
-        key = running.file("dev", *refusals, "It works now.")
+    refused = ["Forbidden words"]
+
+    def answer(asked):
+        is_refused = any(words in str(asked.messages) for words in refused)
+        return Failure(400, "the prompt is not allowed") if is_refused else "It works now."
+
+    vendor = Vendor(answer)
+    with vendor.serving(), site.running(ONE_AGENT.format(url=vendor.url)) as running:
+        key = write(running, "work.new", title="Forbidden words", assignee="dev")["key"]
         tab = open_tab(running)
         thread = tab.go(f"/work/{key}").get_by_role("list", name="Thread")
         button(thread, "Retry").wait_for()
         shows(thread, "3 tries")
+        tab.shot("refused-request")
         assert thread.locator(".turn-entry").count() == 1
         assert thread.inner_text().count("the prompt is not allowed") == 1
-        tab.shot("refused-request")
+        refused.clear()
         button(thread, "Retry").click()
         shows(thread, "It works now.")
 
@@ -134,6 +149,6 @@ def test_a_first_budget_leaves_the_days_spend_as_it_is(open_tab):
             button(dialog, name).click()
         dialog.wait_for(state="detached")
         tab.go("/team")
-        shows(card, "left today")
+        shows(card, "left of $900.00 today")
         shows(card, spent)
         tab.shot("team-budget")

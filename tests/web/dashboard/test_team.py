@@ -96,7 +96,7 @@ def test_a_founder_hires_edits_raises_a_budget_and_reverts(open_tab, company, ax
     looks(tab, "team-diff", axe)
     assert changed_lines() == []
     apply(tab)
-    shows(main.locator(".member", has_text="Researcher"), "of $2.00 left today")
+    shows(main.locator(".member", has_text="Researcher"), "$2.00 left of $2.00 today")
     hired = [
         "+          - name: Researcher",
         '+            goal: "Find out: why churn rose"',

@@ -25,18 +25,19 @@ export function toneOfTurn({ outcome, failed }) {
 }
 
 /** A held agent tries again and again, and so does one that fails for the same reason.
- *  Of such a series, newest first, only the latest is kept,
- *  and its `attempts` count the others. `series` is the id of the first. */
+ *  Of such a series, newest first, only the latest is kept, and its `attempts` count the others.
+ *  `series` is the id of the first. */
 export function withoutRetries(turns) {
   const last = new Map();
   return turns.flatMap((turn) => {
     const later = last.get(turn.seat);
     if (later && isRetryOf(turn, later)) {
-      later.attempts = (later.attempts ?? 1) + 1;
+      later.rows += 1;
+      later.attempts = Math.max(later.attempts ?? 1, later.rows); // a failed turn counts the earlier ones
       later.series = turn.id;
       return [];
     }
-    last.set(turn.seat, { ...turn, series: turn.id });
+    last.set(turn.seat, { ...turn, series: turn.id, rows: 1 });
     return [last.get(turn.seat)];
   });
 }

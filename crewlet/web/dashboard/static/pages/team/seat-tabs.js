@@ -17,13 +17,13 @@ const PERIODS = { day: "today", week: "this week", month: "this month" };
 
 export const pathOf = (handle, rest = "") => `/seats/${encodeURIComponent(handle)}${rest}`;
 
-/** A row of /budgets as "$3.80 of $5.00 left today". It does not show the budget's own sum, which
+/** A row of /budgets as "$3.80 left of $5.00 today". It does not show the budget's own sum, which
  *  counts from when the budget was set and so may differ from the day's spend. */
 export function leftOf({ spent, limit, unit, period }) {
   const left = Math.max(0, limit - spent);
-  const of = unit === "USD" ? `${money(left)} of ${money(limit)}`
-    : `${number(left)} of ${number(limit)} tokens`;
-  return `${of} left ${PERIODS[period] ?? period}`;
+  const of = unit === "USD" ? `${money(left)} left of ${money(limit)}`
+    : `${number(left)} left of ${number(limit)} tokens`;
+  return `${of} ${PERIODS[period] ?? period}`;
 }
 
 export function Items({ handle }) {
