@@ -17,16 +17,18 @@ from crewlet.events.ids import named_id
 from crewlet.node.tasks.timers import Timers
 from crewlet.node.timer_rows import TIMERS, Timer
 from crewlet.turns.contract.tool import Tool, ToolResult
-from crewlet.turns.ledger import Result, ledger_key
 
 try:
     from crewlet.agents.calls.session import agent_session
     from crewlet.agents.conversation.transcripts.sweeper import Sweeper
     from crewlet.framework.feature import Parts
+    from crewlet.turns.ledger.store import Result, ledger_key
 except ImportError:  # their paths in 0.9.1
     from crewlet.agents.session import agent_session
     from crewlet.agents.transcripts.sweeper import Sweeper
     from crewlet.features.feature import Parts
+
+    from crewlet.turns.ledger import Result, ledger_key
 
 COMPANY = "{name: Open, roles: [{name: desk}, {name: shelf}, {name: early}, {name: late}]}"
 
