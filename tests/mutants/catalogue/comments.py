@@ -33,7 +33,12 @@ def a_sentence_is_a_yes(patch: Patches) -> None:
 @TIER.fault(f"{WORDS}words_that_wait_in_the_mailbox_make_auto_ask", lines=(2554,))
 def the_mailbox_is_not_read(patch: Patches) -> None:
     """`auto` merges over a "Please wait" that has come during the turn."""
-    patch.set(chats, "_words_in", lambda event, row, company: [])
+
+    async def nothing(broker, mailbox, most, after=0):
+        for message in ():
+            yield message
+
+    patch.set(chats, "waiting_in", nothing)
 
 
 @TIER.fault("tests/stories/test_consent.py::test_a_colleagues_review_lifts_no_hold", lines=(1535,))

@@ -27,7 +27,7 @@ def insiders_are_trusted(patch: Patches) -> None:
 @TIER.fault(f"{PROPOSAL}[in_a_title]", lines=(374,))
 def titles_are_trusted(patch: Patches) -> None:
     """A person's comment vouches for the title that a stranger gave the issue."""
-    patch.set(exposure, "_CHATS", (*exposure._CHATS, "github"))
+    patch.set(exposure, "CHATS", {**exposure.CHATS, "github": exposure.CHATS["slack"]})
 
 
 @TIER.fault(

@@ -4,7 +4,6 @@ catch them."""
 
 from __future__ import annotations
 
-from datetime import timedelta
 from typing import Any
 
 from msgspec.structs import replace
@@ -15,12 +14,12 @@ from actors.machines.mailbox_order import Attempts, MailboxOrder, Removal
 from crewlet.broker.memory.mailbox import MemoryMailbox
 from crewlet.broker.memory.server import MemoryServer
 from crewlet.events.ids import named_id
-from crewlet.node import timer_rows
-from crewlet.node.tasks import expiry, owner, timers
+from crewlet.node.tasks import expiry, owner
 from crewlet.node.tasks.ending import TaskEnder
 from crewlet.node.tasks.owner import EXPIRED, OUTAGES, TaskOwner
 from crewlet.node.tasks.service import Tasks
 from crewlet.node.tasks.timers import Timers
+from crewlet.node.timer_rows import TimerRows
 from crewlet.turns.ledger.store import Result
 from crewlet.turns.settling.reflect_outbox import ReflectOutbox
 from tests.mutants.catalogue.cases import default, seeds
@@ -193,14 +192,13 @@ def only_the_scheduler_expires_a_task(patch: Patches) -> None:
 @TIER.fault(default("S32"), lines=(2182,))
 def a_timer_is_rounded_down(patch: Patches) -> None:
     """Times are kept in whole seconds, so a delayed task starts up to a second early."""
-    decoded = timer_rows.decoded
+    add_task = TimerRows.add_task
 
-    def rounded(entry: Any) -> Any:
-        timer = decoded(entry)
-        return timer and replace(timer, at=timer.at - timedelta(microseconds=timer.at.microsecond))
+    async def rounded(rows: TimerRows, handle: str, task: Any) -> Any:
+        at = task.timestamp.replace(microsecond=0)
+        return await add_task(rows, handle, replace(task, timestamp=at))
 
-    patch.set(timer_rows, "decoded", rounded)
-    patch.set(timers, "decoded", rounded)
+    patch.set(TimerRows, "add_task", rounded)
 
 
 @TIER.fault(default("L11"), lines=(2182,))
