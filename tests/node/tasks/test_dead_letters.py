@@ -5,7 +5,8 @@ import asyncio
 import pytest
 
 from actors.consumer.leased_mailbox import LeasedMailboxes
-from actors.delivery import Requeue
+from actors.delivery import Dead, Mailbox, Requeue
+from crewlet import topics
 from crewlet.errors import StoreUnavailable
 from crewlet.node.tasks import dead_letter_alarm as alarm
 from crewlet.node.tasks.dead_letter_alarm import DeadLetterAlarm
@@ -207,6 +208,22 @@ def test_a_task_that_fails_while_a_page_is_read_is_on_it(monkeypatch):
         await fleet.tried("a")
         monkeypatch.setattr(TaskList, "_dead", then_fail)
         assert await ids(fleet) == "a"
+
+    play(test, ids=("n1",))
+
+
+@pytest.mark.certifies(3152)
+def test_a_dead_letter_of_another_group_on_the_seats_topic_hides_no_failed_task():
+    async def test(fleet):
+        broker, audit = fleet.far.broker, Mailbox(topics.inbox("dev"), "audit")
+        await broker.ensure(audit)
+        reader = await broker.attach(audit, 0)
+        for id, text in [("a", "fail for good"), ("o", "fine"), ("b", "fail for good")]:
+            await fleet.far.send("dev", text, id=id)
+            await asyncio.sleep(1)
+            (copy,) = await broker.fetch(reader, 1, 1)
+            await broker.settle([(copy, Dead("the audit broke"))])
+        assert await ids(fleet, "failed") == "ab"
 
     play(test, ids=("n1",))
 
