@@ -1,4 +1,7 @@
-"""Chooses the port of a gateway, and lists the node's ports for a sandbox that shares loopback."""
+"""Chooses the port of a gateway, and lists the node's ports for a sandbox that shares loopback.
+
+The gateway is the way out of a turn's sandbox.
+"""
 
 from __future__ import annotations
 

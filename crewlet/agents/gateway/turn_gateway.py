@@ -1,4 +1,7 @@
-"""Opens the gateway of a job, with the routes that its seat's `workspace` asks for."""
+"""Opens the gateway of a job, with the routes that its seat's `workspace` asks for.
+
+The gateway is the way out of a sandbox, and a job is a turn or a check.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Decides which tools a turn lacks because of an outsider, and words that. No I/O."""
+"""Decides which tools a turn lacks because of an outsider, and words that. No I/O.
+
+An outsider is a sender from outside the company. Their turn gets only the tools that the company
+file opens to them.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Pulls from the durable consumer of a shared mailbox."""
+"""Pulls from the durable consumer of a shared mailbox.
+
+A shared mailbox is one that several consumers may read, so JetStream keeps its state.
+"""
 
 from __future__ import annotations
 

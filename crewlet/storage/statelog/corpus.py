@@ -1,4 +1,8 @@
-"""What a domain tells the search index, and what a search returns."""
+"""What a domain tells the search index, and what a search returns.
+
+A domain is one kind of data on a state log, such as the tracker. Each data node applies the log's
+records to its own SQLite copy.
+"""
 
 from __future__ import annotations
 

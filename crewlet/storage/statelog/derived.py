@@ -1,5 +1,7 @@
 """Derived logs: one record for each subject, computed from other data, and copies in memory.
 
+Usage and the vectors of the search are kept this way. A lost record can be computed again.
+
 Such a log has no ledger, trim or adoption. A copy reads it again whenever it may have missed
 something, so a log that was restored or deleted needs no operator.
 """

@@ -1,4 +1,7 @@
-"""Answers other nodes' reads and writes from this node's own copies. It never forwards one."""
+"""Answers other nodes' reads and writes from this node's own copies. It never forwards one.
+
+A node without data, or with a broken copy of a state log, asks such a *holder*.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""The records of the state log itself. They exist on every log and never reach a domain."""
+"""The records of the state log itself. They exist on every log and never reach a domain.
+
+They are repairs: an eviction of a node, a new generation after a lost history, and a void that
+cancels the earlier attempts of one write.
+"""
 
 from __future__ import annotations
 

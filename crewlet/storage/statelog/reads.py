@@ -1,4 +1,8 @@
-"""Decides whether a copy may answer a read, and what the read must wait for."""
+"""Decides whether a copy may answer a read, and what the read must wait for.
+
+A copy is one node's SQLite database of a state log. It may lag behind the log, and a read says how
+fresh it must be.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""The tables that the state log keeps beside a domain's, and the lookups on them."""
+"""The tables that the state log keeps beside a domain's, and the lookups on them.
+
+A domain is one kind of data on a state log, such as the tracker. Each data node applies the log's
+records to its own SQLite copy.
+"""
 
 from __future__ import annotations
 

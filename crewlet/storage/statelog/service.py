@@ -1,4 +1,8 @@
-"""Runs a node's replica of each domain in use, and sends reads and writes to it."""
+"""Runs a node's replica of each domain in use, and sends reads and writes to it.
+
+A domain is one kind of data on a state log, such as the tracker. Each data node applies the log's
+records to its own SQLite copy.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""The state of a node's copy of one domain, as readiness, alarms and metrics need it. No I/O."""
+"""The state of a node's copy of one domain, as readiness, alarms and metrics need it. No I/O.
+
+A domain is one kind of data on a state log, such as the tracker. Each data node applies the log's
+records to its own SQLite copy.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""The reads of stores."""
+"""The reads of stores.
+
+A store is a small table that agents and people share.
+"""
 
 from __future__ import annotations
 

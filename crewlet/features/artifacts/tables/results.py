@@ -1,4 +1,7 @@
-"""What the reads of stores return."""
+"""What the reads of stores return.
+
+A store is a small table that agents and people share.
+"""
 
 from __future__ import annotations
 

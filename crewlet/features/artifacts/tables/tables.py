@@ -1,4 +1,8 @@
-"""The tables of stores, and their rows as structs. Times are microseconds."""
+"""The tables of stores, and their rows as structs. Times are microseconds.
+
+A store is a small table that agents and people share. These are the SQLite tables that hold all
+stores.
+"""
 
 from __future__ import annotations
 

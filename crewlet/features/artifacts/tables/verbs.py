@@ -1,4 +1,7 @@
-"""The verbs, REST routes and tools of stores."""
+"""The verbs, REST routes and tools of stores.
+
+A store is a small table that agents and people share.
+"""
 
 from __future__ import annotations
 

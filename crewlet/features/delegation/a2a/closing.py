@@ -1,5 +1,7 @@
 """Closes a channel: delivers the reply, updates the record and publishes the closing event.
 
+A channel is one question from a seat to a colleague, with its answer.
+
 Each step is idempotent, so any node can continue after an interruption.
 """
 

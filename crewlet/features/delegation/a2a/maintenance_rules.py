@@ -1,4 +1,8 @@
-"""Pure rules that decide what a sweep does with a channel."""
+"""Pure rules that decide what a sweep does with a channel.
+
+A channel is one question from a seat to a colleague, with its answer. The periodic sweep finishes,
+expires or deletes it.
+"""
 
 from __future__ import annotations
 

@@ -1,5 +1,7 @@
 """Reads and conditionally writes channel records in the coordination store.
 
+A channel is one question from a seat to a colleague, with its answer.
+
 ReplyRefused or a lost race means that nothing changed. StoreUnavailable means unknown.
 """
 

@@ -1,4 +1,7 @@
-"""Reports a seat's open proposals to `notify`, once a day."""
+"""Reports a seat's open proposals to `notify`, once a day.
+
+A proposal is a lesson that waits for a person to accept it.
+"""
 
 from __future__ import annotations
 

@@ -1,5 +1,7 @@
 """Decides what an open item waits for, and whether to chase it. No I/O.
 
+To chase an item is to comment on it, because nothing else is going to move it.
+
 Recovery that repeats costs more than the stall. So an item is chased once and then goes to a
 person, and its state is never changed.
 """

@@ -1,4 +1,7 @@
-"""The tables of people and of the trail, and the questions that read them."""
+"""The tables of people and of the trail, and the questions that read them.
+
+The trail is the history of changes to people and their roles.
+"""
 
 from __future__ import annotations
 

@@ -1,5 +1,7 @@
 """Computes which fires are due and which were missed between two times. It reads no clock.
 
+A fire is one due time of a schedule.
+
 Ticks, restarts and sleeping machines are all the same case. Between the last check and now, an
 entry fires at most once, for its newest instant, however late. Earlier instants are reported as
 missed.

@@ -1,5 +1,7 @@
 """The scheduler singleton: every 10 s it claims due fires and publishes their tasks.
 
+A fire is one due time of a schedule. A singleton runs on one node of the fleet at a time.
+
 Each check starts where the last fully successful one ended, on whichever node. So no fire is lost,
 and claims prevent duplicates (docs/internals/adr/0015).
 """

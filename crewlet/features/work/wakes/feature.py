@@ -1,4 +1,7 @@
-"""What wakes add to a node: changes on the state logs reach seats and people."""
+"""What wakes add to a node: changes on the state logs reach seats and people.
+
+A wake is the notification of a seat about a change of an item or a page.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Follows one log and commits its records to the copy, through errors of broker and disk."""
+"""Follows one log and commits its records to the copy, through errors of broker and disk.
+
+The copy is this node's SQLite database of that state log.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Answers questions from one copy at the level that they ask for, or refuses them."""
+"""Answers questions from one copy at the level that they ask for, or refuses them.
+
+The level says how fresh the copy must be. It is one node's SQLite database of a state log, and may
+lag behind.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""`Replica`: one node's copy of one domain, with its reads and writes."""
+"""`Replica`: one node's copy of one domain, with its reads and writes.
+
+A domain is one kind of data on a state log, such as the tracker. Each data node applies the log's
+records to its own SQLite copy.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Keeps one domain's replica running. Its failures never reach the node or another domain."""
+"""Keeps one domain's replica running. Its failures never reach the node or another domain.
+
+A domain is one kind of data on a state log, such as the tracker. Each data node applies the log's
+records to its own SQLite copy.
+"""
 
 from __future__ import annotations
 

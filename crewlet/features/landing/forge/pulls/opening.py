@@ -1,5 +1,8 @@
 """Gives a landing exactly one open pull request.
 
+A landing is the stored state of an agent's branch on its way to a merge, and a forge is GitHub or
+Gitea.
+
 A forge may accept two requests at once, or one that its sender has given up on. So each try is
 stored first, the next waits and searches, and a twin that still appears is closed.
 """
