@@ -92,7 +92,9 @@ class Claims(StateGate):
             return
         keeper = keepers.of(handle, fence_of(turn))
         item = await read_item(self._host.state_logs, key, stale=True)
-        move = Move(key, handle, self._host.clock.now(), step_of((await agent_session(turn)).log))
+        move = Move(
+            key, handle, self._host.clock.now(), turn_key_of((await agent_session(turn)).log)
+        )
         for row in await keeper.store.of_item(item.id) if item else []:
             may_go_on = row.is_open or row.pull is not None  # a closed one can be reopened
             if row.seat == handle and may_go_on and row.is_stopped_by(key):
@@ -133,8 +135,8 @@ class Claims(StateGate):
         ) + (WITHOUT_CHANGE if may_wait else "")
 
 
-def step_of(log: ConversationLog) -> str:
-    """Return a name of the running turn that is equal in all its attempts."""
+def turn_key_of(log: ConversationLog) -> str:
+    """Return a key of the running turn, equal in all its attempts. Rows store it as `step`."""
     return f"{log.id}:{log.start}"
 
 

@@ -37,7 +37,7 @@ from crewlet.features.landing.checks.merge import Merger
 from crewlet.features.landing.checks.people.colleagues import checkouts_of_task, missed
 from crewlet.features.landing.checks.people.holds import Holds
 from crewlet.features.landing.checks.repositories import is_same_repo
-from crewlet.features.landing.checks.turn.claims import can_mend, step_of
+from crewlet.features.landing.checks.turn.claims import can_mend, turn_key_of
 from crewlet.features.landing.checks.turn.reading import began, heard_by, item_for
 from crewlet.features.work.tracker.lookup import item_of
 from crewlet.turns.context import confirm, node_context
@@ -62,8 +62,8 @@ class AnswerReview:
         self._turn = turn
         self._log = log
         self._note = CheckNote.of(log)
-        self._step = step_of(log)
-        self._is_rerun = row.source.step == self._step
+        self._turn_key = turn_key_of(log)
+        self._is_rerun = row.source.step == self._turn_key
         self._can_mend = can_mend(self._host.company(), turn.seat.handle)
         self._merger = Merger(
             keeper,
@@ -148,7 +148,7 @@ class AnswerReview:
         source = Source(
             origin=origin_of_request(turn, company, self._host.node_id, self._keeper.fence),
             conversation=conversation_of(turn),
-            step=self._step,
+            step=self._turn_key,
             began=began(log),
             is_trusted=log.state.insiders,
             posts=posts_answer(company, turn),
