@@ -43,11 +43,12 @@ Read: TypeAlias = Callable[[str], AsyncGenerator[str]]
 
 UNREAD: Final = r"""
 import asyncio, json, sys, time
-import httpx2
 from crewlet import Node
 from crewlet.agents.models.scripted import ScriptedModel, standing_in
 from crewlet.broker.memory import MemoryBroker
 from crewlet.company import parse_company
+
+http = sys.modules.get("httpx2") or sys.modules["httpx"]  # release 0.10.0 uses httpx
 
 CHUNKS = 500
 EVENT = f"data: {json.dumps({'choices': [{'delta': {'content': ' word'}}]})}\n\n".encode()
@@ -60,7 +61,7 @@ async def answer():
 
 async def main(turns):
     model = ScriptedModel()
-    model.transport = httpx2.MockTransport(lambda request: httpx2.Response(200, content=answer()))
+    model.transport = http.MockTransport(lambda request: http.Response(200, content=answer()))
     company = parse_company("{name: Bench, roles: [{name: dev, handler: {openai: {model: m}}}]}")
     with standing_in(model):
         async with Node(company, broker=MemoryBroker().client("n"), web=False, admin=False) as node:

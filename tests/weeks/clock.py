@@ -10,16 +10,19 @@ from datetime import UTC, datetime, timedelta
 
 from crewlet.broker.jetstream import receipts, stream_reader
 from crewlet.broker.jetstream.batch_write import TTL
-from crewlet.broker.jetstream.seats import stream as seat_stream
 from crewlet.broker.jetstream.streams import SECOND, Topology
-from crewlet.broker.jetstream.wire import api
-from crewlet.broker.jetstream.wire.connection import NatsConnection
 from crewlet.node.tasks import owner
 
 try:
+    from crewlet.broker.jetstream.seats import stream as seat_stream
+    from crewlet.broker.jetstream.wire import api
+    from crewlet.broker.jetstream.wire.connection import NatsConnection
     from crewlet.features.work.schedule import scheduler
-except ImportError:  # its path in the releases, on which tests/upgrade runs this file
+except ImportError:  # their paths in the releases, on which tests/upgrade runs this file
+    from crewlet.broker.jetstream.connection import NatsConnection
     from crewlet.features.schedule import scheduler
+
+    from crewlet.broker.jetstream import api, seat_stream
 
 FACTOR = 21_600
 """A day lasts four seconds. The server counts a TTL in whole seconds, so its shortest is 6 h."""

@@ -1,7 +1,7 @@
 """What memory costs in the company of `init`: `python -m tests.agents.conversation.costs [ROW...]`.
 
 It counts the bytes of requests and of log rows, so the machine's load does not matter. To measure
-a release, run this file with that release's folder as PYTHONPATH.
+a release, run its own copy of this file, in a checkout of it.
 """
 
 import contextlib

@@ -39,7 +39,7 @@ async def _no_barrier(self):
 Appender.barrier = _no_barrier
 """,
     "no-ledger": """
-from crewlet.storage.statelog import replica
+from crewlet.storage.statelog.copy import replica
 
 async def _write(self, command, args, *, by, real=replica.Replica.write, **_):
     return await real(self, command, args, by=by)
