@@ -24,7 +24,7 @@ from crewlet.broker.jetstream.batch_write import TTL
 from crewlet.broker.jetstream.wire.connection import NatsConnection
 from crewlet.broker.settings import StreamSettings
 from crewlet.broker.upgrade import Step
-from crewlet.broker.upgrade.claim import FLEET, MIGRATION
+from crewlet.broker.upgrade.claim import FLEET, MIGRATION, Row
 from crewlet.broker.upgrade.migration import Migration
 from crewlet.node.upgrade import STEPS
 from tests.end_to_end.commands import crewlet
@@ -127,7 +127,7 @@ async def contents(broker):
             if names.is_marker(one.headers) or (one.subject.startswith("$KV") and not one.body):
                 del found[one.subject]
     # A node that dies after the last step leaves its name there.
-    found[ROW] = (await MIGRATION.get(broker.store)).done
+    found[ROW] = (await MIGRATION.get(broker.store) or Row()).done
     return found
 
 
