@@ -56,6 +56,8 @@ class ConversationPlace(Struct, frozen=True):
     conversation: str
     since: datetime
     messages: tuple[tuple[str, datetime], ...] = ()
+    is_origin: bool = False
+    """A turn of it has filed or asked. Unless it is a task, that has given it a row of marks."""
 
     @property
     def name(self) -> str:
@@ -116,7 +118,7 @@ class Places:
         if kind == TRACKER:
             await self._follow_item(key, relation, seen, filed)
             return
-        place = self._add_conversation(origin)
+        place = self._add_conversation(origin, relation)
         if place.name in seen:
             return
         seen.add(place.name)
@@ -183,10 +185,12 @@ class Places:
         relation = min(known.relation, place.relation, key=_NEAREST_FIRST.index)
         self.items[place.name] = ItemPlace(place.item, relation, min(known.task, place.task))
 
-    def _add_conversation(self, origin: Origin) -> ConversationPlace:
+    def _add_conversation(self, origin: Origin, relation: Relation) -> ConversationPlace:
         place = ConversationPlace(origin.seat, origin.conversation, origin.since)
         known = self.conversations.get(place.name, place)
         messages = (*known.messages, *((id, origin.at) for id in origin.messages))
-        place = replace(place, since=min(known.since, place.since), messages=messages)
+        is_origin = known.is_origin or relation == "origin"
+        since = min(known.since, place.since)
+        place = replace(place, since=since, messages=messages, is_origin=is_origin)
         self.conversations[place.name] = place
         return place

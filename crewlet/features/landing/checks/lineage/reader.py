@@ -194,7 +194,8 @@ class LineageReader:
         where = f"in {'a task' if is_task else place.conversation} of {place.seat}"
         waiting = [] if is_task else await self._waiting_in(place, where, is_own=is_own)
         key = conversation_key(place.seat, place.conversation)
-        stored = await self._marks(IN_CONVERSATIONS, key, where)
+        has_row = place.is_origin and not is_task
+        stored = await self._marks(IN_CONVERSATIONS, key, where, must_exist=has_row)
         if stored.cut_at is not None and stored.cut_at > place.since:
             self._cut(f"all words {where}")
         marks = list(stored.marks)
@@ -254,12 +255,16 @@ class LineageReader:
 
     # -- both ---------------------------------------------------------------------------
 
-    async def _marks(self, table: StoreTable[Marks], key: str, where: str) -> Marks:
-        try:
-            return await table.get(self._host.store, key) or Marks()
-        except UnreadableRow:
-            self._cut(f"the stored record of what people did {where}")
-            return Marks()
+    async def _marks(
+        self, table: StoreTable[Marks], key: str, where: str, *, must_exist: bool = False
+    ) -> Marks:
+        """A damaged or lost row may have had an objection, so a person then decides."""
+        with suppress(UnreadableRow):
+            found = await table.get(self._host.store, key)
+            if found is not None or not must_exist:
+                return found or Marks()
+        self._cut(f"the stored record of what people did {where}")
+        return Marks()
 
     async def _may_give(self, mark: Mark) -> bool:
         giver = mark.giver
