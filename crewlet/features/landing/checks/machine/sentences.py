@@ -121,7 +121,7 @@ def words_stand(words: Sequence[Words]) -> str:
     text = f"{place}, {last.by} {REFUSED if last.is_no else DISCUSSED}"
     if others := [*dict.fromkeys(one.by for one in words if one.by != last.by)]:
         text += f" Earlier words are from {listed(others)}."
-    if last.goal:
+    if last.goal and all(one.goal == last.goal for one in words):  # it ends no others
         text += f" An approver's comment `{APPROVE}` on {last.goal} ends that for all its parts."
     return text
 
