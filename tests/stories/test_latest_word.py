@@ -234,4 +234,5 @@ def test_an_edit_of_a_comment_is_a_later_word(forge, is_polled):
         forge.status(head, "success")
         assert is_asked(team, key, pull)
         assert "Do not merge" in team.requests[key][-1]
-        assert str(team.comments(key)).count("Do not merge") == 1
+        copies = [one for one in team.comments(key) if "approval-" not in one]  # a request quotes
+        assert str(copies).count("Do not merge") == 1

@@ -40,10 +40,11 @@ def why_asked(shop, key):
     return shop.waiting(key)[0]["check"]
 
 
-def reopen(shop, key, *steps):
+def reopen(shop, key, *steps, **more):
+    """A person's move is words, so `auto` then asks in any case unless `more` sets automerge."""
     turns = len(shop.events(key, "agent_turn_completed"))
     shop.plans[key] = list(steps)
-    shop.write("work.set", key=key, state="doing")
+    shop.write("work.set", key=key, state="doing", **more)
     return shop.after(key, turns + 1)
 
 
@@ -78,7 +79,7 @@ def test_only_a_resolution_that_keeps_the_other_lines_lands(shop, side, state):
 @pytest.mark.certifies(1340)
 def test_a_reopened_item_may_take_back_its_own_merge(shop):
     shop.after(key := shop.file("dev", *work(A)))
-    assert reopen(shop, key, *work("rm a.txt"))["state"] == "done"
+    assert reopen(shop, key, *work("rm a.txt"), automerge=True)["state"] == "done"
     assert not shop.has("dev", "a.txt")
 
 
@@ -88,7 +89,7 @@ def test_a_pull_request_that_undoes_a_commit_asks(forge):  # noqa: F811
         key, _ = team.hand_over(run(f"{A}; git add .; git commit -qm Own"), "Begun.")
         team.after(key)
         team.merge_other("echo terms > TERMS.md")
-        reopen(team, key, *work("git reset --soft origin/main"))
+        reopen(team, key, *work("git reset --soft origin/main"), automerge=True)
         assert "in TERMS.md" in why_asked(team, key)
 
 
@@ -158,7 +159,7 @@ def test_an_item_that_is_filed_for_a_strangers_issue_asks(forge, author, asks): 
     with working(forge, work_tools="all") as team:
         key, _ = team.hand_over(call("work_create", title="More", assignee="me"), author=author)
         team.after(key)
-        reopen(team, "ENG-2", *work(A))
+        reopen(team, "ENG-2", *work(A), automerge=True)
         team.ci("ENG-2")
         team.wait(lambda: team.waiting("ENG-2") or team.on_main("a.txt"))
         assert bool(team.waiting("ENG-2")) is asks
@@ -169,8 +170,8 @@ def test_the_strangers_mark_passes_on_in_a_turn_that_you_woke(forge):  # noqa: F
     more = call("work_create", title="More", assignee="me")
     with working(forge, work_tools="all") as team:
         team.after(team.hand_over(more, author="triage")[0])
-        reopen(team, "ENG-2", more)
-        reopen(team, "ENG-3", *work(A))
+        reopen(team, "ENG-2", more, automerge=True)
+        reopen(team, "ENG-3", *work(A), automerge=True)
         team.ci("ENG-3")
         team.wait(lambda: team.waiting("ENG-3") or team.on_main("a.txt"))
         assert team.waiting("ENG-3")

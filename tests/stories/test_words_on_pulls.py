@@ -126,11 +126,11 @@ def test_a_refusal_in_a_comment_counts_while_ci_runs_and_no_review_ends_it(forge
 @pytest.mark.certifies(2555)
 def test_a_yes_on_the_goal_frees_a_pull_request(forge):
     with working(forge) as team:
-        key, _, pull, head = opened(team)
         goal = team.file("ada")
-        team.write("work.set", key=key, parent=goal)
+        key = team.file("dev", *work("echo a > a.txt"), parent=goal)
+        pull = team.pull(key)
         team.write("work.comment", key=goal, text="Round the prices")
-        forge.status(head, "success")
+        team.ci(key)
         assert is_asked(team, key, pull)
 
         ada_says(team, goal, YES)

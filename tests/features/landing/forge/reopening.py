@@ -4,6 +4,7 @@ import threading
 
 import httpx2
 
+from crewlet.features.landing.checks.machine.sentences import DISCUSSED
 from tests.features.landing.checks.shop import PUSH, call, claim, run, work
 
 SETTINGS = "printf 'timeout=5\\n\\n\\n\\nretries=1\\n\\n\\n\\nlevel=info\\n' > app.txt"
@@ -52,12 +53,15 @@ def reopen(team, key, issue, *steps):
 
 
 def correct(team, key, issue, script):
-    """Reopen the issue, and see the agent's correction merged without a person."""
+    """Reopen the issue, and merge the agent's correction. Only the reopening makes `auto` ask."""
     reopen(team, key, issue, *work(script))
     assert team.work(key)["state"] == "submitted"
     assert "lost" not in team.work(key)["check"]["text"]
     team.ci(key)
-    assert team.wait(lambda: team.waiting(key) or team.work(key)["state"] == "merged") is True
+    (request,) = team.wait(lambda: team.waiting(key))
+    assert DISCUSSED in request["check"] and request["check"].count("a person decides") == 1
+    team.say(key, "yes")
+    team.landing(key, "merged")
 
 
 def takes_back_a_part(team, key, issue):
