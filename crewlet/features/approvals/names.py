@@ -1,6 +1,7 @@
-"""Finds the names by which a comment addresses an agent or the node, and no person. No I/O.
+"""Finds the names in a comment that address an agent or the node, and not a person. No I/O.
 
-A command may mention these names and still count. One that mentions a person may be meant for them.
+`@dev crewlet approve` is a command if `dev` is the agent. `@ann crewlet approve` is not, because
+the writer may only be telling Ann what to type.
 """
 
 from __future__ import annotations
@@ -21,7 +22,10 @@ from crewlet.sources.quoting import ATTACHED_PART
 
 
 def own_names(company: Company, handle: str, *logins: str) -> set[str]:
-    """`logins` are the node's accounts. One that a person shares addresses that person."""
+    """Return the names of the node and of the seat `handle`, in lower case.
+
+    `logins` are further accounts of theirs. A name that a human seat also has is left out.
+    """
     names = {NODE, *(one.casefold().removesuffix("[bot]") for one in logins)}
     if seat := company.seat(handle):
         names |= _names_of(seat)
@@ -29,9 +33,12 @@ def own_names(company: Company, handle: str, *logins: str) -> set[str]:
 
 
 def own_names_in(event: Event, said: str, company: Company, handle: str) -> set[str]:
-    """Add the one name by which a message addresses the seat, which the company file may lack.
+    """Return `own_names`, and the name by which this message addresses the seat.
 
-    A direct message addresses the seat without a name, so its mention may be another account."""
+    The company file may lack the seat's account name at a vendor. If the event is addressed to the
+    seat and `said` has exactly one mention, that mention is taken for the name. This does not hold
+    for a direct message: it needs no mention, so one in it may be of another account.
+    """
     said = ATTACHED_PART.sub("", said)
     mentioned = names_in(said)
     if len(mentioned) != 1 or event.value("why", str, "") != "addressed":
@@ -39,7 +46,8 @@ def own_names_in(event: Event, said: str, company: Company, handle: str) -> set[
     if found := event.value("notification", Notification, None):
         seat = company.seat(handle)
         others = [one for one in found.addressed if seat_of(found, company, one) != seat]
-        # If the text has names where `addressed` has ids, any other may be the one named.
+        # Some chats have names in the text, but ids in `addressed`. If another account is addressed
+        # too, we cannot tell whose name the mention is.
         by_name = found.source in CHATS and CHATS[found.source].mentions_by_name
         if by_name and (others or not mattermost_posts.mentioned(said)):
             return own_names(company, handle)
@@ -48,7 +56,10 @@ def own_names_in(event: Event, said: str, company: Company, handle: str) -> set[
 
 
 def hides_other_mention(event: Event, names: Set[str]) -> bool:
-    """Whether the message mentions a person outside `names`. Plane's plain text omits mentions."""
+    """Whether a message from Plane mentions an account outside `names`.
+
+    Plane's plain text omits mentions, so they cannot be found in the comment itself.
+    """
     found = event.value("notification", Notification, None)
     if found is None or found.source != "plane":
         return False

@@ -1,4 +1,4 @@
-"""Builds the event that records what became of an answer."""
+"""Builds the event that records whether a seat's answer was posted at a vendor."""
 
 from __future__ import annotations
 
@@ -27,7 +27,11 @@ def answer_event(
     at: datetime,
     trace: Trace,
 ) -> Event:
-    """Its id derives from the post, so a second attempt adds no copy."""
+    """Return `answer_posted` or `answer_not_posted`, according to the `result` of the post.
+
+    The text of a successful result is `OUTCOME URL`. The event's id derives from the post, so a
+    second attempt does not add a second event.
+    """
     outcome, _, url = ("refused", "", "") if result.failed else result.text.partition(" ")
     posted = outcome == POSTED
     reason = result.text.splitlines()[-1] if result.failed else _REASONS.get(outcome, "")

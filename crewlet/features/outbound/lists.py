@@ -5,7 +5,8 @@
 | GitHub | is not full, and its `Link` header names no next one |
 | Gitea | is empty, or repeats the one before, as in a list without pages |
 
-A Gitea sets the size of its pages itself, and its headers do not count each list.
+Gitea may send smaller pages than we ask for, and its headers lack a count for some lists. So
+neither a short page nor a header shows that a list has ended there.
 """
 
 from __future__ import annotations
@@ -23,11 +24,17 @@ from crewlet.sources.fields import Payload
 PAGE: Final = 100
 
 MAX_ENTRIES: Final = 10_000
-"""A longer list is an error, because its unread end may have a red job or an objection."""
+"""The most entries of a list. A longer one is an error, and is never cut short.
+
+Its unread end could have a failed CI job or a person's objection.
+"""
 
 EMPTY_PAGES: Final = 3
-"""Gitea removes the hidden rows of a timeline or of reviews from a page after it has cut it.
-Such a list ends after this many empty pages in a row."""
+"""After this many empty pages in a row, a list with hidden rows has ended.
+
+Gitea splits a timeline or the reviews into pages first, and then removes the rows that we may not
+see. So a page in the middle can be empty.
+"""
 
 
 class TooLong(PostFailed):
@@ -36,7 +43,7 @@ class TooLong(PostFailed):
 
 
 def is_gitea(api: VendorApi) -> bool:
-    """`integrations.github` can name a Gitea too."""
+    """Whether the server is a Gitea, which it can be even if it is set as `integrations.github`."""
     return api.vendor == "gitea" or api.url.endswith(GITEA_API)
 
 
@@ -45,7 +52,10 @@ async def whole(api: VendorApi, path: str, key: str = "", **query: str) -> list[
 
 
 async def each(api: VendorApi, path: str, key: str = "", **query: str) -> AsyncIterator[Payload]:
-    """`key` names the list in an answer that is an object. Raises PostFailed."""
+    """Yield each entry of the list at `path`. Raises PostFailed.
+
+    If the server wraps the list in an object, `key` names the field that has it.
+    """
     async for page in pages(api, path, key, query):
         if page is None:
             return
@@ -54,7 +64,10 @@ async def each(api: VendorApi, path: str, key: str = "", **query: str) -> AsyncI
 
 
 async def reviews(api: VendorApi, pull: str) -> list[Payload]:
-    """`pull` is the path of a pull request. Gitea hides other people's drafts."""
+    """Return all reviews of the pull request at the path `pull`.
+
+    This reads on past empty pages, because Gitea hides other people's draft reviews.
+    """
     found: list[Payload] = []
     empty = 0
     async for page in pages(api, f"{pull}/reviews"):
@@ -75,7 +88,10 @@ def pages(
 async def _of_github(
     api: VendorApi, path: str, key: str, query: dict[str, str]
 ) -> AsyncIterator[list[Payload]]:
-    """A full page counts too, because a cached one keeps its old header when the list grows."""
+    """Yield pages until one is not full and names no next page.
+
+    The `Link` header is not enough: a cached page keeps its old header when the list grows.
+    """
     for page in range(1, MAX_ENTRIES // PAGE + 2):
         answer, has_next = await api.get_page(path, **query, per_page=PAGE, page=page)
         rows = rows_of(api, answer, key)
@@ -88,6 +104,7 @@ async def _of_github(
 async def _of_gitea(
     api: VendorApi, path: str, key: str, query: dict[str, str]
 ) -> AsyncIterator[list[Payload] | None]:
+    """Yield pages until one only repeats earlier entries. The caller stops at empty pages."""
     seen: set[str] = set()
     read = 0
     for page in count(1):
@@ -111,7 +128,10 @@ def rows_of(api: VendorApi, answer: Any, key: str = "") -> list[Any]:
 
 
 def objects_in(rows: list[Any]) -> list[Payload]:
-    """Gitea has `null` in place of an entry that it cannot load, such as a deleted reference."""
+    """Drop the rows that are not objects.
+
+    Gitea has `null` in place of an entry that it cannot load, such as a deleted reference.
+    """
     return [one for one in rows if isinstance(one, dict)]
 
 

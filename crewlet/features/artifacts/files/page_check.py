@@ -1,4 +1,7 @@
-"""Names what in a page cannot work in the frame that shows it. It reads the text and runs none."""
+"""Warns of what will not work in a published web page. It searches the text, and runs nothing.
+
+The dashboard shows such a page in a sandboxed frame, without network, storage, dialogs or forms.
+"""
 
 from __future__ import annotations
 
@@ -20,13 +23,15 @@ _TAG: Final = re.compile(
 )
 _SOURCE: Final = re.compile(r"""\s(?:src|href)\s*=\s*("[^"]*"|'[^']*'|[^\s>]+)""", re.I)
 _FAR: Final = r"""((?:https?:|wss?:)?/[^\s"'`()]{1,500})"""
+"""An address that is not relative: a URL, or a path that begins with a slash."""
+
 _IN_CODE: Final = re.compile(rf"""(?:fetch\(|import\(?|from|WebSocket\() ?["'`]{_FAR}""")
 _IN_STYLE: Final = re.compile(rf"""(?:url\(|@import )["']?{_FAR}""")
 
 _SUBMIT: Final = re.compile(
     r"""(?i:\bonsubmit\s?[=:]|<form\b[^<>]*\saction=)|(?:Listener|\.on)\(\s?["']submit["']"""
 )
-"""The frame does not allow forms: a page would end at the first one that the policy blocks."""
+"""Signs that a page submits a form, which the frame does not allow."""
 
 _REFUSED: Final = {
     re.compile(r"(localStorage|sessionStorage|indexedDB|document\.cookie)\b"): (
@@ -39,7 +44,7 @@ _REFUSED: Final = {
 
 
 def problems(path: str, data: bytes, files: Collection[str]) -> list[str]:
-    """`files` has all paths of the artifact."""
+    """Return warnings about the file `path`. `files` has all paths of the artifact."""
     found = dict.fromkeys(_problems(path, data.decode(errors="replace"), files))
     return [f"{path} {one}" for one in found if one][:MAX_WARNINGS]
 
@@ -63,6 +68,7 @@ def _problems(path: str, text: str, files: Collection[str]) -> Iterator[str]:
 
 
 def _why_not_loaded(address: str, page: str, files: Collection[str]) -> str:
+    """Say why `page` cannot load this address, or return '' if it can."""
     if re.match(r"(?i)(https?:|wss?:)?//", address):
         return "but a page cannot reach the network; publish that file with it"
     if address.startswith("/"):

@@ -1,4 +1,4 @@
-"""Conditions such as `score>=3`, read against the columns of a store. No I/O."""
+"""Turns conditions such as `score>=3` into tests of the rows of a shared table. No I/O."""
 
 from __future__ import annotations
 
@@ -23,8 +23,10 @@ Test: TypeAlias = Callable[[str, Sequence[Cell]], bool]
 """Both take a row's id and its cells."""
 
 _REST: Final = re.compile(r" *(==|!=|<=|>=|=|<|>|~) *(.*?) *", re.DOTALL)
+"""What follows the column's name in a condition: the operator and the value."""
+
 _PART: Final = re.compile(r"""[=<>~] *("[^"]*"|'[^']*') *(?=;|$)|(;)(?=[^;=<>~]+[=<>~]| *$)""")
-"""A quoted value, or a semicolon before another condition."""
+"""Matches a semicolon between two conditions, and a quoted value so as to skip those inside it."""
 _TRUTH: Final = {"yes": "true", "no": "false"}
 _EQUALITY: Final = {"=": operator.eq, "==": operator.eq, "!=": operator.ne}
 _ORDER: Final[Mapping[str, Callable[[Any, Any], Any]]] = {
@@ -36,7 +38,10 @@ _ORDER: Final[Mapping[str, Callable[[Any, Any], Any]]] = {
 
 
 def getter(columns: Columns, name: str) -> tuple[Getter, Kind]:
-    """A row that is older than a column has no cell for it."""
+    """Return a function that reads the column `name` from a row, and the column's kind.
+
+    A row that was written before the column was added has no cell for it, and gives None.
+    """
     if name == ID:
         return lambda id, cells: id, "text"
     if name not in columns:
@@ -55,8 +60,12 @@ def separated(texts: Sequence[str]) -> tuple[str, ...]:
 
 
 def matcher(columns: Columns, conditions: Sequence[str], *, searches: bool = True) -> Test:
-    """All conditions must hold. Without `searches`, `~` is refused: what it matches depends on the
-    Unicode tables of a node's Python, so no record may use it."""
+    """Return a test that a row passes if it meets all conditions.
+
+    `searches` is False for conditions that are stored in a record of the log, such as a claim.
+    Every node must get the same rows for those. So `~` (contains) is then refused, because what it
+    matches depends on the Unicode tables of a node's Python.
+    """
     tests = [_test(columns, condition, searches) for condition in conditions]
     return lambda id, cells: all(test(id, cells) for test in tests)
 
@@ -69,7 +78,9 @@ def _test(columns: Columns, condition: str, searches: bool) -> Test:
             raise Rejected("bad_where", "`~` works on text columns, and not in a claim")
         part = text.casefold()
         return lambda id, cells: part in str(get(id, cells) or "").casefold()
-    if kind == "boolean" and searches:  # a record's condition must keep the meaning that it had
+    # Only a search reads `yes` as true. A condition in a stored record must keep the meaning that
+    # it had when it was written.
+    if kind == "boolean" and searches:
         text = _TRUTH.get(text.lower(), text.lower())
     wanted = checked(name, kind, text)
     if sign in _EQUALITY:
@@ -80,7 +91,10 @@ def _test(columns: Columns, condition: str, searches: bool) -> Test:
 
 
 def _split(columns: Columns, condition: str) -> tuple[str, str, str]:
-    """A column's name may itself contain a sign, so the longest name that fits counts."""
+    """Split a condition into column, operator and value.
+
+    A column's name may itself contain an operator, so the longest name that fits is taken.
+    """
     for name in sorted((*columns, ID), key=len, reverse=True):
         if condition.startswith(name) and (rest := _REST.fullmatch(condition, len(name))):
             value = rest[2]

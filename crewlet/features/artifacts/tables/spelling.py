@@ -27,10 +27,15 @@ _NUMBERS: Final = {
     )
     for mark, other in (".,", ",.")
 }
-"""No leading zero or `+`, and an exponent only with its sign: the others are codes."""
+"""For each decimal mark, a number: its sign, whole part, group separator, fraction and exponent.
+
+`007`, `+49123` and `1e5` do not match, because such cells are usually codes and not numbers.
+"""
 
 _PLAIN: Final = str.maketrans("\u2212－．，０１２３４５６７８９", "--.,0123456789")
 _ACCOUNTING: Final = re.compile(r"\((.+)\)|(.+)-")
+"""A negative number as accountants write it: `(12)` or `12-`."""
+
 _GAP: Final = re.compile(r"n/a|nan|null|-|#(n/a|nv|div/0!|value!|ref!|num!|name\?)|(?-i:NA)", re.I)
 
 _MONTHS: Final = "january february march april may june july august september october november"
@@ -54,7 +59,10 @@ _ANSWERS: Final = {"yes": True, "y": True, "1": True, "no": False, "n": False, "
 
 
 def number(text: str, mark: Mark) -> int | float | None:
-    """None if it is no number with this decimal mark, or an integer that would lose digits."""
+    """Read a number whose decimal mark is `mark`: `number("1.234,5", ",")` is 1234.5.
+
+    Return None if the text is no such number, or is an integer too large to store exactly.
+    """
     text = text.translate(_PLAIN)
     if negative := _ACCOUNTING.fullmatch(text):
         text = f"-{negative[1] or negative[2]}"
@@ -74,7 +82,10 @@ def number(text: str, mark: Mark) -> int | float | None:
 
 
 def day(text: str, order: DayOrder) -> str | None:
-    """Return the date in ISO form. With dots, the day always comes before the month."""
+    """Return the date in ISO form, or None if the text is no date.
+
+    `order` decides how `1/2/2026` is read. With dots, the day always comes before the month.
+    """
     with suppress(ValueError):
         if found := _YEAR_FIRST.fullmatch(text):
             return date(int(found[1]), int(found[3]), int(found[4])).isoformat()
@@ -91,12 +102,15 @@ def day(text: str, order: DayOrder) -> str | None:
 
 
 def is_gap(text: str) -> bool:
-    """Whether a program has written this in place of a missing number or date."""
+    """Whether the text is a placeholder for a missing number or date, such as `n/a`."""
     return _GAP.fullmatch(text) is not None
 
 
 def truth(text: str, *, lenient: bool = False) -> bool | None:
-    """`lenient` also takes yes, no, 1 and 0, for a column that is known to be boolean."""
+    """Read `true` or `false` in one of several languages. Return None for any other text.
+
+    `lenient` also takes yes, no, 1 and 0, for a column that is known to be boolean.
+    """
     return _TRUTH.get(text.lower(), _ANSWERS.get(text.lower()) if lenient else None)
 
 

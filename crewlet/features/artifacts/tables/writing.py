@@ -1,4 +1,7 @@
-"""Writes the rows of a store as CSV or JSON lines, which `reading` takes back unchanged. No I/O."""
+"""Writes the rows of a shared table as CSV or JSON lines. No I/O.
+
+An import of the result, by `reading.py`, gives the same rows again.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +25,10 @@ def as_json_lines(columns: Columns, rows: Rows) -> bytes:
 
 
 def as_csv(columns: Columns, rows: Rows) -> bytes:
-    """A column whose cells look like another type has its own in the header: `zip:text`."""
+    """Return the rows as CSV.
+
+    If an import would guess a column's type wrongly, the header states it, as in `zip:text`.
+    """
     cells = {
         name: [_spelled(values.get(name), kind) for _, values in rows]
         for name, kind in columns.items()
@@ -49,4 +55,5 @@ def _spelled(cell: Cell, kind: Kind) -> str:
 
 
 def _escaped(text: str) -> str:
+    """Put a `'` before a text that a spreadsheet might run as a formula. An import removes it."""
     return f"'{text}" if ESCAPED.match(text) else text

@@ -25,17 +25,25 @@ INSTRUCTION_CHARS: Final = 12_000
 
 
 def state_told(notes: Sequence[str], own: int = 0) -> Told:
-    """Only the first `own` notes are instructions, because the others may quote the repository."""
+    """Split the notes about a checkout into instructions for the model and data.
+
+    Only the first `own` notes are instructions, because the others may quote the repository.
+    """
     return Told("\n".join(filter(None, notes[:own])), "\n".join(filter(None, notes[own:])))
 
 
 async def checkout_told(
     workspaces: Workspaces, workspace: Workspace, limit: str, *, has_past: bool
 ) -> Told:
-    """`limit` says what the model cannot do there. `has_past`: it may remember earlier edits."""
+    """Return what a model is told about its checkout.
+
+    `limit` is a sentence on what the model cannot do there. `has_past` says whether the model may
+    remember earlier edits. Only then is it told that the checkout is new.
+    """
     paths = await base_paths(workspaces, workspace)
     top = list(dict.fromkeys("".join(path.partition("/")[:2]) for path in paths))
-    # The first note names the repository's URL, which models take for the checkout's path.
+    # The first note is dropped. It names the repository's URL, which models take for the checkout's
+    # path.
     notes = ["" if line == NEW and not has_past else line for line in workspace.notes.split("\n")]
     state = state_told(["", *notes[1:]], workspace.own_notes)
     files = f"Your checkout is based on these files: {listed(top) or 'none yet'}"
@@ -46,7 +54,10 @@ async def checkout_told(
 async def _instructions(
     workspaces: Workspaces, workspace: Workspace, paths: Sequence[str]
 ) -> list[str]:
-    """Quote the top folder's file, and name all others that an agent program would read."""
+    """Return prompt lines with the repository's instructions, such as AGENTS.md.
+
+    The first file of INSTRUCTIONS that has text is quoted. Other instruction files are only named.
+    """
     found = instruction_files(paths)
     lines = []
     for name in (one for one in INSTRUCTIONS if one in found):

@@ -20,7 +20,10 @@ EXPIRED: Final = "the question has expired, and its asker was told so"
 
 
 async def drop_expired(host: Host, work: PendingTurn) -> Defer | None:
-    """A program that is still at work on such a question finishes its turn."""
+    """Skip the expired questions among the turn's messages. Defer the turn if that cannot be read.
+
+    Nothing is skipped in an adopted turn: its agent program is already at work, and may finish.
+    """
     try:
         for message in () if work.adopted_turn else work.messages:
             if await _has_expired(host, message):
@@ -31,7 +34,10 @@ async def drop_expired(host: Host, work: PendingTurn) -> Defer | None:
 
 
 async def _has_expired(host: Host, message: ReceivedMessage) -> bool:
-    """The record of a closed channel is deleted after some days."""
+    """Whether the message is an old question whose asker has given up on it.
+
+    A missing channel counts as given up, because a closed channel is deleted after some days.
+    """
     event = event_of(message)
     if event.type != types.A2A_REQUEST or host.clock.now() - event.timestamp < IDLE:
         return False

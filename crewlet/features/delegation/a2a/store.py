@@ -2,7 +2,8 @@
 
 A channel is one question from a seat to a colleague, with its answer.
 
-ReplyRefused or a lost race means that nothing changed. StoreUnavailable means unknown.
+If a method raises ReplyRefused, or another writer came first, nothing has changed. After
+StoreUnavailable, the write may or may not be stored.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from crewlet.features.delegation.a2a.channel import Channel, Input, is_channel_i
 ROWS: Final = StoreTable(
     CHANNELS, "{id}", Channel, until="its retention has passed", erasure="delete"
 )
-"""It has no expiry, because that would also remove open channels."""
+"""The channels by id. The bucket has no expiry, because that would also remove open channels."""
 
 
 class StoredChannel(Struct, frozen=True):

@@ -22,7 +22,10 @@ from crewlet.framework.feature import Host
 from crewlet.turns.contract.turn import Turn
 
 MAX_CLOSED: Final = 100
-"""Rows that the seat itself removed. Every turn reads them, so the oldest beyond this go."""
+"""How many rows of lessons that a seat has itself removed are kept.
+
+Every turn reads all rows of its seat, so older ones are deleted.
+"""
 
 TRIES: Final = 8
 
@@ -37,26 +40,30 @@ LESSONS: Final = StoreTable(
 OPEN: Final = StoreTable(
     MEMORY, "_open.{handle}.{digest}", datetime, until="the decision", erasure="no_text"
 )
-"""The time of each proposal, so that an inbox reads no other lessons."""
+"""A mark for each open proposal, with its time, so that the inbox need not read all lessons."""
 
 IN_FLIGHT: Final = timedelta(minutes=5)
-"""A mark in OPEN precedes its proposal, so it is not stale before this age."""
+"""The age from which a mark in OPEN without a proposal is deleted.
+
+The mark is written first, so the proposal of a younger one may still be on its way.
+"""
 
 Change: TypeAlias = Callable[[Lesson], Lesson]
 
 
 @runtime_checkable
 class DraftWriter(Protocol):
-    """The feature `skills` provides it."""
+    """Turns an accepted draft into a skill. The feature `skills` provides it."""
 
     async def accept_draft(self, row: Lesson, proposal: Version, by: str) -> None:
         """Write the skill of a draft, before the row counts as accepted."""
 
 
 class Lessons:
-    """Its methods raise StoreUnavailable.
+    """Reads and changes the lessons of the seats. Its methods raise StoreUnavailable.
 
-    `activated` are called with each row that got a new active version on this node.
+    `activated` is a list of listeners. Each is called with a lesson when a change on this node has
+    given it a new active version.
     """
 
     def __init__(self, host: Host) -> None:
@@ -75,7 +82,10 @@ class Lessons:
         return [row for row, _ in await self._read(handle) if row.versions or row.proposal]
 
     async def of_turn(self, turn: Turn) -> list[Lesson]:
-        """`of_seat`, read once in an attempt; none if the seat's memory is off."""
+        """Return the lessons of the turn's seat, or none if its memory is off.
+
+        They are read once in each attempt of the turn, and then cached.
+        """
         if turn.seat.handle not in self._host.company().remembering:
             return []
         if turn.desk is None:
@@ -100,15 +110,18 @@ class Lessons:
     async def change(
         self, handle: str, key: str, change: Change, by: str, turn: Turn | None = None
     ) -> tuple[Lesson, bool]:
-        """Apply `change` to the row, which may be empty. Return the row, and whether it changed.
+        """Apply `change` to a lesson. Return the resulting lesson, and whether it differs.
 
-        Raises Refused at a limit of the seat, and what `change` raises."""
+        If the seat has no lesson under `key`, `change` gets an empty one. After a concurrent write
+        it is called again. Raises Refused at a limit of the seat, and whatever `change` raises.
+        """
         async with self._locks[handle]:
             for _ in range(TRIES):
                 rows = {row.key: (row, revision) for row, revision in await self._read(handle)}
                 old, revision = rows.pop(key, (Lesson(handle=handle, key=key), 0))
                 if not revision:
-                    await LESSONS.get(self._store, key_of(old))  # raises if it is only unreadable
+                    # `_read` skips unreadable rows. This raises if the key has such a row.
+                    await LESSONS.get(self._store, key_of(old))
                 if (new := change(old)) == old:
                     return old, False
                 others = [row for row, _ in rows.values()]
@@ -128,11 +141,16 @@ class Lessons:
         return sorted(found, key=lambda one: one[0].key)
 
     async def _write(self, old: Lesson, new: Lesson, revision: int) -> int:
+        """Store `new` unless its row has changed since `revision`. Return 0 if it has."""
         if new.proposal is not None and new.proposal != old.proposal:
             await OPEN.put(self._store, key_of(new), self._host.clock.now())
         return await LESSONS.try_write(self._store, key_of(new), new, revision)
 
     async def _prune(self, rows: list[tuple[Lesson, int]]) -> None:
+        """Delete expired proposals, and removed lessons beyond MAX_CLOSED.
+
+        Refused ones are kept.
+        """
         closed = [(row, at) for row, at in rows if row.is_closed and not row.is_refused]
         expired = [(row, at) for row, at in closed if not row.versions]
         own = [(row, at) for row, at in closed if row.versions]
@@ -154,6 +172,7 @@ async def erase_memory(store: Store, handle: str) -> None:
 
 
 def _events(old: Lesson, new: Lesson, by: str) -> Iterator[Body]:
+    """Yield the events that report the change from `old` to `new`."""
     before = (*old.versions, old.proposal)
     changed = [one for one in (*new.versions, new.proposal) if one and one not in before]
     if not changed:

@@ -1,7 +1,12 @@
 """Decides whether a finished turn is worth asking a model for a lesson. No I/O.
 
-It is if the turn has a *signal*, such as a person's correction or a failure. Only the evidence for
-that signal goes into the request.
+A turn is worth it if it has a *signal*:
+
+- correction: a person has answered something that the seat did.
+- recovery: a tool call failed, and then succeeded with other arguments.
+- failure: the turn was stopped because it stalled or reached its limit of rounds.
+
+Only the evidence for a signal goes into the request to the model.
 """
 
 from __future__ import annotations
@@ -16,7 +21,11 @@ from crewlet.agents.conversation.turn_entries import Entry
 from crewlet.events.bodies import Signal
 
 MAX_WORDS: Final = 4000
+"""The most characters of people's corrections in the evidence."""
+
 PART_CHARS: Final = 600
+"""The most characters of a call's arguments, and of its result."""
+
 LAST_CALLS: Final = 6
 
 
@@ -30,7 +39,9 @@ class MadeCall(Struct, frozen=True, kw_only=True):
 class Record(Struct, frozen=True, kw_only=True):
     """What is known of a turn.
 
-    `corrections` are the words of people who answered something that the seat did."""
+    `corrections` are the words of people who answered something that the seat did. `guard` names
+    the limit that stopped the turn, if one did.
+    """
 
     input: str
     calls: Sequence[MadeCall] = ()
@@ -60,7 +71,7 @@ def calls_in(entries: Sequence[Entry], tools: Collection[str]) -> list[MadeCall]
 
 
 def evidence_in(record: Record) -> Iterator[Evidence]:
-    """Yield each signal of the turn, the one that counts first."""
+    """Yield the evidence for each signal of the turn, the most important first."""
     if words := "\n\n".join(record.corrections).strip():
         yield Evidence("correction", words[:MAX_WORDS])
     if pair := _recovery(record.calls):
@@ -71,6 +82,10 @@ def evidence_in(record: Record) -> Iterator[Evidence]:
 
 
 def _recovery(calls: Sequence[MadeCall]) -> tuple[MadeCall, ...]:
+    """Return a failed call and the next success of its tool, if that had other arguments.
+
+    The result is empty if the turn has no such pair.
+    """
     failed: dict[str, MadeCall] = {}
     for call in (one for one in calls if one.tool not in TRUSTED_TOOLS):
         if call.failed:

@@ -18,7 +18,7 @@ from crewlet.sources.quoting import TEACHES_NOTHING
 from crewlet.turns.contract.turn import Turn, TurnEvent
 
 MAX_LINES: Final = 10
-"""Of one message."""
+"""The most `remember:` paragraphs that one message can teach."""
 
 _MENTION: Final = r"<@[^>\s]{1,80}>|\[~[^\]\s]{1,160}\]|@[\w./-]{1,80}(?:\[bot\])?"
 _ITEM: Final = r"(?:[-*+\u2022]|\d{1,3}[.)]) "
@@ -27,7 +27,7 @@ _COLON: Final = r"[ \u00a0\u202f]?[:\uff1a]"
 _REMEMBER: Final = (
     rf"(?:[*_]{{1,3}}remember(?:[*_]{{1,3}}{_COLON}|{_COLON}[*_]{{0,3}})|remember{_COLON})"
 )
-"""Also in bold or italics, with a French space, or with the colon of a Chinese keyboard."""
+"""Matches `remember:`, also in bold or italics, with a French space or with a Chinese colon."""
 
 _NEXT_LINE: Final = rf"(?!{_REMEMBER}|{_MENTION}|{_SIGN_OFF})\S.*"
 _LINE: Final = re.compile(
@@ -44,7 +44,12 @@ WITHOUT_BLOCK: Final = "is kept without the code block or quotation below it"
 
 
 class Paragraph(Struct, frozen=True):
-    """`to` has the mentions before `remember:`. `fault` says why it cannot be a lesson."""
+    """One `remember:` paragraph of a message.
+
+    `to` has the mentions before `remember:`. `fault` says why the paragraph cannot be a lesson, and
+    is empty if it can. `loses_block` says that a code block or quotation follows, which is not
+    kept.
+    """
 
     to: str
     text: str
@@ -57,17 +62,22 @@ class Teaching(Struct, frozen=True):
     by: str
     event: str
     is_whole: bool = True
-    """False if a part of it cannot be told from the text of others. Its author is then told."""
+    """False if the paragraph has a fault, or may contain the words of others.
+
+    Its author is told.
+    """
     loses_block: bool = False
 
 
 def may_teach(text: str) -> bool:
+    """A quick test of whether the text contains `remember:` at all."""
     return re.search(f"remember[*_]{{0,3}}{_COLON}", text.lower()) is not None
 
 
 def teachings(turn: Turn, company: Company) -> Iterator[Teaching]:
+    """Yield the `remember:` paragraphs in the turn's events that are meant for its seat."""
     for event in turn.events:
-        # A reminder in a description is meant for that item alone.
+        # `remember:` in the description of a new item is meant for that item alone.
         if not may_teach(event.body) or event.event_type in OPENINGS:
             continue
         own = message_in(event, company)
@@ -82,7 +92,10 @@ def teachings(turn: Turn, company: Company) -> Iterator[Teaching]:
 
 
 def paragraphs_in(said: str) -> Iterator[Paragraph]:
-    """Yield those of a message. Code and quotations never count: others may have written them."""
+    """Yield the `remember:` paragraphs of a message.
+
+    Those in code and in quotations are skipped, because someone else may have written them.
+    """
     for number, found in enumerate(islice(_LINE.finditer(own_words(said)), MAX_LINES + 1)):
         text = one_line(found["text"])
         end = _end_in(said, found[0])
@@ -99,7 +112,11 @@ def paragraphs_in(said: str) -> Iterator[Paragraph]:
 
 
 def _end_in(said: str, paragraph: str) -> int:
-    """Return where the paragraph ends in its message; -1 if a block was taken out of a line."""
+    """Return the index in the message `said` at which the paragraph ends.
+
+    Return -1 if one of its lines is not in the message, because code or a quotation was cut from
+    it.
+    """
     end = 0
     for line in map(str.strip, paragraph.split("\n")):
         if (start := said.find(line, end)) < 0:
@@ -109,20 +126,27 @@ def _end_in(said: str, paragraph: str) -> int:
 
 
 def _long_comment(event: TurnEvent) -> tuple[str, str] | None:
-    """A stored event may lack the person's own words if the comment is long."""
+    """Return the author and the text of a person's comment in the tracker; None for other events.
+
+    This is the fallback for a long comment, whose stored event may lack the person's own words.
+    """
     by_person = event.metadata.get("author_role") == "operator" and BY_MACHINE not in event.metadata
     is_comment = event.source == "tracker" and event.event_type.startswith("comment.")
     return (event.sender, event.body) if by_person and is_comment else None
 
 
 def without_teachings(text: str) -> str:
-    """Return the text without those lines, and nothing if only mentions are left."""
+    """Return the text without its `remember:` paragraphs, or '' if only mentions are left."""
     rest = _LINE.sub("", text).strip()
     return rest if re.sub(_MENTION, "", rest).strip() else ""
 
 
 def _is_for(handle: str, mentions: str, event: TurnEvent, company: Company) -> bool:
-    """A seat that only follows the conversation is not taught, nor by a line for a colleague."""
+    """Whether a paragraph that begins with `mentions` is meant for the seat `handle`.
+
+    If they name seats, it is for those. Otherwise the event must be addressed to the seat, or be on
+    its item and the paragraph mention no one. A seat that only follows is not taught.
+    """
     names = set(re.findall(r"[\w-]+(?:\.[\w-]+)*", mentions.casefold()))
     if named := [seat.handle for seat in company.seats if names & _names(seat)]:
         return handle in named

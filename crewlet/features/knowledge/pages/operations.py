@@ -27,7 +27,7 @@ from crewlet.storage.statelog.envelope import SYSTEM, Author
 
 
 async def declare(access: Access) -> None:
-    """Record the spaces of the company file."""
+    """Write the spaces of the company file to the log of the pages."""
     for key in access.company.spaces:
         await _declare(access, key)
 
@@ -54,13 +54,19 @@ async def change(access: Access, args: ChangePage) -> Written:
 
 
 def _guards(access: Access) -> list[Guard]:
-    """An `Access` that a program has made itself provides no hooks."""
+    """Return the checks that other features make before a page is written.
+
+    There are none for an `Access` that a user's program has built itself.
+    """
     hooks = (one for one in access.provided if isinstance(one, PageHooks))
     return [guard for one in hooks for guard in one.guards if guard.applies(access.company)]
 
 
 async def _preview(access: Access, args: ChangePage) -> PagePreview | None:
-    """None if the change is rejected. The write says why, or is the repeat of an earlier one."""
+    """Return the page as the change would leave it, or None if the change would be rejected.
+
+    No error is raised here. The write then gives the reason, or turns out to repeat an earlier one.
+    """
     with suppress(Rejected):
         return (await access.service.read(questions.PREVIEW, args, surface="operator")).value
     return None
@@ -79,7 +85,9 @@ async def list_pages(access: Access, args: ListPages) -> Answer[PageList]:
     owner = name and (known_handle(company, name, by) or name)
     answer = await access.read(questions.LIST, replace(args, owner=owner))
     if owner and not answer.value.pages and not args.after:
-        handle_of(company, name, by)  # a seat that has left can be named while it owns pages
+        # Raise for an unknown owner only now, so that a seat that has left can be named while it
+        # owns pages.
+        handle_of(company, name, by)
     return answer
 
 
@@ -111,6 +119,9 @@ async def _recorded_spaces(access: Access) -> list[str]:
 
 
 async def _writable_space(access: Access, text: str) -> str:
+    """Return the key of a space that the company file has, and make sure that
+    the log has it too.
+    """
     key = names.space_key(text)
     if key not in access.company.spaces:
         raise _unknown_space(access, text)
@@ -121,7 +132,10 @@ async def _writable_space(access: Access, text: str) -> str:
 
 
 async def _check_readable(access: Access, text: str) -> None:
-    """A space that has left the company file keeps its pages."""
+    """Reject a space that is neither in the company file nor in the log.
+
+    A space that has left the company file keeps its pages, and they can still be read.
+    """
     key = names.space_key(text)
     if key and key not in access.company.spaces and key not in await _recorded_spaces(access):
         raise _unknown_space(access, text)
@@ -134,7 +148,10 @@ def _unknown_space(access: Access, text: str) -> Rejected:
 
 
 def _default_space(access: Access) -> str:
-    """Return the caller's innermost space, else the company's own or its only one, else ''."""
+    """Return the space for a page whose author names none, or ''.
+
+    That is the space of the author's nearest unit, or else the company's own or only space.
+    """
     company = access.company
     spaces = {key: area for key, area in company.spaces.items() if key != company.skill_space}
     outermost = [key for key, area in spaces.items() if not area.unit_path or len(spaces) == 1]

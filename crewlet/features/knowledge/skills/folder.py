@@ -19,7 +19,7 @@ from crewlet.features.knowledge.skills.skill_file import BadSkill
 SKILL_MD: Final = "SKILL.md"
 
 _NOT_ENTERED: Final = (".git", ".crewlet", ".venv", ".tox", ".cache")
-"""These hold the files of others, such as checkouts that a seat has written."""
+"""Folders that are not searched. They hold the files of others, such as a seat's checkouts."""
 
 _PUT_ASIDE: Final = re.compile(r"/\.[^/]++(?!/skills?/)")
 """A hidden folder, unless it is a program's place for skills, such as `.claude/skills`."""
@@ -37,7 +37,7 @@ class LocalSkill(Struct, frozen=True, kw_only=True):
     skipped: tuple[str, ...] = ()
     problem: str = ""
     left_out: str = ""
-    """Why it is only named, although it may be valid."""
+    """Why the import only mentions the skill and does not store it, although it may be valid."""
 
 
 def is_reference(path: str) -> bool:
@@ -46,7 +46,10 @@ def is_reference(path: str) -> bool:
 
 
 def file_of(title: str, id: str, taken: Collection[str]) -> str:
-    """The file of a page below a skill. An imported page has the title `SKILL/PATH`."""
+    """Return the path to which a page below a skill is exported, avoiding the paths in `taken`.
+
+    An imported page has the title `SKILL/PATH`, and gets that path again.
+    """
     plain = re.sub(r"[^\w-]+", "-", title.removesuffix(".md")).strip("-")[:60]
     choices = (title.partition("/")[2], f"references/{plain}.md")
     free = (one for one in choices if is_reference(one) and one not in taken)
@@ -54,7 +57,12 @@ def file_of(title: str, id: str, taken: Collection[str]) -> str:
 
 
 def skills_in(root: Path, encoding: str = "utf-8") -> Iterator[LocalSkill]:
-    """Yield each folder with a SKILL.md once, also if installers have linked or copied it."""
+    """Yield the skills below `root`: each folder with a SKILL.md.
+
+    Installers link or copy a skill to several places, so equal copies are yielded once. A skill in
+    a hidden folder is marked `left_out`, unless all are hidden or it is in a place like
+    `.claude/skills`. There it is left out only if it differs from another of the same name.
+    """
     found = {
         f"/{one.path.relative_to(root)}/".removeprefix("/./"): one for one in _walk(root, encoding)
     }
@@ -88,7 +96,10 @@ def _walk(root: Path, encoding: str) -> Iterator[LocalSkill]:
 
 
 def _is_entered(folder: Path) -> bool:
-    """A link is followed only to a skill or a folder of skills, and never in a circle."""
+    """Whether to search a subfolder.
+
+    A link is followed only to a skill or a folder of skills, and never in a circle.
+    """
     if not folder.is_symlink():
         return folder.name not in _NOT_ENTERED
     if folder.resolve() in (parent.resolve() for parent in folder.parents):

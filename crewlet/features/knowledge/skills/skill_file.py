@@ -17,7 +17,10 @@ from crewlet.features.knowledge.pages.folder.page_file import BadFile, front_mat
 MAX_CHARS: Final = 100_000
 MAX_NAME: Final = 64
 MAX_LENGTHS: Final = {"description": 2048, "compatibility": 500}
-"""The standard allows a description half as long, but published skills exceed that."""
+"""The most characters of these fields.
+
+The standard allows only 1,024 for a description, but published skills exceed that.
+"""
 
 TOOLS: Final = "crewlet-tools"
 SEATS: Final = "crewlet-seats"
@@ -27,22 +30,30 @@ _STANDARD: Final = ("name", "description", "license", "compatibility", "allowed-
 _PROSE: Final = re.compile(
     r"^((?:description|compatibility|license|argument-hint|when_to_use):) (.+)$(?!\n[ \t])", re.M
 )
+"""A line of the front matter whose value is free text, and does not go on in the next line."""
+
 _CUT_AT_HASH: Final = re.compile(r"""\s*+(?:[^"'|>&*!].*\s)?#""")
+"""A value without quotes that YAML would cut at a `#`, taking the rest for a comment."""
+
 _NOT_STRICT: Final = (
     yaml.FlowMappingStartToken,
     yaml.FlowSequenceStartToken,
     yaml.AnchorToken,
     yaml.TagToken,
 )
-"""The standard's validator reads only a subset of YAML."""
+"""The YAML that the standard's validator refuses: `{...}`, `[...]`, anchors and tags."""
 
 
 class BadSkill(Exception):
-    """The text says what is wrong, and how to correct it."""
+    """An invalid skill. The message says what is wrong, and how to correct it."""
 
 
 class SkillFile(Struct, frozen=True):
-    """`metadata` also has the keys of the front matter that the standard lacks."""
+    """A parsed SKILL.md.
+
+    `fields` has the standard's keys of the front matter. `metadata` has those below `metadata:`,
+    and any others that the standard does not know.
+    """
 
     fields: Mapping[str, str]
     metadata: Mapping[str, str]
@@ -66,14 +77,14 @@ class SkillFile(Struct, frozen=True):
 
     @property
     def is_on_request(self) -> bool:
-        """Its author wants it used only when a person asks for it."""
+        """Whether the skill's author wants it used only when a person asks for it."""
         return self.metadata.get("disable-model-invocation", "").lower() in ("true", "yes", "on")
 
     def is_for(self, handle: str) -> bool:
         return not self.seats or handle in self.seats
 
     def for_seats(self, *handles: str) -> SkillFile:
-        """Without handles, the skill is for all seats."""
+        """Return a copy that is limited to these seats. Without handles, it is for all seats."""
         rest = {key: value for key, value in self.metadata.items() if key != SEATS}
         return replace(self, metadata=rest | ({SEATS: " ".join(handles)} if handles else {}))
 
@@ -85,7 +96,7 @@ class SkillFile(Struct, frozen=True):
 
 
 def parse(text: str) -> SkillFile:
-    """Raises BadSkill."""
+    """Parse and check the text of a SKILL.md. Raises BadSkill."""
     if len(text) > MAX_CHARS:
         fix = "move details into other Markdown files of the skill"
         raise BadSkill(f"it has {len(text):,} characters, and the limit is {MAX_CHARS:,}; {fix}")
@@ -107,14 +118,17 @@ def parse(text: str) -> SkillFile:
 
 
 def _with_quotes(text: str) -> str:
-    """Quote each value of one line that YAML refuses or cuts: `Use it for: a`, `Posts to #news`.
+    """Put quotes around the one-line values of the front matter that YAML would refuse or cut.
 
-    Other programs read such a value as text, so published skills have them."""
+    Examples are `Use it for: tests` and `Posts to #news`. Other programs read such a value as plain
+    text, so published skills have them.
+    """
     is_valid = _is_yaml(text)
 
     def quoted(entry: re.Match[str]) -> str:
         is_whole = is_valid or _is_yaml(f"---\n{entry[0]}\n---\n")
-        is_cut = entry[1] != "license:" and _CUT_AT_HASH.match(entry[2])  # there it is a comment
+        # After a licence, `#` does begin a comment.
+        is_cut = entry[1] != "license:" and _CUT_AT_HASH.match(entry[2])
         if is_whole and not is_cut:
             return entry[0]
         return f"{entry[1]} {_scalar(entry[2].strip())}"
@@ -148,7 +162,7 @@ def portable(text: str) -> str:
 
 
 def check_name(name: str) -> None:
-    """Raises BadSkill."""
+    """Raise BadSkill unless the standard allows this name."""
     words = unicodedata.normalize("NFKC", name).split("-")
     if len(name) > MAX_NAME or name != name.lower() or not all(word.isalnum() for word in words):
         rule = f"up to {MAX_NAME} lower-case letters and digits, with single hyphens between them"
@@ -169,7 +183,10 @@ def _check(skill: SkillFile) -> None:
 
 
 def _check_own_keys(top: Mapping[str, yaml.Node], metadata: Mapping[str, yaml.Node]) -> None:
-    """A misspelt or misplaced key would silently give the skill to all seats, or to no tool."""
+    """Raise BadSkill for a key that begins with `crewlet` but is misspelt or misplaced.
+
+    If it were ignored, the skill would silently go to all seats, or apply to no tool.
+    """
     nested = [key for key in metadata if key not in (TOOLS, SEATS)]
     for key, node in top.items():
         inner = node.value if isinstance(node, yaml.MappingNode) else ()
@@ -191,7 +208,10 @@ def _mapping(entries: list[tuple[yaml.Node, yaml.Node]]) -> dict[str, yaml.Node]
 
 
 def _text(key: str, node: yaml.Node) -> str:
-    """The standard has only texts. Other programs write lists and tables, which become text."""
+    """Return a value of the front matter as text.
+
+    The standard has only text values, but other programs also write lists and mappings.
+    """
     if isinstance(node, yaml.ScalarNode):
         return str(node.value).strip()
     if key in ("name", "description"):
@@ -208,7 +228,11 @@ def _words(text: str) -> tuple[str, ...]:
 
 
 def _scalar(value: str) -> str:
-    """Three hyphens are escaped, because the validator ends the front matter at any of them."""
+    """Write a text as a YAML value.
+
+    `---` is escaped, because the standard's validator ends the front matter there, even inside
+    quotes.
+    """
     if re.fullmatch(r"[a-z]+(-[a-z]+)+", value):
         return value
     quoted = json.dumps(value, ensure_ascii=False).replace("---", "--\\u002d")

@@ -1,4 +1,8 @@
-"""Holds a call back until its model has read the skills and the lessons for that tool."""
+"""Holds a tool call back until the model has read the skills and lessons for that tool.
+
+Suppose a skill has rules for `create_issue`. The model's first call of that tool is not made. Its
+result is the text of the skill, and a request to call again. The second call is made.
+"""
 
 from __future__ import annotations
 
@@ -31,11 +35,14 @@ MAX_NOTED: Final = 200
 DIGEST_CHARS: Final = 10
 
 _SPLIT_FROM: Final = {"workspace_create": "workspace_edit"}
-"""A rule for a tool also covers the tool that has taken over a part of its work."""
+"""Maps a tool to the one that it was split from. A rule for the old tool covers both."""
 
 
 class Rule(Struct, frozen=True, kw_only=True):
-    """The text of a `lesson`, or that of a `skill` with the id and the address of its page."""
+    """A text that must be read before a call. It comes from a `lesson` or from a `skill`.
+
+    For a skill, `page` has the id and the address of its page.
+    """
 
     text: str
     lesson: str = ""
@@ -53,7 +60,11 @@ def matches(tool: str, patterns: Sequence[str]) -> bool:
 
 
 class _Sent(Struct):
-    """What a program was sent in this attempt: after how many requests, and instead of what."""
+    """The rules that an agent program was sent in this attempt of a turn.
+
+    `requests` maps a rule's digest to the number of model requests that the program had made when
+    the rule was sent. `calls` has the tool and the arguments of each call that was held back.
+    """
 
     requests: dict[str, int] = {}
     calls: set[tuple[str, str]] = set()
@@ -71,6 +82,10 @@ class ToolRules:
     async def __call__(
         self, turn: Turn, call: ToolCall, context: Sequence[Message] | None
     ) -> ToolResult | None:
+        """Return the unread rules as the call's result, or None if the call may be made.
+
+        `context` has the messages of the built-in model loop. It is None for any other handler.
+        """
         if call.name in EXEMPT or (context is None and not self._runs_program(turn)):
             return None  # a script would take the text for the result of its call
         rules = [*await self._of_skills(turn, call.name), *await self._of_lessons(turn, call.name)]
@@ -102,8 +117,12 @@ class ToolRules:
     async def _for_program(
         self, turn: Turn, call: ToolCall, rules: list[Rule]
     ) -> tuple[list[Rule], list[Rule]]:
-        """A program has read a result once it has asked its model again. If its requests do not
-        pass the gateway, only the repeat of a withheld call shows that."""
+        """Return the rules that an agent program has not read, and those of them not yet sent.
+
+        The node cannot see the program's messages. A rule counts as read once the program has made
+        a model request since it was sent. If its requests do not pass the node's gateway, a repeat
+        of the held call counts instead.
+        """
         state = state_of(turn)
         sent = self._sent.setdefault(turn.desk, _Sent())
         assert state.session is not None
@@ -121,7 +140,7 @@ class ToolRules:
         return unread, unsent
 
     async def loaded(self, turn: Turn, text: str) -> None:
-        """A program that loads a tool skill need not be shown it again."""
+        """Note that an agent program has loaded this skill itself, so that it is not sent again."""
         if turn.turn_id and self._runs_program(turn):
             rule = Rule(text=text)
             sent = self._sent.setdefault(turn.desk, _Sent())
@@ -143,6 +162,7 @@ class ToolRules:
 
 
 async def _note(turn: Turn, sent: _Sent, rules: list[Rule]) -> None:
+    """Store in the conversation log that the program was sent these rules."""
     if rules and (session := state_of(turn).session) is not None:
         async with sent.noting:
             digests = [*session.log.note(PROGRAM_HAS_READ).split(), *(one.digest for one in rules)]
@@ -151,9 +171,11 @@ async def _note(turn: Turn, sent: _Sent, rules: list[Rule]) -> None:
 
 
 def _for_model(context: Sequence[Message], rules: list[Rule]) -> tuple[list[Rule], list[Rule]]:
-    """Return the rules that the model lacked when it answered, and those that it still lacks.
+    """Return the rules that the model lacked when it made the call, and those that it still lacks.
 
-    The messages themselves are the record, so compaction and a rerun need no care."""
+    The two differ if another call of the same answer has just got the rules. The tool results in
+    `context` are searched for each rule's text, so a rule that compaction removed is sent again.
+    """
     answer = max((n for n, one in enumerate(context) if one["role"] == "assistant"), default=0)
 
     def lacking(messages: Sequence[Message], wanted: list[Rule]) -> list[Rule]:

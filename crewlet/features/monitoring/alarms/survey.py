@@ -1,4 +1,7 @@
-"""Collects the facts that alarms and gauges are made of. A silent broker makes none of it fail."""
+"""Collects the facts from which alarms and metrics are computed.
+
+If the broker does not answer, the facts are incomplete, but collecting them does not fail.
+"""
 
 from __future__ import annotations
 
@@ -50,18 +53,22 @@ DETAILS_S: Final = 2.0
 """The limit for each further step. With the listing, a scrape stays under Prometheus's 10 s."""
 
 PEEKED: Final = 200
-"""Mailboxes whose oldest message is read: those of the seats that have had no turn for longest."""
+"""The most mailboxes whose oldest message is read. Seats longest without a turn come first."""
 
 AT_A_TIME: Final = 20
 DESCRIBED: Final = 256
-"""Mailboxes that are read, and seats that are described, in one step."""
+"""How many mailboxes are read at once (AT_A_TIME), and how many seats are described (DESCRIBED)."""
 
 COUNTED_ANSWERS: Final = 100
 MAX_REASON: Final = 300
 
 
 class Survey:
-    """`ages`: also read the oldest message of mailboxes that cannot be stalled, for the gauge."""
+    """Collects the facts about this node, and about the fleet.
+
+    The age of a mailbox's oldest message costs a read, so it is normally read only where the
+    mailbox may be stalled. With `ages`, it is read for the others too, for the metrics.
+    """
 
     def __init__(self, host: Host) -> None:
         self._host = host
@@ -140,7 +147,11 @@ class Survey:
         )
 
     def _outages(self, seats: Sequence[Seat], mail: Mail) -> dict[str, Outage]:
-        """An outage lasts while its hold is lifted for a try, or its alarm would come and go."""
+        """Return the provider outage of each seat that is held by one, or has mail despite one.
+
+        During an outage the hold is lifted now and then for a try. If only held seats counted, the
+        alarm would come and go.
+        """
         outages = self._vitals.outages
         found = {}
         for seat in seats:
@@ -159,7 +170,10 @@ class Survey:
         return tuple(replace(row, summary=_short(row.summary)) for row in rows)
 
     def _refusals(self) -> tuple[Refusal, ...]:
-        """Requests for paths that name no source are left out: any open port gets them."""
+        """Return the counts of refused webhooks.
+
+        Requests for paths that name no source are left out, because any open port gets them.
+        """
         return tuple(
             Refusal(
                 source=row.source,
@@ -187,6 +201,7 @@ class Survey:
         ]
 
     async def _unrouted(self) -> list[Backlog]:
+        """Return the webhooks that wait for the router, as a backlog without a seat."""
         listed: Sequence[MailboxState] = ()
         with contextlib.suppress(BrokerError):
             listed = await self._host.broker.list(topics.INBOUND)
@@ -214,7 +229,11 @@ class Survey:
         return tuple(replace(one, oldest=oldest.get(one.seat)) for one in backlogs)
 
     async def _count_dead(self) -> None:
-        """The heads are read only after a change, because that takes a consumer."""
+        """Update the summary of the dead letters.
+
+        Their headers are read only if the counts or the last letter have changed, because that read
+        needs a consumer at the broker.
+        """
         broker = self._host.broker
         counts = await count_letters(broker)
         counted = counts, await last_letter(broker) if counts.by_seat else None

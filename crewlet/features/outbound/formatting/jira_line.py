@@ -1,7 +1,8 @@
 """Writes a line of Markdown in Jira's wiki markup, so that Jira shows it as written. No I/O.
 
-Jira reads the content of a style twice, and an escape lasts only for the first time. So an escaped
-character stands outside the style around it.
+A *style* is bold, italics, strike-through or code, and its *mark* is the character around it, as in
+`*bold*`. Jira parses the text inside a style twice, and a backslash escapes a character only the
+first time. So the style is closed before an escaped character, and opened again after it.
 """
 
 from __future__ import annotations
@@ -28,18 +29,23 @@ _ACTIVE: Final = re.compile(
     r"|^[#*-]"  # a list
     r"|\((?=(?:[ynix/!+?-]|\*[yrgb]?|on|off|flag|flagoff)\))|(?<=[:;])[()]"  # emojis
 )
+"""A character that Jira would read as markup. URLs are matched only so that they are skipped."""
+
 _BACKSLASH: Final = re.compile(rf"\\(?={_ESCAPABLE}|\\|\Z)")
 _WITHOUT_ESCAPE: Final = re.compile(
     rf"(?P<url>{_URL})|{_BACKSLASH.pattern}|:(?=[PpD](?![A-Za-z0-9]))|^(?:h[1-6]|bq)(?=\.)"
 )
-"""Jira has no escape for these. An invisible character after them ends their meaning."""
+"""Markup for which Jira has no escape. An invisible character after it makes it plain text."""
 
 _PART: Final = re.compile(rf"{_URL}|\\.|[^\W_]+?(?=https?://)|[^\W_]+|.", re.DOTALL)
 _LIKE_A_BLOCK: Final = re.compile(r"(?:[\s#*-]|h[1-6]\.|bq\.)+")
-"""The content of a style is read like a line, so this would start a list or a heading."""
+"""Text that would start a list or a heading inside a style, which Jira parses like a line."""
 
 _ACTS_IF_CUT: Final = re.compile(r"[~!]|\{[A-Za-z]")
-"""A very long line is cut anywhere, and code that loses its macro must still notify no one."""
+"""Text that could mention a person, embed a file or start a macro outside `{noformat}`.
+
+A very long line may be cut anywhere, also inside that macro, so such code is escaped instead.
+"""
 
 _BOUNDARY: Final = re.compile(r"""[ \t\n.,:;?()"'/\\]?""")
 
@@ -52,6 +58,7 @@ class _Piece(NamedTuple):
 
 
 def escaped(text: str) -> str:
+    """Return plain text in a form in which Jira reads no markup."""
     text = _WITHOUT_ESCAPE.sub(lambda one: one["url"] or one[0] + ZERO_WIDTH_SPACE, text)
     return _with_backslashes(text)
 
@@ -61,7 +68,10 @@ def _with_backslashes(text: str) -> str:
 
 
 def line_of(spans: Iterator[Token], *, bold: bool) -> str:
-    """`bold`: the text is bold already."""
+    """Return the Jira markup for the inline tokens of one line.
+
+    `bold` says that the whole line is bold already, so that bold spans need no marks.
+    """
     groups = groupby(_pieces(spans, bold), lambda piece: piece.marks)
     runs = [_Piece("".join(one.text for one in group), marks) for marks, group in groups]
     texts = ["", *(run.text for run in runs), ""]
@@ -97,7 +107,7 @@ def _pieces(spans: Iterator[Token], bold: bool) -> Iterator[_Piece]:
 
 
 def _within(marks: tuple[str, ...], text: str) -> _Piece:
-    """A text with an escape, or with a mark that would end the style, goes without the style."""
+    """Put the text in the styles `marks`, unless it has a backslash or one of those marks."""
     return _Piece(text, () if any(one in text for one in ("\\", *marks)) else marks)
 
 
@@ -113,7 +123,11 @@ def link(address: str, label: str) -> str:
 
 
 def _code(text: str, marks: tuple[str, ...]) -> _Piece:
-    """Only a block shows a backslash before a symbol so that people can copy the command."""
+    """Return the markup of inline code.
+
+    Jira shows a backslash before a symbol unchanged only in `{noformat}`. Code with such a
+    backslash goes there if that is safe, so that people can copy the command.
+    """
     if _BACKSLASH.search(text) and not _ACTS_IF_CUT.search(text):
         gap = " " if text.endswith("\\") else ""  # it must not look like an escape of the macro
         return _Piece(f"{{noformat}}{text}{gap}{{noformat}}")
@@ -123,7 +137,10 @@ def _code(text: str, marks: tuple[str, ...]) -> _Piece:
 
 
 def _styled(run: _Piece, before: str, after: str) -> str:
-    """Beside a letter of any script, a mark counts only in braces."""
+    """Put the marks around a run of text. `before` and `after` are the characters beside it.
+
+    Beside a letter of any script, Jira reads a mark only in braces: `un{*}bold{*}`.
+    """
     start = None if _CODE in run.marks else _LIKE_A_BLOCK.match(run.text)
     rest = run.text[start.end() if start else 0 :].lstrip()
     if not run.marks or not rest:

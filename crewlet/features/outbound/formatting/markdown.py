@@ -1,4 +1,8 @@
-"""Reads Markdown for the vendors that render it, so that its source stays as written. No I/O."""
+"""Prepares an answer for vendors that render Markdown themselves. No I/O.
+
+The text is parsed only to find its blocks and its code. What is posted is the source as written,
+with mentions of everyone and GitLab's commands made harmless.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +21,7 @@ from crewlet.features.outbound.formatting.meter import TooCostlyError, add_meter
 from crewlet.features.outbound.formatting.splitting import Block
 
 MAX_DEPTH: Final = 40
-"""The parser leaves out what is nested deeper."""
+"""The deepest nesting of lists and quotes that the parser reads. It leaves out the rest."""
 
 CODE_BLOCKS: Final = ("fence", "code_block")
 
@@ -42,7 +46,7 @@ def parser(*, html: bool, metered: bool = False) -> MarkdownIt:
 
 
 def fenced_if_costly(text: str) -> str:
-    """Make code of a text that would hold the node for minutes. No word of it is lost."""
+    """Put the whole text into a code block if parsing it would block the node for minutes."""
     source = re.sub(r"\r\n?", "\n", text)
     try:
         for html in (False, True) if "<" in text else (False,):
@@ -69,7 +73,10 @@ def _address(state: StateInline, silent: bool) -> bool:
 
 
 def html_comment(state: StateInline, silent: bool) -> bool:
-    """The parser's own rule misses the ending `--->`, and then takes quadratic time."""
+    """Parse an HTML comment, in place of the parser's own rule.
+
+    That rule misses the ending `--->`, and then takes quadratic time.
+    """
     if not state.src.startswith("<!--", state.pos):
         return False
     end = state.src.find("-->", state.pos + 2)
@@ -114,7 +121,10 @@ def _table(lines: Sequence[str], gap: str) -> Block:
 
 
 def _code(token: Token, lines: Sequence[str], gap: str) -> Block:
-    """The parts of long code are fenced, and stand outside of any list or quote."""
+    """Return a code block, closing its fence if it is still open.
+
+    If it must be split over several posts, each part gets its own fence, outside any list or quote.
+    """
     body = token.content.removesuffix("\n")
     source = "\n".join(lines)
     fence = token.markup or _fence_for(body)
@@ -134,7 +144,8 @@ def without_quick_actions(text: str) -> str:
     """Escape each line such as `/merge`, which GitLab would run, except in a code block."""
     literal = _literal(text, _QUICK_ACTION, inline=False, html=True)
     if literal:
-        # GitLab has blocks of its own, in which it sees no fence where the parser sees one.
+        # GitLab has blocks of its own, such as `>>>`. Inside them it ignores a fence that our
+        # parser sees. So if the text has one, every such line is escaped.
         own = {found.end() for found in _GITLAB_BLOCK.finditer(text)}
         if own - _literal(text, _GITLAB_BLOCK, inline=False, html=True):
             literal = set()
@@ -142,9 +153,11 @@ def without_quick_actions(text: str) -> str:
 
 
 def _literal(text: str, pattern: re.Pattern[str], *, inline: bool, html: bool) -> set[int]:
-    """Return the end of each match that stands in code.
+    """Return the end index of each match of `pattern` that is in code or in a link's address.
 
-    The parser gives no positions within a line, so each match gets a tag that is looked for."""
+    The parser gives no positions within a line. So a numbered tag is added to each match, and the
+    tags are looked for in the parsed code. Without `inline`, only code blocks count.
+    """
     ends = [found.end() for found in pattern.finditer(text)]
     if not ends:
         return set()

@@ -16,16 +16,20 @@ if TYPE_CHECKING:
     from crewlet.features.people.identity.arguments import HeldSeats
 
 NAMED: Final = 5
+"""The most agents that a warning lists by name."""
 
 
 def disabled_seats(held: HeldSeats, company: Company) -> frozenset[str]:
-    """A seat that has had a person has rights only while an active operator or admin has it."""
+    """Return the human seats that once had a login, and now have no active operator or admin."""
     seats = set(held.ever).difference(held.with_rights)
     return frozenset(seat for seat in seats if is_person(company, seat))
 
 
 def warnings(before: Person, held: HeldSeats, company: Company) -> Iterator[str]:
-    """`held` is as after the change."""
+    """Yield what an admin should know after changing a person's rights.
+
+    `before` is the person before the change, and `held` describes the seats after it.
+    """
     disabled = disabled_seats(held, company)
     if before.seat in disabled:
         yield from _without_approver(before.seat, disabled, company)
@@ -37,6 +41,7 @@ def warnings(before: Person, held: HeldSeats, company: Company) -> Iterator[str]
 
 
 def _without_approver(handle: str, disabled: Set[str], company: Company) -> Iterator[str]:
+    """Warn of the agents for which `handle` approves, and whose approvers are now all disabled."""
     approvers = {seat.handle: set(company.approvers_of(seat.handle)) for seat in company.agents()}
     left = [agent for agent, people in approvers.items() if handle in people and people <= disabled]
     if left:

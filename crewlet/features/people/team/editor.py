@@ -1,4 +1,7 @@
-"""Turns changes or an old revision into the next revision, and writes it to the company file."""
+"""Applies an edit from the dashboard: activates a new revision, and writes the company file.
+
+An edit is either a list of changes, or the return to an earlier revision.
+"""
 
 from __future__ import annotations
 
@@ -54,7 +57,10 @@ class Edited(Struct, frozen=True, kw_only=True):
 
 
 class Editor:
-    """`left_by` warns of what the seat with a handle would leave behind, or returns ''."""
+    """Makes one edit at a time.
+
+    `left_by(handle)` returns a warning of what a seat would leave behind if it were removed, or ''.
+    """
 
     def __init__(
         self,
@@ -69,20 +75,24 @@ class Editor:
 
     @property
     def file(self) -> Path | None:
-        """The file that a change is written to. A fleet has none, because each node has a copy."""
+        """The file that a change is written to, or None if there is no writable one.
+
+        A fleet has none, because each of its nodes has its own copy.
+        """
         path = self._revisions.file
         return path if path is not None and company_file.is_writable(path) else None
 
     @property
     def restart_warning(self) -> str:
-        """Empty unless a restart would undo each change."""
+        """A warning that a restart would undo each change, or '' if it would not."""
         path = self._revisions.file
         return company_file.restart_warning(path) if path and self.file is None else ""
 
     async def edit(self, edit: Edit, by: str) -> Edited:
         if bool(edit.changes) == (edit.revert_to is not None):
             raise Refused("bad_args", "give either `changes` or `revert_to`", exit=2)
-        # A caller that leaves must not part the revision from the file.
+        # Finish even if the caller disconnects, or the revision could be active and the file not
+        # yet written.
         return await asyncio.shield(self._edit(edit, by))
 
     async def _edit(self, edit: Edit, by: str) -> Edited:
@@ -124,6 +134,7 @@ class Editor:
             return result
 
     async def _proposed(self, edit: Edit, old: Company) -> tuple[Company, list[str]]:
+        """Return the company as the edit would leave it, and warnings. Raises Refused."""
         env = self._variables()
         try:
             if edit.revert_to is not None:
@@ -131,7 +142,8 @@ class Editor:
             else:
                 step = partial(changed, env=env)
                 text = await asyncio.to_thread(reduce, step, edit.changes, old.source_text)
-            # The rules come before the handlers are built, because that imports Python targets.
+            # Check what may change before `check` builds the handlers, because building them
+            # imports the Python modules that the text names.
             new = await self._revisions.parse(text)
             _refuse(await asyncio.to_thread(violations, old, new, env))
             if edit.changes:
@@ -147,7 +159,10 @@ class Editor:
 
 
 def _refusal_of(problems: Sequence[Problem]) -> Refused:
-    """The caller has not seen the new text, so a problem is named by its key and not its line."""
+    """Turn the problems of the new text into a refusal.
+
+    The caller has not seen that text, so each problem is named by its key and not by its line.
+    """
     keys = [_LEVELS.sub("", one.path, count=1) for one in problems]
     pairs = zip(keys, problems, strict=True)
     lines = [f"`{key}`: {one.message}" if key else one.message for key, one in pairs]
@@ -155,7 +170,7 @@ def _refusal_of(problems: Sequence[Problem]) -> Refused:
 
 
 def _refuse_namesakes(old: Company, new: Company) -> None:
-    """Pages show a seat by its name, so a person could not tell two such seats apart."""
+    """Refuse an edit that gives two seats the same name, which is all that the dashboard shows."""
     before, after = (Counter(seat.name.casefold() for seat in one.seats) for one in (old, new))
     for seat in new.seats:
         if after[seat.name.casefold()] > max(1, before[seat.name.casefold()]):

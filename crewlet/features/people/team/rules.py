@@ -1,7 +1,10 @@
-"""What a browser may change in the company file. No I/O.
+"""Decides what a person may change in the company file from the dashboard. No I/O.
 
-The rules compare the company before and after, so they hold however the new text came about. A key
-that EDITABLE does not name is locked, and so is any value with a `${NAME}` reference.
+A *level* is the company, a unit or a role. Its keys in EDITABLE may change. Any other key is
+*locked*, and so is any value with a `${NAME}` reference. For example, a role's `goal` may change,
+but its `workspace` may not.
+
+The rules compare the company before and after, so they hold however the new text came about.
 """
 
 from __future__ import annotations
@@ -51,7 +54,10 @@ _NOT_INHERITED: Final = ("project", "space")
 
 
 def values_of(level: Level) -> dict[str, Data]:
-    """Return the level's own values by dotted key. Only mappings with editable keys are opened."""
+    """Return the level's own values by dotted key, such as `budget.day`.
+
+    A mapping is split into its keys only if some of them are editable. Any other is one value.
+    """
 
     def opened(key: str, value: Data) -> Iterator[tuple[str, Data]]:
         has_editable = any(one.startswith(f"{key}.") for one in EDITABLE[level.kind])
@@ -111,9 +117,11 @@ def names_repo(role: Level) -> bool:
 
 
 def _shared_workspace(company: Company, hired: Level, roles: Iterable[Level]) -> dict[str, Data]:
-    """A new model may work exactly where a model of the company works, and under the same rules.
+    """Return `{"workspace": ...}` if the new role `hired` may state that workspace, else `{}`.
 
-    That gives a browser no new access, because it can already instruct that colleague."""
+    It may if it is a model, and an existing model has exactly the same workspace. That gives a
+    dashboard user no new access, because they can already instruct that colleague.
+    """
     stated = hired.data.get("workspace")
     is_shared = is_agent_or_program(company, hired.handle) and any(
         is_agent_or_program(company, role.handle)
@@ -130,6 +138,7 @@ def _locked(level: Level) -> dict[str, Data]:
 
 
 def _changed(who: str, before: dict[str, Data], level: Level) -> Iterator[str]:
+    """Describe each locked key of `level` that differs from the locked values `before`."""
     after = _locked(level)
     for key in sorted(before.keys() | after.keys()):
         if before.get(key, ...) != after.get(key, ...):
@@ -138,7 +147,10 @@ def _changed(who: str, before: dict[str, Data], level: Level) -> Iterator[str]:
 
 
 def _settings(units: tuple[Level, ...], *, without: tuple[str, ...] = ()) -> str:
-    """The locked keys of these nested units, without the units that have none."""
+    """Return the locked values of nested units as one text, for comparisons.
+
+    The keys in `without`, and units with no other locked key, are left out.
+    """
     locked = (_locked(one) for one in units if one.kind == "unit")
     kept = ({key: one[key] for key in one.keys() - without} for one in locked)
     return json.dumps([one for one in kept if one], sort_keys=True)
@@ -147,7 +159,11 @@ def _settings(units: tuple[Level, ...], *, without: tuple[str, ...] = ()) -> str
 def _new_unit_settings(
     before: dict[str, Data], after: dict[str, Data], env: Variables
 ) -> Iterator[str]:
-    """A unit has no id that survives a new name, so it is known by its locked keys."""
+    """Describe the locked values of units that were added, changed or removed.
+
+    A unit has no id that survives a new name. So the units before and after are matched by their
+    locked values, together with those of the units around them.
+    """
 
     def units(data: dict[str, Data]) -> list[tuple[Level, str]]:
         found = (one for one in levels_of(data, env) if one.kind == "unit" and _locked(one))
@@ -166,6 +182,7 @@ def _new_unit_settings(
 
 
 def _moved(was: Level, now: Level) -> Iterator[str]:
+    """Describe the locked values that a role inherits, if they differ in its new place."""
     if _settings(was.outer, without=_NOT_INHERITED) != _settings(now.outer, without=_NOT_INHERITED):
         units = (one for one in (*was.outer, *now.outer) if one.kind == "unit")
         keys = sorted({key for one in units for key in _locked(one)} - set(_NOT_INHERITED))
@@ -173,7 +190,11 @@ def _moved(was: Level, now: Level) -> Iterator[str]:
 
 
 def _effects(old: Company, was: Seat, new: Company, now: Seat) -> Iterator[str]:
-    """Editable keys can have these effects: a handler replaces another, and a manager approves."""
+    """Describe the forbidden effects that editable keys have had on a seat.
+
+    A key below `handler` can replace one kind of handler by another. A change of a seat's manager
+    can change who approves its requests.
+    """
     if kind_of(old.handler_of(was)) != kind_of(new.handler_of(now)):
         yield f"the kind of handler of {now.handle}"
     if now.is_agent:
@@ -188,6 +209,7 @@ def kind_of(handler: HandlerSpec | None) -> str:
 
 
 def _sandbox(company: Company, seat: Seat) -> str:
+    """Return the settings that confine the seat's code as one text, for comparisons."""
     plain = WorkspaceSpec()
     if (spec := company.workspaces.get(seat.handle)) is None:
         is_program = kind_of(company.handler_of(seat)) == "program"
@@ -197,7 +219,10 @@ def _sandbox(company: Company, seat: Seat) -> str:
 
 
 def _less_confined(company: Company, hired: Seat, sandboxes: set[str]) -> Iterator[str]:
-    """If each role states its own sandbox, a new role would run the same code outside of it."""
+    """Object to a new role that runs code, unless an existing agent has the same sandbox.
+
+    If the file sets the sandbox role by role, a new role would otherwise run without one.
+    """
     has_code = hired.tools or hired.handle in company.workspaces
     runs_code = has_code or kind_of(company.handler_of(hired)) not in ("agent", "")
     if runs_code and sandboxes and _sandbox(company, hired) not in sandboxes:

@@ -1,4 +1,9 @@
-"""Decides from an item's history whether a seat's work on it may begin or go on. No I/O."""
+"""Decides from an item's history whether a seat's work on it may begin or go on. No I/O.
+
+For example, ENG-7 is assigned to a seat, and a person drops it while that message still waits. The
+assignment is the *cause* of a turn. The drop is a later *act* that has ended the work, so the turn
+is skipped.
+"""
 
 from __future__ import annotations
 
@@ -21,11 +26,19 @@ _ASKS_FOR_WORK: Final = ("created", "comment", "state", "assignee", "parent")
 
 
 class Cause(Struct, frozen=True, kw_only=True):
-    """Why a seat would work: a change at `position`, or else something that it asked for `at`.
+    """Why a seat would work on the item.
 
-    `mentions`: the change's text names the seat. `to_others`: it addresses another seat.
-    `is_notice`: it is a comment of the node. `is_automatic`: a forge sent it, and no person.
-    `part` is the key of a part of the item that has closed."""
+    Usually that is the change at `position` in the tracker's log. If `position` is 0, it is
+    something else, such as a result that the seat asked for, and the time `at` orders it among the
+    changes.
+
+    - `reason`: why the seat is woken, such as "assigned" or FOLLOWED.
+    - `mentions`: the change's text names the seat.
+    - `to_others`: it addresses another seat.
+    - `is_notice`: it is a comment of the node.
+    - `is_automatic`: a forge sent it, and no person.
+    - `part`: the key of a part of the item that has closed.
+    """
 
     at: datetime
     position: int = 0
@@ -43,7 +56,7 @@ class Cause(Struct, frozen=True, kw_only=True):
 
 @dataclass(frozen=True)
 class Rules:
-    """The rules for one seat and one item. `is_agent` judges the name of an author."""
+    """The rules for one seat and one item. `is_agent(name)` says whether an author is an agent."""
 
     item: Standing
     is_agent: Callable[[str], bool]
@@ -54,7 +67,9 @@ class Rules:
 
     @property
     def ending(self) -> Act | None:
-        """The latest act of another that ended the seat's work. Later acts may ask for more."""
+        """The latest act by someone else that ended the seat's work, even if it
+        was resumed later.
+        """
         acts = (act for act in reversed(self.item.acts) if not self._is_own(act))
         return next(filter(self.ends_work, acts), None)
 
@@ -80,6 +95,7 @@ class Rules:
         return "" if any(act.field in _ASKS_FOR_WORK for act in later) else goal.key
 
     def ends_work(self, act: Act) -> bool:
+        """Whether this act stops the seat, takes the item from it, or closes or purges the item."""
         seat = self.item.seat
         if act.field == "assignee":
             return act.old == seat
@@ -87,7 +103,8 @@ class Rules:
             return act.new.partition(" ")[0] == seat
         if not _closes(act):
             return act.field == PURGED
-        # A colleague's close ends only the assignee's work, and an accepted review not even that.
+        # If an agent closes the item, that ends only the assignee's work, and not even that if it
+        # accepts a review.
         is_accepted = act.old == "review" and act.new == "done"
         return act.is_by_person(self.is_agent) or (self.item.assignee == seat and not is_accepted)
 
@@ -131,7 +148,9 @@ class Rules:
         return ""
 
     def needs_recap(self, cause: Cause) -> bool:
-        """Whether earlier changes of the item may have started no turn."""
+        """Whether the turn must be told of earlier changes, because they may
+        have started no turn.
+        """
         item = self.item
         if cause.reason in (UNBLOCKED, UNCLAIMED):
             return True
@@ -149,7 +168,12 @@ class Rules:
         return (is_new_task and self.item.state != "review") or self.unheard_ending is not None
 
     def _still_bars(self, ending: Act, cause: Cause) -> bool:
-        """Whether an act that came before `cause` keeps it from waking the seat."""
+        """Whether `ending`, which came before `cause`, still keeps `cause` from waking the seat.
+
+        A stop lasts until a person's next act on the item. A reassignment bars only wakes as a
+        follower or as a taker of free items. A close bars wakes as a follower, and if a person
+        closed the item, also those that no person caused.
+        """
         item = self.item
         if ending.field == STOPPED:
             return all(act.position <= ending.position for act in self._requests_of_people())
@@ -161,7 +185,10 @@ class Rules:
         return cause.reason == FOLLOWED or is_outranked
 
     def _is_report_to_follower(self, cause: Cause) -> bool:
-        """An agent's answer is posted after its close, as a change of its own."""
+        """Whether `cause` is only the agent's closing answer, which reaches the seat as a follower.
+
+        That answer is posted after the item was closed, as a change of its own.
+        """
         item = self.item
         if item.state in OPEN_STATES or item.has_parent or cause.reason != FOLLOWED:
             return False
@@ -175,10 +202,16 @@ class Rules:
         return is_assignee and not cause.to_others and "comment" in self._fields_by_person(cause)
 
     def _fields_by_person(self, cause: Cause) -> set[str]:
+        """Return the fields that a person changed in the change `cause`; none
+        if no person made it.
+        """
         return {act.field for act in self.acts_of_people if act.position == cause.position}
 
     def _is_own(self, act: Act) -> bool:
-        """In a turn, the node also writes under names of its own, as after a check."""
+        """Whether the act was made in a turn by the seat itself, or by the node on its behalf.
+
+        The node writes under names of its own, for example after a check.
+        """
         return bool(act.turn) and (act.by == self.item.seat or not self.is_agent(act.by))
 
 

@@ -1,4 +1,7 @@
-"""Gives a turn the notes of `seat tell` that were unread when its node died."""
+"""Gives a retried turn the notes that its first attempt had not read when its node died.
+
+A note is a person's message to a running turn, sent with `crewlet seat tell`.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +23,11 @@ class EarlierNotes:
         self._retrying = Retrying("forget-note", host.closers)
 
     async def wrap(self, call: Call, turn: Turn) -> Outcome | Stopped:
-        """A first attempt costs no read. Raises StoreUnavailable, so that no note is missed."""
+        """Restore the stored notes if this is not the first attempt, and then run the turn.
+
+        If they cannot be read, this raises StoreUnavailable, so that the turn does not run without
+        them.
+        """
         if turn.attempt > 1:
             await self._restore(turn)
         return await call(turn)

@@ -53,18 +53,20 @@ from crewlet.storage.history.wire import NO_BODY
 from crewlet.turns.runs.publication import MERGE
 
 PART_S: Final = 10.0
+"""How long the reading of one part of the report may take."""
+
 QUESTIONS_S: Final = 1.0
 BACKUP_EVERY: Final = timedelta(days=7)
 MAX_EVENTS: Final = 5000
 MAX_ITEMS: Final = 100
-"""Items of each kind in `needs_you`, and of each code in `stuck` and `working`."""
+"""The most items of each kind in `needs_you`, and of each code in `stuck` and `working`."""
 
 _ITEM_ORDER: Final = {"asked": 1, "review": 2, "assigned": 3, "unassigned": 4, "stalled": 5}
-"""Items follow requests and alarms, in the order on which scripts that read `todo` rely."""
+"""The order of items in `needs_you`, after requests and alarms. Scripts rely on it in `todo`."""
 
 _FOR_ITEMS: Final = ("blocked", "parts")
 _PASSING: Final = ("ask", "run", "check", "unread", "forge")
-"""The codes of the waits for other items, and of those that end without a person."""
+"""Codes of waits: for other items (_FOR_ITEMS), and those that end without a person (_PASSING)."""
 
 
 class Reader:
@@ -91,11 +93,18 @@ class Reader:
 
     @property
     def _recent(self) -> datetime:
-        """A row that no answer ends lasts a day, or the report's period if that is longer."""
+        """The time from which notices are shown that a person cannot answer and so close.
+
+        That is the start of the report's period, or a day ago if that is earlier.
+        """
         return min(self.report.since, self.report.until - timedelta(days=1))
 
     async def read(self, *, person: str = "", history: bool = True) -> CompanyReport:
-        """Without `person`, the report has the items of all humans."""
+        """Read and return the report.
+
+        With `person`, it lists the items that wait for that human seat, and otherwise those of all
+        humans. Without `history`, it has only the present state, and nothing on the past period.
+        """
         past = {"done": self._done, "cost": self._cost, "backup": self._backup}
         past |= {"crashes": self._crashes, "merges": self._merges, "schedules": self._skipped}
         past |= {"revision": self._undone, "answers": self._scheduled}
@@ -105,6 +114,7 @@ class Reader:
         return self.report
 
     async def _present(self, person: str) -> None:
+        """Fill in the present state: what needs a person, what is stuck and what is in work."""
         host = self._host
         asking = open_requests(host.runs, host.broker, host.vitals.todo(), host.disabled.known)
         requests, (items, facts), _, notices, branches, gone = await asyncio.gather(
@@ -149,7 +159,10 @@ class Reader:
         self._mark_moving(items)
 
     async def _with_causes(self, rows: Sequence[Need]) -> list[Need]:
-        """A request to merge has the verdict as one text. Its landing has the parts."""
+        """Add to each request for a merge why it needs a person, as its `fix`.
+
+        The request has the check's result only as one text, so the causes come from its landing.
+        """
         if all(row.tool != MERGE for row in rows):
             return list(rows)
         causes = {
@@ -160,7 +173,7 @@ class Reader:
         return [replace(row, fix=causes.get((row.handle, row.id), row.fix)) for row in rows]
 
     async def _notices(self) -> list[Need]:
-        """The stored rows that no answer ends."""
+        """Return the rows that only inform: tasks that ended badly, and withheld tools."""
         unfinished, closed = await asyncio.gather(
             self._part("unfinished tasks", self._unfinished()),
             self._part("withheld tools", self._withheld()),
@@ -177,7 +190,10 @@ class Reader:
         return [withheld.row_of(handle, first) for handle, first in firsts.items()]
 
     async def _unmerged(self, items: Sequence[OpenItem]) -> set[str]:
-        """Return the keys of the items with a merge to come, if any assignee has left."""
+        """Return the keys of the items whose merge has begun.
+
+        They matter only if an assignee has left the company, so the set is empty otherwise.
+        """
         if not any(removed.has_left(self._host.company(), one.item.assignee) for one in items):
             return set()
         rows = await LandingStore(self._host.store).open()
@@ -185,7 +201,10 @@ class Reader:
         return {key for row in begun for key in row.keys}
 
     def _mark_moving(self, items: Sequence[OpenItem]) -> None:
-        """An item is not stuck if all that it waits for goes on by itself."""
+        """Set `moves` on the stuck rows that will go on without a person.
+
+        If A waits for B, and an agent works on B, then A moves. So does an item that waits for A.
+        """
         report = self.report
         awaited = {one.item.key: {*one.item.waits_for, *one.parts} for one in items}
         behind = {row.key for row in report.stuck if row.code in _FOR_ITEMS}
@@ -210,6 +229,7 @@ class Reader:
             rows.append(replace(row, key=item.key, title=item.title))
 
     def _has_room(self, kind: str) -> bool:
+        """Count one more row of this kind, and return whether it is within MAX_ITEMS."""
         self._listed[kind] += 1
         if self._listed[kind] > MAX_ITEMS:
             self.report.coverage.omitted += 1
@@ -247,7 +267,10 @@ class Reader:
         self.report.answers += await answers.of_schedules(self._host, self.report.since)
 
     async def _landings(self, ids: Mapping[str, str]) -> dict[str, Landing]:
-        """Return each item's latest row with a verdict, by its key."""
+        """Return each item's latest landing that has a check's result.
+
+        `ids` maps keys to item ids.
+        """
         store = LandingStore(self._host.store)
         found = {}
         for key, id in ids.items():
@@ -271,7 +294,11 @@ class Reader:
             self._miss("cost", "a full disk has lost events; `crewlet budget ls` has all costs")
 
     async def _backup(self) -> None:
-        """The logs' own rows also know of a backup whose event is no longer kept."""
+        """Set `backup_overdue` unless a complete backup was made within BACKUP_EVERY.
+
+        If the history has no finished backup, the time that the state logs have noted decides,
+        because the event may no longer be kept.
+        """
         since = self.report.until - BACKUP_EVERY
         events = await self._events("", BackupRequested.TYPE, since)
         backups = [event.read(BackupRequested) for event in events]
@@ -291,14 +318,18 @@ class Reader:
 
     async def _crashes(self) -> None:
         events = await self._events("", "org_*", None)
-        if crashes_since(self.report.since, events):  # the acts are many, and seldom matter
+        # Operators' acts are many, and matter only to explain what looks like a crash.
+        if crashes_since(self.report.since, events):
             events += await self._events("", types.OPERATOR_ACTED, None)
         self.report.crashes = crashes_since(self.report.since, events)
 
     async def _events(
         self, part: str, kind: str, since: datetime | None, word: str = ""
     ) -> list[Event]:
-        """Return the oldest first. A gap in the history makes a named `part` incomplete."""
+        """Return the events of the type `kind` that contain `word`, oldest first.
+
+        If some could not be read, `part` is marked as incomplete. With `part=""`, gaps are ignored.
+        """
         args = EventsArgs(type=kind, since=since, text=word)
         page = await self._history.details(args, MAX_EVENTS, refill_suffices=True)
         if part:
@@ -308,6 +339,7 @@ class Reader:
         return [decode(bytes(row.event)) for row in reversed(page.rows) if row.event != NO_BODY]
 
     async def _part[T](self, name: str, read: Awaitable[T]) -> T | None:
+        """Await the read of one part. If it fails or is too slow, note that and return None."""
         try:
             async with asyncio.timeout(PART_S):
                 return await read
@@ -327,7 +359,11 @@ class Reader:
 def _of_requests(
     requests: Sequence[Todo], items: Mapping[str, OpenItem], company: Company
 ) -> Iterator[Need]:
-    """A removed seat's requests are in its own row, or in those of their items."""
+    """Turn open requests into rows of the report.
+
+    Those of a removed seat are left out. They appear in that seat's row, or in those of their
+    items.
+    """
     return (needs.of_request(row, items) for row in requests if not has_lost_its_seat(row, company))
 
 
@@ -336,7 +372,8 @@ async def questions_on_items(host: Host, handle: str) -> list[Todo]:
     try:
         async with asyncio.timeout(QUESTIONS_S):
             found = await survey.open_items(host)
-    except survey.UNREADABLE:  # `why` is needed most when a part of the node does not work
+    # `crewlet why` calls this, and must still answer when a part of the node does not work.
+    except survey.UNREADABLE:
         return []
     humans = {seat.handle for seat in host.company().seats if not seat.is_agent}
     own = (one for one in found.items if one.item.assignee == handle)

@@ -1,4 +1,4 @@
-"""Words a report for a terminal, and for a notice. No I/O."""
+"""Turns a report into text, for a terminal and for a notice. No I/O."""
 
 from __future__ import annotations
 
@@ -25,13 +25,16 @@ from crewlet.turns.runs.publication import publication_of
 MAX_TITLE_CHARS: Final = 50
 MAX_TEXT_CHARS: Final = 200
 MAX_REQUEST_CHARS: Final = 600
-"""A person decides on these words: a call's arguments, or why work was not merged."""
+"""The most characters of a call's arguments, or of the reason why work was not merged.
+
+They get more room than other texts, because a person decides by them.
+"""
 MAX_ANSWER_BYTES: Final = 300
 MAX_DEAD_LETTERS: Final = 3
 
 
 class Line(NamedTuple):
-    """`key` is that of an item or a seat."""
+    """One line of the report. `key` is an item's key or a seat's handle, or is empty."""
 
     key: str
     text: str
@@ -43,7 +46,10 @@ def heading(report: CompanyReport) -> str:
 
 
 def sections(report: CompanyReport) -> dict[str, list[Line]]:
-    """Return those that have lines. Alarms are shown once, among what needs a person."""
+    """Return the lines of each section by its title, leaving out empty sections.
+
+    Alarms are in `stuck` too, without a key. They are shown only under "Needs you".
+    """
     waits = [row for row in report.stuck if row.key]
     listed = {row.commit for row in report.done}
     merges = [_merge(one) for one in report.merges if one.commit not in listed]
@@ -66,7 +72,11 @@ def sections(report: CompanyReport) -> dict[str, list[Line]]:
 
 
 def _needs(rows: Sequence[Need]) -> Iterator[Line]:
-    """A seat's many dead letters share a line, or one schedule could fill the whole report."""
+    """Yield the lines of "Needs you".
+
+    More than MAX_DEAD_LETTERS failed messages of one seat share a line. Otherwise one failing
+    schedule could fill the whole report.
+    """
     dead = [row for row in rows if row.kind == "failed" and row.item is None]
     is_cut = sum(row.kind == "failed" for row in rows) >= FAILED_SHOWN
     for row in rows:
@@ -96,7 +106,8 @@ def _what_waits(row: Need) -> str:
     if code := publication_of(row.tool, row.arguments):
         verdict = code.check.replace(row.fix, "").rstrip(". ")
         facts = ". ".join(filter(None, (code.action, verdict, f"Files: {', '.join(code.files)}")))
-        # Git's words may be long, and the remedy follows them.
+        # The cause may quote a long error of git and end with the remedy, so it is cut in the
+        # middle.
         cause = fitted(" ".join(row.fix.split()), MAX_REQUEST_CHARS, " […] ")
         return f"{cause} Asked: {short(facts)}" if cause else short(facts)
     if action := action_of(row.tool, row.arguments):
@@ -115,7 +126,7 @@ def _what_waits(row: Need) -> str:
 
 
 def need_lines(row: Need) -> list[Line]:
-    """Below a seat's newest unfinished task comes the newest of each other cause."""
+    """Return the row's line, and one for each further cause among its unfinished tasks."""
     newest: dict[str, UnfinishedTask] = {}
     for task in row.tasks:
         newest.setdefault(task.cause, task)
@@ -130,10 +141,11 @@ def task_line(task: UnfinishedTask) -> Line:
 
 
 def notice(report: CompanyReport) -> str:
-    """The longest sections are shortened until the text fits, so that each keeps its count.
+    """Return the report as one message of at most MAX_NOTICE_BYTES.
 
-    Answers are only counted: they may have anything that an agent can read, and a notice leaves
-    the node."""
+    The longest sections lose lines until it fits, and say how many. Agents' answers are only
+    counted: they may contain anything that an agent can read, and a notice leaves the node.
+    """
     found = sections(report)
     if report.answers:
         found["Answers"] = [_count_of_answers(report)]

@@ -1,8 +1,8 @@
 """Stores a turn that has ended badly, so that the report has a row for it.
 
-An item that is left unfinished is chased, and so reaches a person without a row. Work from a chat,
-a schedule or a caller has no chase. endings.py decides how such a turn has ended; this file reads
-the facts and stores the result.
+An unfinished item usually needs no such row. The node *chases* it: it reminds the agent, and in the
+end tells a person. Work from a chat, a schedule or a caller has no chase. endings.py decides how
+such a turn has ended; this file reads the facts and stores the result.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from crewlet.turns.running import waker_of
 
 
 async def note_ending(host: Host, ending: Ending) -> None:
-    """An `ended` hook."""
+    """Store the turn if it has ended badly and no person would hear of it. Runs after each turn."""
     if ending.state.safety_stop:
         from crewlet.features.landing.stalls.safety_stops import (
             ask_on_item,  # it imports the tracker
@@ -61,7 +61,7 @@ async def _note_without_item(host: Host, ending: Ending) -> None:
 
 
 async def _how_badly(host: Host, ending: Ending) -> How | None:
-    """Read the facts for the rule."""
+    """Collect the facts for `endings.how_badly`, and return its result: None if all is well."""
     at_limit = _is_at_limit(ending)
     is_suspect = at_limit or ending.state.work_failed  # most turns need no further read
     spec = host.company().workspaces.get(ending.turn.seat.handle)
@@ -91,6 +91,7 @@ def _own_start(host: Host, turn: Turn) -> Start | None:
 
 
 async def _start(host: Host, ending: Ending) -> Start:
+    """Return what started the task: this turn's own event, or what an earlier turn has stored."""
     turn = ending.turn
     if start := _own_start(host, turn):
         return start
@@ -99,7 +100,10 @@ async def _start(host: Host, ending: Ending) -> Start:
 
 
 def _is_at_limit(ending: Ending) -> bool:
-    """The log knows it also in a rerun, which takes the answer from there."""
+    """Whether the model had to give its last answer because the turn reached a limit.
+
+    A rerun takes the answer from the conversation log and meets no limit, so the log is read too.
+    """
     session = ending.state.session
     if ending.state.guard == "max_iter":
         return True
@@ -110,7 +114,11 @@ def _is_at_limit(ending: Ending) -> bool:
 
 
 async def _sender_reads_answer(host: Host, ending: Ending) -> bool:
-    """The node cannot know whether a task's sender waits, so only a model and a thread count."""
+    """Whether the turn has an answer that will reach the one who asked.
+
+    That is so for a colleague that is a model, and for a thread in which the answer is posted. The
+    node cannot know whether the sender of a task still waits, so that does not count.
+    """
     first = ending.turn.events[0]
     if not (isinstance(ending.outcome, Ack) and ending.outcome.answer):
         return False
@@ -120,7 +128,11 @@ async def _sender_reads_answer(host: Host, ending: Ending) -> bool:
 
 
 async def _chase_follows(host: Host, turn: Turn, key: str) -> bool:
-    """The chase is for a model's own open item. It misses a mention on a colleague's item."""
+    """Whether the chase of the item `key` makes a row for this turn needless.
+
+    The node chases only a model's own open items. If a person mentions the seat on a colleague's
+    item and the turn gives up, no chase would tell them.
+    """
     from crewlet.features.work.tracker.items import OPEN_STATES  # most turns need no tracker
 
     handle = turn.seat.handle

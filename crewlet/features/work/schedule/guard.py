@@ -1,7 +1,8 @@
-"""Skips a model's task if its schedule was removed, or if a later one of the same day waits.
+"""Skips a model's scheduled task if its schedule was removed, or a later task of that day waits.
 
-Behind a long queue a later task always waits, so none would ever run. Hence a row of skips goes
-only as far as the tasks that were waiting at its first skip: one pass through the queue.
+After a pause, the tasks for 9:00, 10:00 and 11:00 of an hourly schedule may all wait. Only the last
+one runs. Behind a long queue, though, a later task always waits, so none would ever run. So a
+series of skips reaches only as far as the tasks that were already waiting at its first skip.
 """
 
 from __future__ import annotations
@@ -49,7 +50,7 @@ log = structlog.get_logger(__name__)
 
 
 async def skip_stale(host: Host, work: PendingTurn) -> None:
-    """In doubt the task runs."""
+    """Skip the turn's message if it is a stale task. If that cannot be read, the task runs."""
     message = work.messages[0]  # a schedule's task is never merged with other messages
     if not work.has_model or work.adopted_turn or not is_task(event_of(message)):
         return
@@ -71,6 +72,7 @@ async def count_skipped(history: FleetHistory, since: datetime) -> int:
 
 
 async def _skip_if_stale(host: Host, work: PendingTurn, message: ReceivedMessage) -> None:
+    """Skip the task, unless a person started it or an earlier attempt has begun its work."""
     revision = host.revisions.number
     active = await _active(host)
     fire = _fire_in(message.delivery, active)
@@ -104,13 +106,20 @@ async def _active(host: Host) -> list[ActiveEntry]:
 
 
 async def _is_latest(host: Host, revision: int) -> bool:
-    """A node that is behind the scheduler would take a new schedule for a removed one."""
+    """Whether `revision` is the newest revision of the company file.
+
+    A node with an older one does not know a new schedule, and would take it for a removed one.
+    """
     kept = await host.revisions.kept()
     return not kept or kept[-1].number == revision
 
 
 def _fire_in(message: Delivery | Waiting, active: Sequence[ActiveEntry]) -> WaitingFire | None:
-    """None also for the replay of a dead letter, which has a message id of its own."""
+    """Return the scheduled task in a message, or None if it has none.
+
+    A replayed dead letter also gives None, so it is never skipped. Its message id is not its
+    event's.
+    """
     with suppress(CorruptEvent, ValueError):
         event = decode(message.body)
         if is_task(event) and message.message_id == event.id:
@@ -119,8 +128,11 @@ def _fire_in(message: Delivery | Waiting, active: Sequence[ActiveEntry]) -> Wait
 
 
 async def _is_regular(host: Host, fire: WaitingFire) -> bool:
-    """False after `schedule run`. An old task does not say, but only a regular one has an
-    id that derives from its schedule, and a `scheduled_task_fired`."""
+    """Whether the scheduler sent the task at a due time, and not a person by `schedule run`.
+
+    A task of an older release has no field for this. It is regular if its id derives from its
+    schedule, or if its trace has a `scheduled_task_fired` event.
+    """
     if fire.is_exact or REGULAR in fire.event.payload:
         return fire.event.extra(REGULAR, bool, True)
     fired = EventsArgs(trace=fire.event.trace.trace_id, type=types.SCHEDULED_TASK_FIRED, limit=1)
@@ -130,7 +142,11 @@ async def _is_regular(host: Host, fire: WaitingFire) -> bool:
 async def _replacement(
     host: Host, fire: WaitingFire, delivery: Delivery, active: Sequence[ActiveEntry]
 ) -> WaitingFire | None:
-    """Find the next task of that day. One that was tried could not be told of the skipped time."""
+    """Return the next waiting task of the same schedule and day, or None.
+
+    A task that has had an attempt is passed over, because it could no longer be told which times
+    were skipped.
+    """
     async with aclosing(waiting_behind(host.broker, delivery, SEARCHED)) as messages:
         async for message in messages:
             later = _fire_in(message, active)
@@ -144,7 +160,7 @@ async def _replacement(
 
 
 async def _logged(host: Host, fire: WaitingFire) -> list[Row]:
-    """The rows that the earlier attempts of the task have left."""
+    """Return the rows that earlier attempts of the task have left in its conversation log."""
     agents = host.agents()
     assert agents is not None, "the seats run"
     reader = await logs_of(agents).reader(fire.task.handle, log_of_event(fire.event.id))
@@ -152,9 +168,11 @@ async def _logged(host: Host, fire: WaitingFire) -> list[Row]:
 
 
 def _is_work(row: Row) -> bool:
-    """A budget or an outage may have cut a turn after half of its writes.
+    """Whether a row of the log shows that the model has begun to work.
 
-    A program's text does not count, because Claude Code reports a provider's error as one."""
+    Such a task must go on: a budget or an outage may have cut its turn after half of its writes. A
+    program's text does not count, because Claude Code reports a provider's error as text.
+    """
     if isinstance(row, Said):
         return row.message.get("role") == "assistant"
     return isinstance(row, Begun) or (isinstance(row, Output) and row.kind == "call")

@@ -1,7 +1,7 @@
-"""Reads from the history what each seat last made of a schedule's task.
+"""Reads from the history how each seat's last task of a schedule ended.
 
-The history has no index of schedules. So a row names the last two tasks that got a turn; the newer
-one may still run.
+The history cannot be searched by schedule. So a row in the coordination store notes the last two
+tasks that got a turn, with their traces. Two are needed, because the newer one may still run.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ from crewlet.turns.contract.turn import Turn
 ANSWER_CHARS: Final = 2000
 READ_S: Final = 5.0
 MOST_READ: Final = 200
-"""One listing reads the results of this many pairs of a schedule and a seat."""
+"""The most pairs of a schedule and a seat whose results one listing reads."""
 AT_ONCE: Final = 8
 
 NOTED: Final = StoreTable(
@@ -57,7 +57,7 @@ class ScheduleResult(Struct, frozen=True, kw_only=True):
 
 
 async def note_turn(store: Store, turn: Turn) -> None:
-    """Note that a schedule's task gets a turn. The turn does not depend on it."""
+    """Note that a schedule's task gets a turn. If the store is down, the turn runs anyway."""
     event = turn.events[0]
     key = _key(turn.seat.handle, str(event.metadata.get("scope")), event.subject)
     task = SentTask(
@@ -69,7 +69,7 @@ async def note_turn(store: Store, turn: Turn) -> None:
 
 
 class LastResults:
-    """The results for one listing."""
+    """The last results for one listing of schedules. Call `read` first, and then `of`."""
 
     def __init__(self, host: Host, states: Mapping[str, EntryState]) -> None:
         self._store = host.store
@@ -80,7 +80,10 @@ class LastResults:
         self._certain: set[tuple[str, str]] = set()
 
     async def read(self, entries: Sequence[Schedule]) -> None:
-        """Schedules with few seats come first, so that a large unit does not crowd them out."""
+        """Read as many results as MOST_READ and READ_S allow.
+
+        Schedules with few seats come first, so that a large unit does not crowd them out.
+        """
         ordered = sorted(entries, key=lambda entry: len(entry.targets))
         pairs = [(entry, seat) for entry in ordered for seat in entry.targets]
         with suppress(TimeoutError):
@@ -88,9 +91,13 @@ class LastResults:
                 await asyncio.gather(*(self._try(*pair) for pair in pairs[:MOST_READ]))
 
     def of(self, entry: Schedule) -> tuple[ScheduleResult, ...]:
+        """Return the result of each of the schedule's seats for which one was found."""
         return tuple(filter(None, (self._found.get((entry.id, seat)) for seat in entry.targets)))
 
     def is_complete(self, entry: Schedule) -> bool:
+        """Whether all nodes answered for all seats of the schedule, so that no
+        result is missing.
+        """
         return all((entry.id, seat) in self._certain for seat in entry.targets)
 
     async def _try(self, entry: Schedule, seat: str) -> None:
@@ -118,7 +125,10 @@ class LastResults:
             self._certain.add((entry.id, seat))
 
     async def _tasks(self, entry: Schedule, seat: str) -> list[SentTask]:
-        """The newest first. The row may lack the last fire, as after a renaming."""
+        """Return the seat's last tasks of this schedule, newest first.
+
+        The scheduler's own last fire is added, because the row may lack it, as after a renaming.
+        """
         tasks = await NOTED.get(self._store, _key(seat, entry.scope, entry.name)) or []
         if (state := self._states.get(entry.id)) and state.last:
             tasks.append(task_of_fire(entry, state.last, seat))
@@ -126,7 +136,11 @@ class LastResults:
 
 
 def result_in(event: Event, task: SentTask) -> ScheduleResult | None:
-    """None for a turn on other work in the task's trace, such as an item that it has filed."""
+    """Return the task's result from the event of a completed turn.
+
+    Return None if the turn shares the task's trace but did other work, such as an item that it
+    filed.
+    """
     turn = event.read(AgentTurnCompleted)
     inquiry = next((one for one in turn.inquiries or () if task.id in one.callers), None)
     if inquiry is None and task.id not in (*turn.triggers, *(turn.continues or ())):
@@ -147,7 +161,7 @@ def result_in(event: Event, task: SentTask) -> ScheduleResult | None:
 
 
 def _recency(result: ScheduleResult) -> tuple[datetime, bool]:
-    """The history does not order events of one instant. A wait comes before its end."""
+    """The sort key of results. Of two at the same instant, a suspended turn is the earlier."""
     return result.ended_at, result.outcome != "suspend"
 
 

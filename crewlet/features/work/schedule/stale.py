@@ -1,6 +1,7 @@
 """Decides which schedule a waiting task belongs to, and whether another one replaces it. No I/O.
 
-An edit changes a schedule's id, and a renaming its name, so neither identifies it alone.
+The schedule may have been edited since it sent the task. An edit changes its id and a renaming
+changes its name, so neither is enough to find it.
 """
 
 from __future__ import annotations
@@ -21,8 +22,11 @@ from crewlet.turns.outages.rules import Outage
 
 
 class WaitingFire(Struct, frozen=True):
-    """A task for the time `at`. `schedules` are those that its own may have become; there are none
-    after a removal. `is_exact`: the only one of them has sent the task at a time of its rule."""
+    """A waiting task for the due time `at`.
+
+    `schedules` has today's schedules that may be the one that sent it. It is empty if that schedule
+    was removed. `is_exact` says that the task's id proves which one sent it, at a regular time.
+    """
 
     event: Event
     task: ScheduledTask
@@ -32,14 +36,18 @@ class WaitingFire(Struct, frozen=True):
 
 
 def waiting_fire(event: Event, active: Sequence[ActiveEntry]) -> WaitingFire:
-    """Raises CorruptEvent or ValueError if no scheduler has written the event."""
+    """Match a task to the active schedules: by id, or else by name, by text, or by due time.
+
+    Raises CorruptEvent or ValueError if no scheduler has written the event.
+    """
     task = event.read(ScheduledTask)
     at = time_of(task.label)
     own = [one for one in active if _is_for(one.entry, task)]
     for one in own:
         if task_of_fire(one.entry, task.label, task.handle).id == event.id:
             return WaitingFire(event, task, at, (one.entry,), is_exact=True)
-    # A schedule that has not changed since then stood beside this one.
+    # A schedule that is unchanged since before the task existed beside the task's own, so it cannot
+    # be an edit of it.
     changed = [one.entry for one in own if one.since >= at]
     edited = (
         [one.entry for one in own if (one.entry.scope, one.entry.name) == _name_of(task)]
@@ -57,7 +65,7 @@ def follows(later: WaitingFire, fire: WaitingFire) -> bool:
 
 
 def is_same_day(later: WaitingFire, fire: WaitingFire) -> bool:
-    """It counts in the zone that their schedule has now."""
+    """Whether both tasks are due on the same date, in the time zone that their schedule has now."""
     zone = ZoneInfo(fire.schedules[0].zone)
     return later.at.astimezone(zone).date() == fire.at.astimezone(zone).date()
 
@@ -65,10 +73,13 @@ def is_same_day(later: WaitingFire, fire: WaitingFire) -> bool:
 def pass_start(
     later: WaitingFire, first_skip: datetime | None, now: datetime, outage: Outage | None
 ) -> datetime | None:
-    """When the pass through the queue began, if a task may be skipped for `later`; else None.
+    """Decide whether a task may be skipped because `later` waits. Return None if it must run.
 
-    `first_skip` is when the first of the tasks that it replaces was skipped. If the seat's outage
-    is older than that, the queue has not moved since, and the pass only begins now."""
+    Otherwise return when this series of skips began. A series covers only the tasks that were
+    already waiting at that time. `first_skip` is its start so far, or None for a new series. If the
+    seat's provider has been down since before then, the queue has not moved, and the series begins
+    again now.
+    """
     if first_skip is None or (outage is not None and outage.since <= first_skip):
         return now
     return first_skip if later.event.timestamp <= first_skip else None

@@ -1,4 +1,7 @@
-"""Gives each file of an import a title of its own."""
+"""Makes the titles of imported files unique.
+
+If `api/setup.md` and `web/setup.md` are both titled "Setup", the second becomes "Setup (web)".
+"""
 
 from __future__ import annotations
 
@@ -14,16 +17,22 @@ from crewlet.features.knowledge.pages.folder.state import State
 
 
 def with_unique_titles(files: list[Local], state: State) -> list[Local]:
-    """Add folders or a number to a title that another file has.
+    """Return the files, with folders or a number added to each title that another file has.
 
-    A file keeps the title of its last import, so that a new file renames no page. Otherwise an
-    exported file comes first, and then the one nearest to the top."""
+    A file keeps the title of its last import, so that a new file renames no page. Otherwise the
+    plain title goes to a file that was exported from a page, and then to the one nearest to the
+    top.
+    """
     last = {page.place: page.title for page in state.pages.values()}
     ordered = sorted(files, key=lambda one: (ID not in one.fields, one.place.count("/")))
     titles: dict[str, str] = {}
     taken: set[str] = set()
 
     def give(file: Local, title: str) -> bool:
+        """Give the file this title if it has none and the title is free.
+
+        Return whether it has one.
+        """
         if file.place not in titles and names.canonical(title) not in taken:
             titles[file.place] = title
             taken.add(names.canonical(title))
@@ -40,7 +49,10 @@ def with_unique_titles(files: list[Local], state: State) -> list[Local]:
 
 
 def _parts(file: Local, numbers: Iterator[int]) -> Iterator[str]:
-    """Folders are joined by commas, because a slash in a link can name a space."""
+    """Yield what may be added to the file's title: ever more of its folders, and then `numbers`.
+
+    Folders are joined by commas, because a slash in a link can name a space.
+    """
     folders = [one for one in file.place.split("/")[:-1] if one.isprintable()]
     for start in reversed(range(len(folders))):
         yield ", ".join(folders[start:])[-names.MAX_TITLE_CHARS // 2 :]
@@ -52,6 +64,7 @@ def _with(title: str, part: str) -> str:
 
 
 def _is_form_of(file: Local, title: str) -> bool:
+    """Whether `title` is the file's own title, or that title with an addition from `_parts`."""
     number = title.rpartition("(")[2].removesuffix(")")
     parts = _parts(file, iter([int(number)] if number.isdecimal() else []))
     added = ID not in file.fields and any(title == _with(file.title, part) for part in parts)

@@ -20,7 +20,11 @@ from crewlet.storage.statelog.domain import Rejected
 
 
 def confined(run: Run) -> Run:
-    """The refusal is the same for an item that does not exist, so it tells nothing of others."""
+    """Wrap a tracker tool so that it refuses items outside `access.only_item` and its parts.
+
+    An item that does not exist gets the same refusal, so the error reveals nothing about other
+    items.
+    """
 
     async def checked(access: Access, args: Any) -> Answer[Any] | Written:
         if not access.only_item:
@@ -42,7 +46,7 @@ def confined(run: Run) -> Run:
 
 
 def _named(args: Any) -> Iterator[str | None]:
-    """Yield each key that a call names, and None if an item would end up outside."""
+    """Yield each item key that a call names. A missing parent is yielded too, and is refused."""
     if isinstance(args, ListItems | Create):
         yield args.parent
     else:
@@ -57,7 +61,10 @@ def _named(args: Any) -> Iterator[str | None]:
 
 
 async def _is_within(access: Access, key: str, goal: str) -> bool:
-    """Ids are compared, because an item that was moved has several keys."""
+    """Whether the item `key` is `goal`, or a part of it at any depth.
+
+    Ids are compared, because an item that was moved has several keys.
+    """
     own = await read_item(access.service, goal, stale=True)
     item = await read_item(access.service, key)
     while own and item and item.id != own.id and item.parent:

@@ -1,7 +1,8 @@
-"""Applies the newer rules about which seats a change wakes, just before the wake is published.
+"""Adjusts which seats a change in the tracker wakes, just before the wake is published.
 
-Nodes of every release must store the same wakes for a record, so these rules cannot run when it is
-applied. They read the tracker's rows and the company file.
+The wakes are first computed and stored when a record of the log is applied. Nodes of every release
+must store the same ones, so that code cannot gain rules. Newer rules are here instead. They read
+the tracker's rows and the company file.
 """
 
 from __future__ import annotations
@@ -45,6 +46,7 @@ def amended(
     has_model: Callable[[str], bool],
     disabled: Set[str] = frozenset(),
 ) -> Delivery:
+    """Return `delivery` with the recipients and texts that today's rules give for the record."""
     history = tables.all(
         "SELECT item, field, old, new FROM history WHERE position = ?", (packed(row.position),)
     )
@@ -66,7 +68,11 @@ def amended(
 
 @dataclass(frozen=True)
 class _Record:
-    """`fields` has the old and the new text of what the record changed. `item` is as it is now."""
+    """One record of the log, and the item that it changed.
+
+    `fields` maps the name of each changed field to its old and its new text. `item` is as it is
+    now, which may be after later records.
+    """
 
     tables: Tables
     company: Company
@@ -77,6 +83,7 @@ class _Record:
     disabled: Set[str]
 
     def about_item(self, change: Change) -> Change:
+        """Adjust the wake for the changed item itself: spare some followers, and find a taker."""
         quiet = self._planners(change) | self._unfollowed()
         to = {one: why for one, why in change.to.items() if why != FOLLOWED or one not in quiet}
         change = replace(change, to=to)
@@ -85,12 +92,14 @@ class _Record:
         return self._with_comment(change) if "comment" in self.fields else change
 
     def _with_comment(self, change: Change) -> Change:
+        """Add the comment's number to the wake, and tell a person who is asked how to answer."""
         _, number = self.fields["comment"]
         sql = "SELECT ask, text FROM comment WHERE item = ? AND number = ?"
         [(asked, text)] = self.tables.all(sql, (self.item.id, int(number)))
         metadata = {**change.metadata, COMMENT_NUMBER: number}
         if self.row.by.role == OPERATOR and BY_MACHINE not in metadata:
-            metadata["said"] = text  # the stored wake has only a short one
+            # The stored wake has the person's own words only if they are short.
+            metadata["said"] = text
         change = replace(change, metadata=metadata)
         if not is_person(self.company, asked):
             return change
@@ -99,7 +108,10 @@ class _Record:
         return replace(change, text=f"{question}`crewlet answer {argument(key)} TEXT`")
 
     def _planners(self, change: Change) -> set[str]:
-        """Return the models that follow a part only because they filed it or have its parent."""
+        """Return the models that follow a part only because they filed it or have its parent.
+
+        They are not woken by each step of the part.
+        """
         if not self.item.parent:
             return set()
         planners = {self.item.opened_by, by_id(self.tables, self.item.parent).assignee}
@@ -111,7 +123,10 @@ class _Record:
         return set(self.fields.get("followers", ("", ""))[0].split(", "))
 
     def _named_followers(self) -> set[str]:
-        """A close names the parent's assignee by itself, so it does not count."""
+        """Return the seats that a write has ever named as followers of the item.
+
+        A write that closes the item does not count, because it adds the parent's assignee unasked.
+        """
         rows = self.tables.all(
             "SELECT new FROM history WHERE item = ?1 AND field = 'followers' AND position NOT IN ("
             " SELECT position FROM history"
@@ -121,7 +136,10 @@ class _Record:
         return {handle for (joined,) in rows for handle in joined.split(", ")}
 
     def with_parent(self, unblocked: list[Change]) -> list[Change]:
-        """Add the wake of the parent, if a part has closed. A parent that it unblocks has one."""
+        """Return the wakes in `unblocked`, and one for the parent if this record closes a part.
+
+        If the parent is among the unblocked items, its wake is marked and no second one is added.
+        """
         old, new = self.fields.get("state", ("", ""))
         if not self.item.parent or old not in OPEN_STATES or new in OPEN_STATES:
             return unblocked
@@ -135,7 +153,10 @@ class _Record:
         return list(changes.values())
 
     def _part_closed(self, parent: Item, state: str) -> Change:
-        """The last part ends the parent's wait, as a last blocker does."""
+        """Return the wake that tells the parent's assignee of a closed part.
+
+        After the last open part its reason is UNBLOCKED, as after an item's last blocker.
+        """
         sql = "SELECT 1 FROM item WHERE parent = ? AND parent != '' AND open"
         has_more = self.tables.one(sql, (parent.id,))
         metadata = metadata_of(self.tables, parent)
@@ -156,7 +177,10 @@ class _Record:
 
 
 def _with_taker(change: Change, company: Company, author: str, disabled: Set[str]) -> Change:
-    """Followers do not take a free item, so it needs a taker also if it has some."""
+    """Add the seat that should take an open item without an assignee to the wake.
+
+    It is added even if followers are woken, because a follower does not take the item.
+    """
     is_free = not change.metadata["assignee"] and change.metadata["state"] in OPEN_STATES
     if not is_free or set(change.to.values()) - {FOLLOWED}:
         return change
