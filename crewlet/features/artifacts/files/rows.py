@@ -12,6 +12,8 @@ from crewlet.storage.statelog.domain import Rejected, Tables
 
 
 class Artifact(Struct, frozen=True):
+    """A row of the table `artifact`. `head` is the number of its newest version."""
+
     id: str
     key: str = ""
     owner: str = ""
@@ -25,18 +27,24 @@ class Artifact(Struct, frozen=True):
 
     @property
     def paths(self) -> tuple[str, ...]:
+        """The scopes of a write to this artifact: one for its id, and one for its key."""
         return (path_of(self.id), *([path_of(self.key)] if self.key else []))
 
     def receipt(self) -> dict[str, Any]:
+        """The result that a write to the artifact returns."""
         return {"id": self.id, "key": self.key, "version": self.head, "trashed": bool(self.trashed)}
 
 
 def path_of(reference: str) -> str:
-    """No key looks like an id, so both can lie below one root."""
+    """Return the scope of an artifact's id or key.
+
+    Both lie below `artifact/`. They cannot collide, because no key may look like an id.
+    """
     return f"artifact/{reference.lower().replace('/', '~')}"
 
 
 def find(tables: Tables, reference: str) -> Artifact | None:
+    """Return the artifact with this id or key, or None."""
     column = "id" if names.is_id(reference := reference.lower()) else "key"
     query = f"SELECT * FROM artifact WHERE {column} = ?"  # noqa: S608
     row = tables.one(query, (reference,)) if reference else None
@@ -55,7 +63,7 @@ def scope_of(tables: Tables, reference: str) -> tuple[str, ...]:
 
 
 def files_of(tables: Tables, id: str, version: int) -> dict[str, str]:
-    """The SHA-256 of each path."""
+    """Map each path in this version of the artifact to the SHA-256 of its content."""
     query = "SELECT path, sha256 FROM file WHERE artifact = ? AND version = ? ORDER BY path"
     return dict(tables.all(query, (id, version)))
 

@@ -1,6 +1,8 @@
-"""Applies one record of the log to the stores.
+"""Applies one record of the log to the shared tables, which the code calls stores.
 
-A write is decided here and not by its writer, so concurrent writers never need a second try."""
+A record has the operations, such as "add 1" or "claim 5 rows", and not their results. They are
+computed here, in the log's order, so concurrent writers do not conflict and never have to retry.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +36,10 @@ from crewlet.storage.statelog.domain import Applied, Rejected, Stored, Tables
 from crewlet.storage.statelog.envelope import OPERATOR
 
 CLAIMED_BYTES: Final = 40 * 2**10
-"""A write claims no more rows than fit the answer of a tool, but at least one."""
+"""The most bytes of rows that one write claims, so that they fit into a tool's result.
+
+A single row is claimed even if it is larger.
+"""
 
 
 def apply(tables: Tables, stored: Stored) -> Applied:
@@ -73,6 +78,7 @@ def _write(tables: Tables, record: DataWrite, stored: Stored) -> Applied:
 
 
 def _with_columns(tables: Tables, record: DataWrite) -> Store:
+    """Return the record's table, created or with columns added as the record says."""
     if not record.columns:
         return require_store(tables, record.store, "; give `columns` to create it")
     if (store := find_store(tables, record.store)) is None:
@@ -128,7 +134,7 @@ class _Write:
         return id
 
     def _writable(self, id: str) -> Entry:
-        """Return the row, which is new if there was none."""
+        """Return the row with this id, or a new one. Rejected if another writer has claimed it."""
         store = self._store
         if (entry := find_entry(self._tables, store.name, id)) is not None:
             self._check_claim(entry)
@@ -181,7 +187,10 @@ class _Write:
             self._tables.execute(query, (entry.store, entry.n))
 
     def _release(self, id: str) -> None:
-        """A person may end any claim, such as that of a seat that has stopped."""
+        """End the claim on a row.
+
+        A person may end anyone's, such as that of a seat that has stopped.
+        """
         if (entry := find_entry(self._tables, self._store.name, id)) is not None:
             if self._by.role != OPERATOR:
                 self._check_claim(entry)
@@ -190,6 +199,7 @@ class _Write:
             entry.save(self._tables)
 
     def _claim(self, claim: Claim) -> list[DataRow]:
+        """Reserve matching rows that have no current claim for the writer, and return them."""
         columns: Columns = self._store.columns
         matches = matcher(columns, claim.where, searches=False)
         claimed: list[DataRow] = []

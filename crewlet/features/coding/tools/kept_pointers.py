@@ -1,8 +1,10 @@
 """Keeps a commit of all changes from setting a submodule back by accident.
 
 A submodule's *pointer* is the commit that the repository records for it. A merge may move the
-pointer and leave the files, and `git add --all` would then undo that. This asks git in the sandbox:
-the node's own git would first remove the turn's filters and hooks.
+pointer and leave the submodule's files as they were. `git add --all` would then undo the move.
+
+Git runs in the sandbox here, because the node's own git would first remove the filters and hooks
+that the turn has set up.
 """
 
 from __future__ import annotations
@@ -20,7 +22,11 @@ from crewlet.features.coding.tools.shell import Shell, output_of
 
 
 async def kept_pointers(shell: Shell, root: Path) -> list[Pointer]:
-    """Raises Refusal, also if it is unclear whether a submodule or its pointer has moved last."""
+    """Return the pointers that the next commit must leave as they are.
+
+    Raises Refusal if git fails, or if it is unclear whether a submodule or its pointer has moved
+    last.
+    """
     if not (root / ".gitmodules").exists():
         return []
     git = partial(_git, shell)

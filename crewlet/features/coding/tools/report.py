@@ -41,11 +41,14 @@ _UNREADABLE: Final = (GitFailed, Damaged, SeatBlocked, OSError)
 
 
 class Seen(Struct, kw_only=True, omit_defaults=True):
-    """A note of the conversation's log.
+    """What is known of a turn's pushes. It is kept in the conversation log, so a rerun has it.
 
-    Of the turn that began at the row `start`: the branch's head `before` it, the `others` that it
-    pushed, and whether it was `sent_back`. `left` is the work that was unpushed at its start.
-    `refused` holds from a push that no person approved until nothing is unpushed.
+    - `start`: the row of the log at which the turn began.
+    - `before`: the branch's head at that time.
+    - `left`: the work that was already unpushed at that time.
+    - `others`: the other branches that the turn has pushed.
+    - `sent_back`: whether its answer has gone back to the agent.
+    - `refused`: whether a person has not approved a push. It stays set until nothing is unpushed.
     """
 
     start: int = 0
@@ -76,8 +79,10 @@ async def reporting(
         await _save(log, seen)
     try:
         yield
-    except TurnStopped:  # its item must still show what it has left
-        if adopted_by(turn) is None:  # else the program may not have been stopped yet
+    # A stopped turn must still report on its item what it has left.
+    except TurnStopped:
+        # In an adopted turn the agent program may still be running.
+        if adopted_by(turn) is None:
             await _read(turn, workspaces, workspace, spec, seen)
         raise
     await _read(turn, workspaces, workspace, spec, seen)
@@ -86,8 +91,10 @@ async def reporting(
 async def _read(
     turn: Turn, workspaces: Workspaces, workspace: Workspace, spec: WorkspaceSpec, seen: Seen
 ) -> None:
+    """Read the state of the branch into the turn's state, with the line that reports it."""
     state = state_of(turn)
-    if state.left_program:  # it could make the node's git run its code
+    # A program that still runs could change the checkout so that the node's git runs its code.
+    if state.left_program:
         return
     try:
         branch = await workspaces.branch(workspace, spec)
@@ -101,7 +108,10 @@ async def _read(
 
 
 async def review_unpushed(turn: Turn, log: ConversationLog) -> str:
-    """See `crewlet.agents.review.Review`."""
+    """Return the text that sends an answer back because work is unpushed, or '' to accept it.
+
+    This is a `crewlet.agents.review.Review`.
+    """
     branch = state_of(turn).branch
     if branch is None or (spec := spec_of(turn)) is None:
         return ""
@@ -129,7 +139,11 @@ def was_sent_back(log: ConversationLog) -> bool:
 
 
 def _goes_back(branch: Branch, seen: Seen, logged: LogState) -> bool:
-    """A turn that only answers a question must not push what a stopped turn has left."""
+    """Whether the agent should be asked to push.
+
+    It is not asked if the unpushed work was there before and this turn has edited nothing. A turn
+    that only answers a question must not push what a stopped turn has left.
+    """
     if not branch.unpushed or seen.sent_back or seen.refused:
         return False
     made = (write.tool for write in logged.writes.values() if write.status != "failed")
@@ -146,7 +160,10 @@ async def _save(log: ConversationLog, seen: Seen) -> None:
 
 
 def _has_unmade_push(logged: LogState) -> bool:
-    """A call that was not approved is never begun."""
+    """Whether the model has called for more pushes in this turn than were begun.
+
+    That shows that one was not approved, because such a call is never begun.
+    """
     messages = logged.messages[logged.turn_index :]
     asked = sum(call.name == offer.PUSH.name for one in messages for call in calls_of(one))
     return asked > sum(write.tool == offer.PUSH.name for write in logged.writes.values())

@@ -27,10 +27,10 @@ from crewlet.turns.contract.turn import Turn
 
 _KEPT_BYTES: Final = 64 * 1024
 COMMAND_BYTES: Final = 512 * 1024
-"""What `read_more` has of the start of a model's command, and again of its end."""
+"""How much of the start of a model's command output is kept for `read_more`, and of its end."""
 _HEAD_CHARS: Final = 2000
 _TOKEN_CHARS: Final = 150
-"""More than one of crewlet's own tokens has."""
+"""More characters than any of crewlet's own tokens has."""
 
 _VARIABLES: Final = {
     "GIT_TERMINAL_PROMPT": "0",
@@ -45,13 +45,16 @@ _CREDENTIALS: Final = (
     *(".aws", ".azure", ".config/gcloud", ".kube", ".docker", ".npmrc", ".pypirc"),
     *(".cargo/credentials.toml", ".claude", ".claude.json", ".codex", ".gemini"),
 )
-"""Hidden in the home folder of the node's user, also if `workspace.read` shows that."""
+"""Paths in the home folder of the node's user that are hidden even if `workspace.read` has it."""
 
 
 class Shell:
-    """`home` is a folder that lasts for the job. Without a `cache`, packages are downloaded to it.
+    """Runs commands in one checkout. Methods raise OSError and ValueError.
 
-    With a `spare`, make one call at a time. Methods raise OSError and ValueError."""
+    `home` is the commands' home folder, which lasts for the job. Packages are downloaded to
+    `cache`, or else below `home`. `spare` holds a sandbox that is started ahead of the next call.
+    With one, make only one call at a time.
+    """
 
     def __init__(
         self,
@@ -76,11 +79,14 @@ class Shell:
         kept_bytes: int = _KEPT_BYTES,
         expects_more: bool = False,
     ) -> Ended:
-        """Run a script with these arguments. Its errors go to stdout too.
+        """Run a shell script with these arguments. Its stderr goes to stdout too.
 
-        A script of the `node` takes no program from the checkout. `setup` also finds those that
-        were installed with crewlet, after all others. With `expects_more`, the sandbox of the next
-        call is started as soon as this one has ended."""
+        `by` says whose script it is, which decides its PATH. The `agent` finds the checkout's own
+        programs first, and the `node` never does. `setup` also finds the programs that were
+        installed with crewlet, after all others.
+
+        With `expects_more`, the sandbox of the next call is started as soon as this one has ended.
+        """
         user = Path(os.path.expanduser("~"))  # noqa: ASYNC240, PTH111 - it never raises
         variables = child_environment("basic") | _VARIABLES | self._job.variables
         variables |= {"HOME": str(self._home), "PATH": absolute_path()}
@@ -88,7 +94,7 @@ class Shell:
             variables |= self._job.workspace.fetch_env
         spec = self._job.spec
         variables |= tool_variables(spec, self._home, self._cache or self._home / ".cache")
-        # In the script, because the variables also start the sandbox.
+        # PATH is set in the script, because `variables` are also used to start the sandbox itself.
         if by == "setup" and not spec.wrapper:
             script = f'PATH="$PATH":{shlex.quote(absolute_path())}; {script}'
         elif by == "agent":
@@ -129,7 +135,9 @@ class Shell:
         return ended if by == "node" else self._explained(ended, hidden)
 
     def _explained(self, ended: Ended, hidden: list[Path]) -> Ended:
-        """Add the keys that would open the hosts and paths that the command has missed."""
+        """Add to the output which settings would open the hosts and paths that
+        the sandbox refused.
+        """
         from crewlet.agents.gateway.closed_doors import explained  # it imports httpx2
 
         output = (ended.stdout + ended.tail).decode("utf-8", "replace")
@@ -140,19 +148,26 @@ class Shell:
         return structs.replace(ended, tail=ended.tail + f"{gap}{lines}".encode())
 
     async def git(self, *args: str, timeout_s: float) -> Ended:
-        """Unlike the node's git, this one may meet settings that a command has just written."""
+        """Run git in the sandbox, without hooks.
+
+        The checkout's git settings are not cleaned first, as they are for the node's own git. So
+        this git may meet some that a command has just written.
+        """
         script = 'git -c core.hooksPath=/dev/null -c core.quotePath=false "$@"'
         return await self.run(script, *args, timeout_s=timeout_s, by="node")
 
 
 def output_of(ended: Ended) -> str:
-    """The start and the end of the output, because errors and summaries come last."""
+    """Return the output without secrets.
+
+    A long one keeps its start, and its end with the errors.
+    """
     text, note = all_output(ended)
     return without_middle(text, ended.dropped) + note
 
 
 def all_output(ended: Ended) -> tuple[str, str]:
-    """Return the kept output without secrets, and a note if it had any."""
+    """Return the kept output with secrets masked, and a note that says so, or ''."""
     if ended.dropped:
         head, head_note = masked(ended.stdout.decode("utf-8", "replace"))
         tail, tail_note = masked(ended.tail.decode("utf-8", "replace"))
@@ -163,13 +178,17 @@ def all_output(ended: Ended) -> tuple[str, str]:
     else:
         text, note = masked((ended.stdout + ended.tail).decode("utf-8", "replace"))
     stderr = redacted_for_storage(ended.stderr)  # of bwrap or the shell
-    # The shell warns before the script starts, and readers take the last line for the result.
+    # The shell's warnings come before the script's output, because readers take the last line for
+    # the result. Only the reason for a kill comes last.
     parts = (text, stderr) if ended.code == KILLED else (stderr, text)
     return JAVA_NOISE.sub("", "\n".join(parts)).strip("\n"), note
 
 
 def without_middle(text: str, dropped: int = 0, name: str = "") -> str:
-    """`name` is that under which `read_more` has the whole text, if it does."""
+    """Cut the middle out of a text above MAX_CHARS, and say how much is missing.
+
+    `dropped` is what was lost before. If `read_more` has the whole text, `name` is its name there.
+    """
     if len(text) <= MAX_CHARS:
         return text
     how = f": {call_for(name, _HEAD_CHARS)}" if name else ""
@@ -178,7 +197,9 @@ def without_middle(text: str, dropped: int = 0, name: str = "") -> str:
 
 
 def last_words(output: str, limit: int) -> str:
-    """Return the end of an output on one line. Only a word above the limit is cut."""
+    """Return about the last `limit` characters of an output, on one line and
+    from a word's start.
+    """
     line = " ".join(output.split())
     if len(line) <= limit:
         return line or "no output"

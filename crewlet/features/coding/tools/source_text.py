@@ -1,4 +1,4 @@
-"""A file's text with its line ends, and a replacement that keeps all other bytes. No I/O."""
+"""Finds and replaces text in a file, and keeps its line ends and all other bytes. No I/O."""
 
 from __future__ import annotations
 
@@ -13,8 +13,11 @@ _ESCAPED_BYTE: Final = re.compile("[\udc80-\udcff]")
 
 
 class SourceText(Struct, frozen=True):
-    """`mark` is the byte order mark. Bytes that are not UTF-8 are surrogates in `text`, so that an
-    edit keeps them."""
+    """A file's content as text. `mark` is its byte order mark, if it has one.
+
+    Bytes that are not UTF-8 become surrogates in `text`, so that an edit writes them back
+    unchanged.
+    """
 
     text: str
     mark: bytes = b""
@@ -29,12 +32,15 @@ class SourceText(Struct, frozen=True):
         return not _ESCAPED_BYTE.search(self.text)
 
     def with_lf(self, text: str) -> str:
-        """Models read and write LF. A lone CR ends a line only in a file that has no LF."""
+        """Return `text` with LF line ends, which is what models read and write.
+
+        A lone CR counts as a line end only if this file has no LF at all.
+        """
         text = text.replace("\r\n", "\n")
         return text if "\n" in self.text else text.replace("\r", "\n")
 
     def spans(self, old: str) -> list[tuple[int, int]]:
-        """Return the first two places of `old`, whatever their line ends are."""
+        """Return the start and end of the first two matches of `old`, with any kind of line end."""
         line_end = r"(?:\r\n|(?<!\r)\n)" if "\n" in self.text else r"\r"
         pattern = re.compile(line_end.join(map(re.escape, self.with_lf(old).split("\n"))))
         first = pattern.search(self.text)
@@ -42,9 +48,11 @@ class SourceText(Struct, frozen=True):
         return [found.span() for found in (first, second) if found]
 
     def replaced(self, start: int, end: int, new: str) -> bytes:
-        """Return the file with `new` in that place. Raises UnicodeEncodeError.
+        """Return the file's bytes with `new` in place of the span, in the file's own line ends.
 
-        A file in another encoding takes only ASCII, or it would then have two encodings."""
+        If the file is not UTF-8, `new` must be ASCII, or the file would have two encodings. Raises
+        UnicodeEncodeError otherwise.
+        """
         new.encode("utf-8" if self.is_utf_8 else "ascii")
         line_end = self._line_end_at(start)
         before = _lines(self.text[start:end])
@@ -52,7 +60,8 @@ class SourceText(Struct, frozen=True):
         after = [line.replace("\n", line_end) for line in wanted]
         if len({line.endswith("\r\n") for line in before if line.endswith("\n")}) > 1:
             same = SequenceMatcher(None, [line.replace("\r\n", "\n") for line in before], wanted)
-            for was, now, count in same.get_matching_blocks():  # these keep their own ends
+            # The span has mixed line ends, so each unchanged line keeps its own.
+            for was, now, count in same.get_matching_blocks():
                 after[now : now + count] = before[was : was + count]
         text = self.text[:start] + "".join(after) + self.text[end:]
         return self.mark + text.encode("utf-8", "surrogateescape")
@@ -67,5 +76,5 @@ class SourceText(Struct, frozen=True):
 
 
 def _lines(text: str) -> list[str]:
-    """`splitlines` would also split at a form feed."""
+    """Split after each LF, and keep it. `splitlines` would also split at a form feed."""
     return re.findall(r"[^\n]*\n|[^\n]+", text)

@@ -44,14 +44,15 @@ def lesson_of_note(handle: str, entry: Entry) -> Lesson | None:
         return None
     key = one_line(note.key)
     text = one_line(note.text)
-    if key != note.key:  # it must not take the place of a note whose key looks the same
+    # Cleaning up the key could make it equal to that of another note, so a hash is added.
+    if key != note.key:
         key = f"{key[: MAX_KEY - 9]}-{digest(note.key)[:8]}"
     version = Version(state="active", text=text, source="unknown", at=note.at, turn_id=note.turn_id)
     return Lesson(handle=handle, key=key).written(version)
 
 
 async def _convert_notes(upgrade: Upgrade) -> None:
-    """A note goes only after its lesson is stored."""
+    """Store each note as a lesson, and only then delete it, so that a crash loses none."""
     store = upgrade.store
 
     async def convert(entry: Entry) -> None:

@@ -1,4 +1,7 @@
-"""The company's skills: the top pages of `skill_space`, read again only when they change."""
+"""Reads the company's skills, and caches them until their pages change.
+
+Each top-level page in the space `skill_space` is one skill.
+"""
 
 from __future__ import annotations
 
@@ -31,9 +34,10 @@ from crewlet.turns.contract.turn import Turn
 
 
 class Skill(Struct, frozen=True, kw_only=True):
-    """A top page. One with a `problem` has no `file`, and no seat gets it.
+    """One skill. If its page is invalid, `problem` says why, `file` is None, and no seat gets it.
 
-    `references` has the ids of the pages below it, by the names of their files."""
+    `references` maps the file name of each page below it to that page's id.
+    """
 
     id: str
     space: str
@@ -51,7 +55,7 @@ class Skill(Struct, frozen=True, kw_only=True):
 
 
 def checked(title: str, text: str) -> SkillFile:
-    """Read the page with this title. Raises BadSkill."""
+    """Parse a page as a skill whose name must be the page's title. Raises BadSkill."""
     file = skill_file.parse(text)
     if file.name != title:
         raise BadSkill(f"its title must be its `name`, which is {file.name}")
@@ -60,7 +64,7 @@ def checked(title: str, text: str) -> SkillFile:
 
 @contextmanager
 def refusals() -> Iterator[None]:
-    """Raise what the pages refuse as a verb's refusal."""
+    """Turn the errors of the pages' log into the refusal that a verb raises."""
     try:
         yield
     except (LogRefusal, Rejected, BadParams) as error:
@@ -78,9 +82,10 @@ class Library:
         self._known: dict[str, Skill] = {}
 
     async def current(self, *, exact: bool = False) -> dict[str, Skill]:
-        """Without `exact`, another node's write of the last moment may be missing.
+        """Return all skills by name, valid or not. Raises ReadRefused and Rejected.
 
-        Raises ReadRefused and Rejected."""
+        Without `exact`, a write that another node has just made may be missing.
+        """
         space = self._host.company().skill_space
         async with self._reading:
             state = space, await self._read(questions.STATE, OfSpace(space=space), exact=exact)
@@ -91,9 +96,11 @@ class Library:
             return self._known
 
     async def of_turn(self, turn: Turn) -> dict[str, Skill]:
-        """The seat's valid skills, read once in an attempt. Raises StoreUnavailable.
+        """Return the valid skills for the turn's seat, read once in each attempt.
 
-        A turn must not go on without its rules. The last that this node has read will do."""
+        If the pages cannot be read, the skills that this node read last are used. If it has read
+        none, this raises StoreUnavailable, because a turn must not go on without its rules.
+        """
         if (found := self._of_attempt.get(turn.desk) if turn.desk else None) is not None:
             return found
         try:
@@ -116,7 +123,7 @@ class Library:
         return [skills[number].name for number in self._index.ranked(query)]
 
     async def require(self, name: str) -> Skill:
-        """Raises Refused."""
+        """Return the skill with this name, or raise Refused with a hint."""
         with refusals():
             skills = await self.current(exact=True)
         if name not in skills:
@@ -125,14 +132,16 @@ class Library:
         return skills[name]
 
     async def page(self, id: str) -> PageDetail:
-        """Raises ReadRefused and Rejected."""
+        """Read a page by its id. Raises ReadRefused and Rejected."""
         return await self._read(questions.GET, GetPage(page=id))
 
     async def _skills(self, space: str) -> dict[str, Skill]:
         listed = await self._listed(space)
         pages = {one.id: await self._parsed(one) for one in listed.values() if not one.parent}
         below: dict[str, dict[str, str]] = {id: {} for id in pages}
-        unreviewed = await self._listed(space, unreviewed=True)  # a seat may have chosen the title
+        # Unreviewed pages are not listed as references, because a seat may have chosen their
+        # titles.
+        unreviewed = await self._listed(space, unreviewed=True)
         for one in listed.values():
             top = one
             for _ in range(MAX_DEPTH):
@@ -166,6 +175,7 @@ class Library:
         return pages
 
     async def _parsed(self, listed: PageSummary) -> tuple[PageDetail, SkillFile | None, str]:
+        """Return the page, its parsed file and its problem, from the cache if it is unchanged."""
         if (old := self._pages.get(listed.id)) and old[0].version == listed.version:
             return old
         page = await self.page(listed.id)
@@ -180,7 +190,10 @@ class Library:
     async def _read[A: Struct, R](
         self, question: Question[A, R], args: A, *, exact: bool = False
     ) -> R:
-        """A linearizable read appends to the log, which is too much for the start of each turn."""
+        """Read from the pages' log. Without `exact`, only this node's own writes are sure to show.
+
+        An exact read appends a record to the log, which costs too much for the start of each turn.
+        """
         service = self._host.state_logs
         if exact:
             answer = await service.read(question, args, surface="operator")

@@ -14,7 +14,7 @@ CAPTURE_CONTENT: Final = "OTEL_INSTRUMENTATION_GENAI_CAPTURE_MESSAGE_CONTENT"
 
 
 class Export(Struct, frozen=True):
-    """Whether a signal is exported. `problem` says why it is not, although the variables ask."""
+    """Whether a signal is exported. `problem` says why not, if the variables ask for it in vain."""
 
     enabled: bool = False
     problem: str = ""
@@ -27,6 +27,9 @@ def export_of(signal: Signal, environment: Mapping[str, str]) -> Export:
         return environment.get(name, "").strip().lower()
 
     def otlp(option: str) -> str:
+        """Return the name of the variable for this option: the signal's own if set, else the
+        shared.
+        """
         own = f"OTEL_EXPORTER_OTLP_{signal.upper()}_{option}"
         return own if value(own) else f"OTEL_EXPORTER_OTLP_{option}"
 

@@ -1,7 +1,11 @@
-"""What each record does to the people. No I/O, and no write to the tables.
+"""Computes the effects of each command on the list of people. It reads the tables, and writes none.
 
-A writer runs these functions to refuse early. Each applier runs them again at the record's
-position, so of two records that claim one login or seat, the first in the log has it.
+The node that takes a command runs these functions to refuse it early. Each node runs them again
+when it applies the record. So of two records that claim one login or seat, the first in the log
+wins.
+
+A person's `subject` is their account at the OpenID Connect provider. Raising their `epoch` ends all
+their tokens and sessions.
 """
 
 from __future__ import annotations
@@ -35,7 +39,11 @@ _UNIQUE: Final[tuple[Lookup, ...]] = ("login", "seat", "email", "subject")
 
 
 class Effect(Struct, frozen=True):
-    """One entry of the trail. `after` is None for a removal; both are None for all people."""
+    """A change of one person, which also becomes an entry of the audit trail.
+
+    `before` is None for a new person, and `after` for a removed one. Both are None if it concerns
+    everyone.
+    """
 
     act: str
     before: Person | None
@@ -47,6 +55,7 @@ class Effect(Struct, frozen=True):
         return "" if person is None else person.login
 
     def changes(self) -> dict[str, Any]:
+        """Return the fields that have changed, with their new values."""
         names = ("role", "seat", "email", "subject", "state") if self.after else ()
         new = {name: getattr(self.after, name) for name in names}
         old = {"state": "active"} if self.before is None else {}
@@ -54,7 +63,10 @@ class Effect(Struct, frozen=True):
 
 
 def folded(email: str) -> str:
-    """Lower the case of ASCII letters only: `str.lower` turns the Kelvin sign into `k`."""
+    """Return an address in the form that is compared.
+
+    Only ASCII letters are put in lower case. `str.lower` would turn the Kelvin sign into `k`.
+    """
     return email.strip().encode(errors="replace").lower().decode()
 
 
@@ -76,7 +88,8 @@ def change(tables: Tables, args: ChangePerson, op_id: str) -> list[Effect]:
         after = replace(after, subject="")
     if after == before:
         return []
-    # Enabling a person must not revive old tokens, nor may a replaced account keep its sessions.
+    # End the tokens and sessions of a person who is disabled, so that enabling them later revives
+    # none. The same goes for a person whose account is unlinked.
     if (after.state, before.state) == ("disabled", "active") or after.subject != before.subject:
         after = replace(after, epoch=after.epoch + 1)
     _check_unique(tables, after)
@@ -99,7 +112,10 @@ def end_all(tables: Tables, args: EndAll, op_id: str) -> list[Effect]:
 
 
 def adopt(tables: Tables, args: Adopt, op_id: str) -> list[Effect]:
-    """A seat whose login or seat is taken gets no person; a taken or invalid address is dropped."""
+    """Add a person for each of the company's human seats, unless that was done before.
+
+    A seat is skipped if its login or seat is taken. An address that is taken or invalid is dropped.
+    """
     effects: list[Effect] = []
     room = MAX_PEOPLE - rows.count(tables)
     emails = set[str]()
@@ -115,7 +131,10 @@ def adopt(tables: Tables, args: Adopt, op_id: str) -> list[Effect]:
 
 
 def sign_in(tables: Tables, args: SignIn, op_id: str) -> list[Effect]:
-    """An address never finds a person who has signed in with another account."""
+    """Link an account at its first sign-in to the person with its address, or add a new person.
+
+    A person who is already linked to another account is not linked again, whatever the address.
+    """
     if rows.find(tables, "subject", args.subject) is not None:
         return []
     person = rows.find(tables, "email", args.email)

@@ -27,7 +27,7 @@ from crewlet.storage.statelog.domain import Command, Question, Rejected
 from crewlet.storage.statelog.refusals import LogRefusal, WriteRefused
 
 ADOPTED_AT_ONCE: Final = 50
-"""So many people fit into a record, with the longest handles and addresses."""
+"""How many people fit into one record, even with the longest handles and addresses."""
 
 
 async def adopt_seats(access: Access) -> None:
@@ -82,7 +82,7 @@ def _read(about: str, path: str, question: Question[Any, Any], role: Role) -> Op
 
 
 def _shown_to(caller: Caller | None, value: object) -> object:
-    """A person's address and account are for admins and for that person."""
+    """Blank out people's addresses and accounts, unless the caller is an admin or that person."""
     if isinstance(value, PeoplePage):
         return replace(value, people=[_shown_to(caller, one) for one in value.people])
     if not isinstance(value, Person):
@@ -102,7 +102,11 @@ def _write(about: str, route: str, command: Command[Any]) -> Operation[Run]:
 
 
 async def _write_and_warn(access: Access, command: Command[Any], args: Any) -> Written:
-    """A read that fails must not keep an admin from ending a person's access."""
+    """Change or remove a person, and add warnings about the approvals that they leave behind.
+
+    If the reads for the warnings fail, the write is made anyway: an admin must be able to end
+    access.
+    """
     exact = dataclasses.replace(access, surface="operator")
     before = None
     with suppress(LogRefusal):

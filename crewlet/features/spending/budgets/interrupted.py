@@ -1,7 +1,10 @@
-"""Keeps the budgets and the history in agreement when a node dies.
+"""Books the spending of a node that has died, so that budgets and history agree.
 
-A request that was under way gets an estimate in both. The requests of a phase that never ended are
-in the budgets already, and are published now.
+Before a model request, a node reserves money in a budget's account with a *claim*. If the node dies
+during the request, an estimate is charged to the budget and published as an event.
+
+Finished requests are charged at once, but published only at the end of their *phase*. If the node
+dies before that, they are published here.
 """
 
 from __future__ import annotations
@@ -26,7 +29,10 @@ PURPOSE: Final = "interrupted"
 
 
 class Membership(Struct, frozen=True):
-    """This node, and a function that lists those with a lease. Without it, claims only expire."""
+    """This node's id, the length of a lease, and `alive`, which lists the nodes that have one.
+
+    Without `alive`, the claim of another node counts as dead only when it expires.
+    """
 
     node: str = ""
     lease_s: float = 20.0
@@ -34,7 +40,11 @@ class Membership(Struct, frozen=True):
 
 
 class Interrupted:
-    """`claims` and `phases` are what this process has open. After a sleep they look expired."""
+    """Finds and books what dead nodes have left in the accounts.
+
+    `claims` and `phases` are those that this process has open. They are never taken for dead,
+    although they look expired after the machine has slept.
+    """
 
     def __init__(
         self, accounts: AccountStore, queue: Publisher, clock: Clock, fleet: Membership
@@ -52,7 +62,10 @@ class Interrupted:
         return Spender(self._fleet.node, self._process, seat, turn_id, self._clock.now())
 
     def watch(self, phase: Phase | None, budget: Budget) -> str:
-        """Return the id under which the account of `budget` keeps the phase's rounds."""
+        """Note that `phase` spends from `budget`, and return its id in that account.
+
+        Return '' if there is no open phase.
+        """
         if phase is None or not phase.is_open:
             return ""
         self.phases.setdefault(phase.trace.span_id, (phase, set()))[1].add(budget)
@@ -87,6 +100,7 @@ class Interrupted:
         return True
 
     async def _is_killed(self, id: str, claim: Claim) -> bool:
+        """Whether the process that made this claim has died, or the claim has expired."""
         spender = claim.spender
         if claim.unfinished is None or spender is None or id in self.claims:
             return False
@@ -101,17 +115,25 @@ class Interrupted:
             return False
 
     def _is_lost(self, id: str, phase: Unpublished) -> bool:
-        """A node without a lease may only be cut off, and publish its phase by the deadline."""
+        """Whether no process will publish this phase any more.
+
+        A lost lease is not enough here. The node may only be cut off, and still publish before the
+        deadline.
+        """
         if id in self.phases and self.phases[id][0].is_open:
             return False
         return phase.expires <= self._clock.now() or self._is_predecessor(phase.spender)
 
     def _is_predecessor(self, spender: Spender) -> bool:
+        """Whether the spender was an earlier process of this same node."""
         is_here = bool(spender.node) and spender.node == self._fleet.node
         return is_here and spender.process != self._process
 
     def _ran_s(self, spender: Spender) -> float:
-        """It does not depend on the present time, so that all accounts get the same estimate."""
+        """Estimate how long the request ran before its node died.
+
+        The estimate does not depend on the present time, so that all accounts get the same.
+        """
         if not self._is_predecessor(spender):
             return self._fleet.lease_s
         return min(self._fleet.lease_s, (self._started_at - spender.since).total_seconds())
@@ -129,5 +151,5 @@ def _event(spender: Spender, rounds: Sequence[Round]) -> Event:
         spend=spend,
         summary=f"work that was interrupted on node {spender.node} used {spend}",
     )
-    # It is dated back to the day in whose budget it counts.
+    # The event is dated back to the request, so that it falls on the day whose budget was charged.
     return Event.new(body.TYPE, at=spender.since, trace=Trace.root(), body=body)

@@ -61,6 +61,10 @@ class Board:
         self._host = host
 
     async def rules(self, key: str, seat: str, level: Level = "stale") -> Rules:
+        """Read the item, and return the rules for this seat's work on it.
+
+        An unknown item counts as open, and a purged one as ended by an operator.
+        """
         unknown = Standing(key=key, seat=seat, state="todo")
         try:
             answer = await self._host.state_logs.read(
@@ -87,7 +91,12 @@ class Board:
         return is_agent(self._host.company(), name)
 
     async def cause_of(self, event: TurnEvent | Constituent, seat: str) -> Cause:
-        """An answer is as old as its question, because it continues the work that asked."""
+        """Describe the event for the rules.
+
+        The answer of a person or a colleague gets the time of its question, because it continues
+        the work that asked. So if the item was closed after the question, the answer is overruled
+        too.
+        """
         facts = event.metadata
         if event.type in ENDS:
             run = await self._host.runs.find(seat, str(facts.get("run_id")))
@@ -122,7 +131,7 @@ class Board:
         )
 
     async def skip_needless(self, work: PendingTurn, key: str) -> None:
-        """Finish the changes that ask for no turn."""
+        """Take the messages out of `work` that, as the item is now, need no turn."""
         seat = work.seat.handle
         causes = [await self.cause_of(whatever_of(event_of(one)), seat) for one in work.messages]
         rules = await self.rules(key, seat)
@@ -134,7 +143,8 @@ class Board:
                 continue
             has_begun = (message.delivery.count or 1) > 1
             if act := rules.overruling(cause):
-                # Work that has begun gets a turn that stops at once, and so keeps what it did.
+                # If an earlier attempt has begun the work, it gets a turn that stops at once. That
+                # turn keeps what was done.
                 why = "" if has_begun else sentence_of(act, key)
             elif note_id(cause.position) in read and not rules.item.is_asked:
                 why = READ_AS_NOTE
@@ -148,7 +158,11 @@ class Board:
                 await skip_message(self._host, work, message, why)
 
     async def _ask_about_goal(self, rules: Rules, event: Event) -> str:
-        """Return why the event starts no turn, or ''. The person's answer wakes the seat."""
+        """Ask a person whether the seat should still do this part of a dropped goal.
+
+        Return why the event starts no turn, or '' if there is no one to ask. The answer wakes the
+        seat.
+        """
         key, seat = rules.item.key, rules.item.seat
         if not (people := self._host.approvers_to_ask(seat)):
             return ""
@@ -163,7 +177,10 @@ class Board:
         return why
 
     async def _learn(self, work: PendingTurn, message: ReceivedMessage, key: str) -> None:
-        """A lesson is for all of the seat's work, so it counts whatever became of its item."""
+        """Keep the `remember:` lines of a message that gets no turn.
+
+        A lesson is for all of the seat's work, so it counts whatever became of this item.
+        """
         trigger = coalesce([event_of(message)])
         lessons = self._host.find(TurnLessons)
         if lessons is None or not may_teach(trigger.constituents[0].body):
@@ -176,7 +193,11 @@ class Board:
                 await self._host.use(ItemComments).notice(work.seat.handle, key, text, message.id)
 
     def _with_route(self, cause: Cause, event: Event, seat: str) -> Cause:
-        """A seat that follows the item must get no less than its routes ask for."""
+        """Change the reason from FOLLOWED to ROUTE if one of the seat's routes matches the event.
+
+        Followers are spared more wakes, and following an item must not cost a seat what its routes
+        ask for.
+        """
         found = event.value("notification", Notification, None)
         routes = (route for route in self._host.company().routes if route.to == seat)
         if cause.reason == FOLLOWED and found and any(matches(one, found) for one in routes):
@@ -184,6 +205,7 @@ class Board:
         return cause
 
     async def withdraw_if_overruled(self, run: Run, key: str) -> None:
+        """Withdraw the run's request if the work on the item `key` was ended after it was made."""
         origin = run.origin
         is_help = not origin.conversation_identity and origin.chain
         rules = await self.rules(key, origin.chain[0] if is_help else run.handle)

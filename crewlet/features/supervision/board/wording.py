@@ -26,11 +26,14 @@ from crewlet.sources.native import NODE
 MAX_CHARS: Final = 8000
 MAX_COMMENTS: Final = 10
 MAX_RESULT: Final = 4
-"""Comments of a closed part that its parent reads: so many of the assignee, and of all others."""
+"""How many comments of a closed part its parent reads: of its assignee, and again of others."""
 
 
 def note_about(acts: Sequence[Act], item: Detail, seat: str, *, by_person: bool = True) -> str:
-    """One write, for a turn that is running. A guest, an assistant or a machine is no person."""
+    """Return the note that tells a running turn of one write to its item.
+
+    `by_person` is False for a guest, an assistant or a machine. The text is then fenced as data.
+    """
     text = "\n".join(line for act in acts for line in _lines(act, item, seat))
     if not by_person:
         text = f"There is news on {item.key}.\n{fenced(text)}"
@@ -38,7 +41,7 @@ def note_about(acts: Sequence[Act], item: Detail, seat: str, *, by_person: bool 
 
 
 def attachment_hint(text: str, key: str) -> str:
-    """Models get pictures only in the results of tools."""
+    """Return how to see the files that `text` links, or ''. Pictures come only in tool results."""
     has_link = "](#/artifacts/" in text
     return f"To see the attached files, call work_get with the key {key}." if has_link else ""
 
@@ -66,7 +69,10 @@ def _lines(act: Act, item: Detail, seat: str) -> Iterator[str]:
 
 
 def _with_fence(comment: str) -> str:
-    """Others may have written its quotations and code blocks."""
+    """Return a comment so that only the writer's own words read as instructions.
+
+    Others may have written its quotations and code blocks, so those appear only inside a fence.
+    """
     words = own_words(comment)
     if words == comment.strip():
         return comment
@@ -74,7 +80,10 @@ def _with_fence(comment: str) -> str:
 
 
 def recap(rules: Rules, item: Detail, shown: str) -> str:
-    """What the seat has missed while the item woke it for nothing. Its turn has `shown` already."""
+    """Return what the seat has missed while changes of the item started no turn.
+
+    `shown` is the text that its turn has already. That is not repeated.
+    """
     parts = []
     if ending := rules.unheard_ending:
         parts.append(f"At {ending.at:%Y-%m-%d %H:%M} UTC {sentence_of(ending, item.key)}.")
@@ -92,16 +101,18 @@ def recap(rules: Rules, item: Detail, shown: str) -> str:
 
 
 def result_of(part: Detail, landings: Sequence[Landing] = ()) -> str:
-    """What the assignee wrote in its last turn, and the comments since, such as the node's.
+    """Return the result of a closed part, for the seat that has its parent.
 
-    If that turn's answer was not posted, only its landing has the answer and the verdict."""
+    That is what the assignee wrote in its last turn, and the comments since, such as the node's. If
+    that turn's answer was not posted, it is taken from the part's landing, with the check's result.
+    """
     own = next((row for row in landings if row.seat == part.assignee), None)
     unasked = own if own is not None and not own.source.posts else None
     first = _start_of_result(part, unasked.source.origin.turn_id if unasked else "")
     last = [one for one in part.comments if one.number >= first]
     # The node posts an agent's notices under its name, without a turn.
     said = [one for one in last if one.turn or one.by != part.assignee or not first]
-    # What would have merged the part is out of date, now that it is closed.
+    # Drop the node's hints on how to merge the part. They are out of date now that it is closed.
     said = [replace(one, text=without_hint(one.text)) for one in said if not _is_hint(one)]
     unposted = []
     if unasked is not None and unasked.check is not None:
@@ -118,10 +129,12 @@ def result_of(part: Detail, landings: Sequence[Landing] = ()) -> str:
 
 
 def _start_of_result(part: Detail, unasked_turn: str) -> int:
-    """The number of the first comment of the assignee's last turn, or 0.
+    """Return the number of the comment at which the part's result begins, or 0 if there is none.
 
-    If no change addressed the assignee, its answer may be only "Done". The result then begins with
-    the turn before."""
+    That is the first comment of the assignee's last turn. But a turn that was woken by something
+    that asked nothing of the assignee may say only "Done". The result then begins with the turn
+    before.
+    """
     first, turn, follows_remark, quiet_since = 0, "", False, ""
     changes = list(_changes_that_ask_nothing(part))
     for comment in part.comments:
@@ -137,7 +150,10 @@ def _start_of_result(part: Detail, unasked_turn: str) -> int:
 
 
 def _changes_that_ask_nothing(part: Detail) -> Iterator[str]:
-    """Their times. A person's new description or state addresses the assignee, unless in review."""
+    """Yield the times of others' changes to the part that ask nothing of its assignee.
+
+    A person's new description or state does ask for work, unless the part is in review.
+    """
     filed = {one.position for one in part.history if one.field == "created"}
     state = None
     for one in part.history:
@@ -148,19 +164,28 @@ def _changes_that_ask_nothing(part: Detail) -> Iterator[str]:
 
 
 def _is_remark(comment: CommentView, seat: str) -> bool:
-    """Whether it does not address the seat. A person's does, unless it names only others."""
+    """Whether a comment does not address `seat`.
+
+    An agent's comment addresses it only by naming it. A person's does unless it names only others.
+    """
     named = {comment.ask, *map(str.lower, mentions(comment.text))} - {""}
     return bool(comment.turn or named) and not comment.choice and seat not in named
 
 
 def _has_answer(comment: CommentView, row: Landing) -> bool:
-    """A posted answer begins with the node's line."""
+    """Whether the comment is the posted answer of the landing's turn.
+
+    Such a comment begins with the node's line in backticks, which names the commit.
+    """
     is_of_turn = comment.turn == row.source.origin.turn_id
     return is_of_turn and comment.text.startswith("`") and row.head[:7] in comment.text
 
 
 def _is_about_older_commit(comment: CommentView, row: Landing) -> bool:
-    """A comment has no field for its commit. The node's line above a posted answer names it."""
+    """Whether the comment is an earlier turn's answer, about another commit than the landing's.
+
+    A comment has no field for its commit, but the node's line above a posted answer names it.
+    """
     is_earlier = comment.by == row.seat and comment.turn != row.source.origin.turn_id
     is_answer = comment.text.startswith("`")
     return is_earlier and is_answer and bool(row.work.files) and row.head[:7] not in comment.text
@@ -181,7 +206,10 @@ def _quotation(comment: CommentView) -> str:
 
 
 def _quoted(text: str) -> str:
-    """A seat may have written it, and a quotation never counts as a person's own words."""
+    """Return the text as a quotation.
+
+    A seat may have written it, so it must not pass for a person's.
+    """
     return "\n".join(f"> {line}" for line in _cut(text).splitlines())
 
 

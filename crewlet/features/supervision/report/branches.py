@@ -22,12 +22,16 @@ MAX_BRANCHES: Final = 100
 
 
 async def unmerged_branches(host: Host, since: datetime) -> list[Need]:
-    """Return a row for each of the newest. Raises StoreUnavailable."""
+    """Return a row for each branch left unmerged since `since`, up to the newest MAX_BRANCHES.
+
+    Raises StoreUnavailable.
+    """
     if not (specs := host.company().workspaces):
         return []
     store = LandingStore(host.store)
     recent = (one for one in await store.unmerged() if one.at >= since)
-    # A seat that was removed has no lander, which would note the end of its task.
+    # The lander sets `is_left` when a branch's task ends. A removed seat has no lander any more, so
+    # its branches count without that mark.
     due = [one for one in recent if one.is_left or one.seat not in specs]
     notes = sorted(due, key=lambda one: one.at)[-MAX_BRANCHES:]
     rows = filter(None, await asyncio.gather(*(store.get(one.id) for one in notes)))
@@ -38,7 +42,11 @@ async def unmerged_branches(host: Host, since: datetime) -> list[Need]:
 
 
 def need_of(row: Landing, *, has_seat: bool) -> Need | None:
-    """None if the work has gone on since its note. An open request has a row of its own."""
+    """Return the report's row for a branch that was left unmerged.
+
+    Return None if work on it has gone on since, or if a request to merge it is open, which has its
+    own row.
+    """
     if not row.is_unmerged or row.state == "waiting" or (has_seat and row.left_at is None):
         return None
     turn_id = row.source.origin.turn_id

@@ -29,7 +29,10 @@ _HOLDS: Final = {
     "quiesced": "crewlet seat unquiesce {}",
     "detached": "crewlet seat attach {}",
 }
-"""The states of a seat that a person may have to end. The others pass, or raise an alarm."""
+"""The states of a seat that a person may have to end, each with the command to suggest.
+
+Any other state ends by itself, or raises an alarm.
+"""
 
 
 def conversation_of(progress: OpenItem) -> str:
@@ -37,7 +40,7 @@ def conversation_of(progress: OpenItem) -> str:
 
 
 def of_request(row: Todo, items: Mapping[str, OpenItem]) -> Need:
-    """`items` are by conversation."""
+    """Turn an open request into a row, with its item. `items` maps conversations to items."""
     about = items.get(row.conversation)
     item = None if about is None else msgspec.to_builtins(about.item)
     return Need(**asdict(row), command=command_of(row.kind, row.id), item=item)
@@ -49,7 +52,11 @@ def of_item(
     facts: rules.Facts | None,
     company: Company | None = None,
 ) -> Need | None:
-    """Return the item's strongest claim on one of `people`."""
+    """Return the first thing that the item needs of a person, or None.
+
+    In order: an answer from one of `people`, a review, work that is assigned to one of them, an
+    assignee, or a look because it has stalled.
+    """
     item = progress.item
     row = Need(
         kind="review",
@@ -91,14 +98,20 @@ def of_item(
 
 
 def _commit_to_merge(progress: OpenItem, facts: rules.Facts | None) -> str:
-    """Return '' if a yes only answers the item's question."""
+    """Return the commit that a yes on this item would merge, or '' if it only
+    answers a question.
+    """
     if facts is None or not questions.is_only_chased(progress):
         return ""
     return facts.mergeable.get((progress.item.key, progress.item.assignee or ""), "")
 
 
 def _in_review(row: Need, facts: rules.Facts) -> Need | None:
-    """A pull request says what it needs of a person."""
+    """Return the row of an item in review, or None if the node is still merging, checking or
+    holding it.
+
+    If its pull request waits for a review, the row says what that needs.
+    """
     wait = facts.pending.get(row.conversation)
     if row.id in facts.merging or (wait and wait.code in ("unread", "check", "held")):
         return None
@@ -111,7 +124,7 @@ def _is_being_taken(progress: OpenItem, facts: rules.Facts) -> bool:
 
 
 def _is_abandoned(progress: OpenItem, facts: rules.Facts) -> bool:
-    """Whether its assignee has left, or its chase has ended without an open question."""
+    """Whether the item's assignee has left, or the item is overdue and will be chased no more."""
     if (assignee := progress.item.assignee) and facts.company.seat(assignee) is None:
         return True
     return rules.is_overdue(progress, facts) and not rules.next_chase(progress, facts.company)
@@ -134,13 +147,16 @@ def of_seats(facts: rules.Facts) -> Iterator[Need]:
 
 
 def is_passing(alarm: Alarm, facts: rules.Facts) -> bool:
-    """Whether all seats of a hold work again. Its alarm stays until their turns have ended."""
+    """Whether the alarm is about to end, because all its seats work again.
+
+    The alarm of a hold stays until their turns have ended.
+    """
     seats = [facts.seats.get(handle) for handle in alarm.seats]
     return bool(seats) and all(seat is not None and seat.state == "working" for seat in seats)
 
 
 def of_alarm(alarm: Alarm, others: Collection[Need]) -> Need | None:
-    """None for an alarm that only sums up other rows."""
+    """Turn an alarm into a row. Return None if other rows show its held seats or dead letters."""
     held = {(f"held_by_{row.code}", row.handle) for row in others if row.kind == "held"}
     if any((alarm.code, seat) in held for seat in alarm.seats):
         return None

@@ -1,6 +1,7 @@
-"""Tells a model which times its task replaces, so that "sum up the last hour" loses no hour.
+"""Tells a model which skipped times its scheduled task replaces.
 
-A skipped task passes its time, and those that it got, to the next.
+If the tasks for 9:00 and 10:00 were skipped, the one for 11:00 says so, and "sum up the last hour"
+loses no hour. Each skipped task hands its own time, and those that it was handed, to the next.
 """
 
 from __future__ import annotations
@@ -19,16 +20,19 @@ from crewlet.features.work.schedule.stale import WaitingFire
 from crewlet.turns.contract.turn import Turn
 
 LISTED: Final = 24
-"""Of more times, a model reads the first and the last."""
+"""The most times that are listed one by one. Of more, a model reads the first and the last."""
 
 SKIPPED: Final = StoreTable[Any](
     CONVERSATIONS, "{handle}.skipped.{digest}", json_of(list[str] | datetime), erasure="no_text"
 )
-"""A task's times. The time of the first of these skips has a row of its own."""
+"""Two rows for a task: the times that it replaces, and when the first of them was skipped."""
 
 
 async def pass_on(store: Store, fire: WaitingFire, later: WaitingFire, began: datetime) -> None:
-    """`began` is the time of the first skip. Raises StoreUnavailable. It is safe to repeat."""
+    """Hand the times of the skipped task `fire` to `later`. It is safe to repeat this.
+
+    `began` is when this series of skips began. Raises StoreUnavailable.
+    """
     own = _key(fire.task.handle, fire.event.id)
     following = _key(later.task.handle, later.event.id)
     labels = {fire.task.label, *await _read(store, own), *await _read(store, following)}
@@ -39,7 +43,10 @@ async def pass_on(store: Store, fire: WaitingFire, later: WaitingFire, began: da
 
 
 async def first_skip(store: Store, fire: WaitingFire) -> datetime | None:
-    """None if the task replaces no other. Raises StoreUnavailable."""
+    """Return when the first task that `fire` replaces was skipped, or None if it replaces none.
+
+    Raises StoreUnavailable.
+    """
     return await SKIPPED.get(store, _first_skip_key(fire))
 
 

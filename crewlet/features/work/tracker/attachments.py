@@ -21,6 +21,8 @@ _LINKING: Final = """SELECT item, text FROM (
 
 @runtime_checkable
 class Attachments(Protocol):
+    """Stores the files that people attach to items."""
+
     async def shown(
         self, access: Access, ids: Sequence[str], offset: int = 0
     ) -> dict[str, Any]: ...
@@ -43,7 +45,10 @@ class Purging(Purge, kw_only=True):
 
 
 def _unshared(tables: Tables, args: Purging) -> list[str]:
-    """The ids that the item links or has `uploaded`, and that no other item links."""
+    """Return the attachments that can be deleted with the item.
+
+    Those are the ones that it links, or that are in `args.uploaded`, and that no other item links.
+    """
     item = by_key(tables, args.key)
     check_version(item, args.if_match)
     rows = tables.all(_LINKING)

@@ -15,11 +15,11 @@ if TYPE_CHECKING:
     from crewlet.features.work.tracker.results import CommentView
 
 SEND_BACK: Final = "send back"
-"""The options are stored with each question, so they never change."""
+"""The option that refuses. It is stored with each question, so its wording must never change."""
 
 
 def options_for(commit: str) -> tuple[str, str]:
-    """A yes names its commit, so that it holds for no other."""
+    """Return the two options of a review. The approval names its commit, and holds for no other."""
     return (f"approve {commit[:7]}", SEND_BACK)
 
 
@@ -28,7 +28,10 @@ def is_review(comment: CommentView) -> bool:
 
 
 def replies_to(review: CommentView, comments: Sequence[CommentView]) -> list[CommentView]:
-    """Return the verdict, and what the reviewer wrote before it or in its turn."""
+    """Return the reviewer's replies to the question `review`.
+
+    Those are the verdict, the reviewer's comments before it, and those from the same turn.
+    """
     verdict = next((one for one in comments if one.number == review.answered_in), None)
 
     def is_reply(comment: CommentView) -> bool:
@@ -48,7 +51,9 @@ def for_the_node(comments: Sequence[CommentView]) -> set[str]:
 
 
 def only_gave_verdict(turns: Sequence[str], comments: Sequence[CommentView]) -> bool:
-    """Whether one of the turns has settled a review, and had no person's comment to answer."""
+    """Whether one of the `turns` answered a review, and no person has commented
+    since it was asked.
+    """
     own = {one.number for one in comments if one.turn and one.turn in turns}
     review = next((one for one in comments if is_review(one) and one.answered_in in own), None)
     if review is None:

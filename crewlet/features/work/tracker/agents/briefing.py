@@ -20,7 +20,11 @@ if TYPE_CHECKING:
 def item_told(
     company: Company, turn: Turn, people: Sequence[str] = (), around: Surroundings | None = None
 ) -> Told:
-    """`people` are those to ask, if they are not the seat's approvers."""
+    """Return what the turn is told about its item.
+
+    `people` are those whom it may ask, by default the seat's approvers. `around` has the item's
+    blockers and goals.
+    """
     handle = turn.seat.handle
     key = item_of(turn)
     notes = Told()
@@ -51,6 +55,7 @@ def item_told(
 
 
 def _task(company: Company, turn: Turn, key: str) -> str:
+    """Return what to do with the item `key`, which depends on why the seat was woken."""
     reasons = {event.metadata.get("reason") for event in turn.events}
     are_parts = [PART in event.metadata for event in turn.events]
     if any(are_parts) and UNBLOCKED in reasons:

@@ -31,10 +31,10 @@ MAX_QUESTION_CHARS: Final = 500
 MAX_ANSWER_CHARS: Final = 2000
 
 CHASE: Final = "nothing will move this item"
-"""A stored chase without its mark is known only by these words."""
+"""Words in a *chase*, the node's comment on a stalled item. Old chases are known only by them."""
 
 CHASE_MARK: Final = "chase"
-"""The `turn` of a chase's comment. Unlike a tag, it leaves the item and its version unchanged."""
+"""Stored as the `turn` of a chase's comment, to mark it. A tag would change the item's version."""
 
 _ASKED: Final = "id IN (SELECT item FROM comment WHERE ask != '' AND answered_in = 0)"
 _LAST_ACTIVITY: Final = """SELECT max(at_us) FROM (
@@ -58,20 +58,20 @@ class OpenItem(Struct, frozen=True, kw_only=True):
     parts: tuple[str, ...] = ()
     """The keys of the first open parts."""
     questions: dict[int, tuple[str, tuple[str, ...]]] = {}
-    """The start and the options of each open question, by the number of its comment."""
+    """The beginning of each open question's text, and its options, by the number of its comment."""
     askers: dict[int, str] = {}
-    """The seat that the answer to each would wake."""
+    """For each open question, the seat that its answer would wake."""
     last_acts: tuple[Act, ...] = ()
     since_questions: tuple[Act, ...] = ()
     chases: tuple[datetime, ...] = ()
-    """The last two."""
+    """The times of the node's last two comments that chase the item, newest first."""
     stopped: datetime | None = None
     """When a person last stopped a turn of its assignee."""
     former_keys: tuple[str, ...] = ()
     """Its keys in other projects. Requests and landings from before a move still have one."""
 
     def asking(self, comment: int) -> Act | None:
-        """Return the act of an open question."""
+        """Return the entry of the history that asked the open question in this comment."""
         asked = (act for act in self.since_questions if act.field == "comment")
         return next((act for act in asked if act.new == str(comment)), None)
 
@@ -84,9 +84,11 @@ class Part(Struct, frozen=True):
 
 
 class Closed(Struct, frozen=True):
-    """`parts` has those at any depth that are not split further.
+    """An item that was closed at the time `at`.
 
-    Only a goal has an `answer`: the last comment from a turn of its assignee."""
+    `parts` has its parts at any depth that are not split further. Only an item with parts has an
+    `answer`: the last comment from a turn of its assignee.
+    """
 
     key: str
     title: str
@@ -126,7 +128,10 @@ def _open_among(tables: Tables, args: Among) -> OpenItems:
 
 
 def _open(tables: Tables, args: Arguments) -> OpenItems:
-    """If there are too many, an old backlog is left out before anything that needs a person."""
+    """Return up to MAX_OPEN items that are open, or have an open question.
+
+    If there are more, those in review or with a question are kept first, and an old backlog goes.
+    """
     rows = tables.all(
         f"SELECT count(*) OVER (), * FROM item WHERE open = 1 OR {_ASKED} ORDER BY"
         f" state = 'review' OR {_ASKED} DESC, assignee = '', changed DESC LIMIT {MAX_OPEN}"
@@ -206,7 +211,10 @@ def _closed_item(tables: Tables, row: Row) -> Closed:
 
 
 def _last_answer(tables: Tables, id: str, assignee: str) -> str:
-    """A long one keeps its end too, where a warning often is."""
+    """Return the assignee's last comment from a turn.
+
+    A long one is cut in the middle, because a warning often comes last.
+    """
     found = tables.one(
         "SELECT text FROM comment WHERE item = ? AND author = ? AND turn != ''"
         " ORDER BY number DESC LIMIT 1",

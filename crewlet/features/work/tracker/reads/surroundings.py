@@ -1,7 +1,8 @@
-"""What other items mean for the work on one: its blockers, and people's additions to its goals.
+"""Reads how other items bear on one item: its blockers, and what people have added to its goals.
 
-A change there wakes no turn of the item. So each turn is told (briefing.py), and `merge: auto` asks
-(checks/lineage/).
+An item's *goals* are its parent and all items above that. A comment on a goal does not wake the
+seat that works on a part. So each turn on the part is told of it (agents/briefing.py), and `merge:
+auto` asks a person before it merges (landing/checks/lineage/).
 """
 
 # ruff: noqa: S608 - statements are built from constants; all values are bound
@@ -24,21 +25,26 @@ from crewlet.storage.statelog.broker_time import moment
 from crewlet.storage.statelog.domain import Question, Tables
 
 MAX_COMMENTS: Final = 100
-"""Of each goal; the latest are read."""
+"""How many of each goal's latest comments are read."""
 
 MAX_CHARS: Final = 4000
 QUESTION_CHARS: Final = 500
 
 GOAL_STEP: Final = "goal-step"
 GOAL_YES: Final = "goal-yes-"
-"""The `turn` of the node's comments on a goal. The position of the yes follows the second."""
+"""Marks in the `turn` field of the node's comments on a goal.
+
+GOAL_YES is followed by the position of the yes that the comment is about.
+"""
 
 
 class Addition(Struct, frozen=True, kw_only=True):
-    """A comment on a goal or an edit of its title or description, made outside any turn.
+    """A comment on a goal, or an edit of its title or description, that was made outside any turn.
 
-    `before` is the question that a comment `is_answer` to, or else the comment before it.
-    `is_yes`: the node has taken it as an approver's yes to the goal's parts."""
+    If the comment answers a question (`is_answer`), `before` is that question. Otherwise it is the
+    previous comment. `is_yes` says that the node has taken it as an approver's yes to the goal's
+    parts.
+    """
 
     goal: str
     assignee: str
@@ -55,7 +61,7 @@ class Blocker(Struct, frozen=True):
 
 
 class Drop(Struct, frozen=True, kw_only=True):
-    """A blocker was dropped, in a `turn` unless a person did it. `reason` may be empty."""
+    """A blocker that was dropped. `turn` is empty if a person did it, and `reason` may be empty."""
 
     key: str
     title: str
@@ -66,9 +72,11 @@ class Drop(Struct, frozen=True, kw_only=True):
 
 
 class Surroundings(Struct, frozen=True, kw_only=True):
-    """`additions` are those since the item was filed, the oldest first.
+    """The blockers, goals and parts of one item.
 
-    `part_seats` are the assignees of its open parts, at any depth."""
+    `drops` has the dropped blockers of the item and of its goals. `additions` are those since the
+    item was filed, oldest first. `part_seats` are the assignees of its open parts, at any depth.
+    """
 
     is_part: bool = False
     has_open_parts: bool = False
@@ -115,7 +123,11 @@ _LAST_STATE: Final = """SELECT position, author, turn, at_us FROM history
 
 
 def _unlinked_after_drop(tables: Tables, item: Item) -> Iterator[Item]:
-    """A turn that removes a dropped blocker does not make up for the work that was not done."""
+    """Yield the blockers that were dropped, and that a turn then removed from the item.
+
+    They still count as dropped blockers. Removing the link does not make up for work that was not
+    done.
+    """
     rows = tables.all(
         "SELECT position, turn, old FROM history WHERE item = ? AND field = 'blocked_by'"
         " AND old != '' ORDER BY position",
@@ -130,7 +142,11 @@ def _unlinked_after_drop(tables: Tables, item: Item) -> Iterator[Item]:
 
 
 def _drop_of(tables: Tables, blocker: Item) -> Drop:
-    """The reason came with the drop, or else is the same author's answer or last comment."""
+    """Describe the drop of a blocker.
+
+    Its reason is the comment that came with the drop, or else the last one of the same author and
+    turn.
+    """
     [(position, by, turn, at_us)] = tables.all(_LAST_STATE, (blocker.id,))
     reason = tables.one(
         "SELECT text FROM history JOIN comment ON comment.item = ?1 AND number = CAST(new AS INT)"
@@ -152,6 +168,7 @@ def _drop_of(tables: Tables, blocker: Item) -> Drop:
 
 
 def _comments(tables: Tables, goal: Item, after: int) -> Iterator[Addition]:
+    """Yield the goal's comments that were written outside a turn, after the position `after`."""
     rows = tables.all(
         f"""SELECT said.at_us, position, said.author, substr(said.text, 1, {MAX_CHARS}),
             said.choice, said.answers, coalesce(substr(earlier.text, -{QUESTION_CHARS}), '')
@@ -190,7 +207,7 @@ def _edits(tables: Tables, goal: Item, after: int) -> Iterator[Addition]:
 
 
 def _as_edited(old: str, new: str) -> str:
-    """Of a long text, return only the lines that differ, which a cut could otherwise lose."""
+    """Describe an edit. For a long text, list only the changed lines, which a cut could lose."""
     if len(new) <= MAX_CHARS // 2:
         return f"It now reads:\n{new}"
     before, after = dict.fromkeys(old.splitlines()), dict.fromkeys(new.splitlines())
