@@ -18,10 +18,12 @@ _MARKER: Final = re.compile(r"<!-- crewlet:([\w-]+) -->\s*\Z")
 
 
 class Comment(Struct, frozen=True, kw_only=True):
-    """A post at a vendor. `author` has the spellings of its account. `marker` is crewlet's.
+    """A post at a vendor.
 
-    `text` is in the vendor's markup. In a chat, `shown` is what an agent reads: that text, with
-    attachments and files."""
+    `author` has each spelling of the writer's account. `marker` is the hidden id that crewlet gives
+    its own posts, to find them again after a crash. `text` is in the vendor's markup. In a chat,
+    `shown` is what an agent reads: that text, with its attachments and files.
+    """
 
     id: str
     author: tuple[str, ...] = ()
@@ -33,7 +35,7 @@ class Comment(Struct, frozen=True, kw_only=True):
 
 
 class VendorThread(Protocol):
-    """One place at one vendor. Its methods raise PostFailed."""
+    """One issue, pull request or chat thread at a vendor. Its methods raise PostFailed."""
 
     async def comments(self, since: datetime) -> Sequence[Comment]:
         """The posts since that time, and perhaps older ones."""
@@ -42,7 +44,9 @@ class VendorThread(Protocol):
         """Post a text that is already escaped."""
 
     async def explain(self, failure: PostFailed) -> PostFailed:
-        """Tell a refused token from a conversation that is locked or deleted."""
+        """Find out whether a failure is due to the token, or to a locked or
+        deleted conversation.
+        """
 
 
 class ChatThread(VendorThread, Protocol):
@@ -67,6 +71,7 @@ def marked(text: str, marker: str) -> str:
 
 
 def marker_of_part(marker: str, index: int) -> str:
+    """Return the marker for one of the posts of a long answer: `m`, `m-2`, `m-3` and so on."""
     return f"{marker}-{index + 1}" if index else marker
 
 
@@ -83,7 +88,10 @@ def moment(text: str) -> datetime | None:
 
 
 def parsed(pattern: re.Pattern[str], item: str) -> re.Match[str]:
-    """Match a name that goes into a path. It comes from a payload, so it may not leave the path."""
+    """Match a conversation's name against `pattern`, or raise PostFailed.
+
+    The name comes from a webhook and goes into a URL's path, so `.` and `..` are refused as parts.
+    """
     match = pattern.fullmatch(item)
     if match is None or {".", ".."} & set(re.split(r"[/#!@]", item)):
         raise PostFailed("permanent", f"crewlet cannot post in {item[:100]!r}")

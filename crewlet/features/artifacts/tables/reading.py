@@ -1,7 +1,8 @@
-"""Reads a CSV or JSON lines file as typed rows for a store. No I/O.
+"""Reads a CSV or JSON lines file as typed rows for a shared table. No I/O.
 
-No cell is guessed: a column gets a type only if all its cells have it, and a file that can be read
-in two ways is refused with the option that decides."""
+Nothing is guessed. A column gets a type only if all its cells have it. A file that can be read in
+two ways, such as one whose only date is `1/2/2026`, is refused with the option that decides.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +29,7 @@ ESCAPED: Final = re.compile(r"'*[=+\-@\t\r]")
 TYPED_NAME: Final = re.compile(rf"(.+):({'|'.join(KINDS)})")
 
 NO_KEY: Final = "\0"
-"""As `key`, it makes a column called `id` an ordinary one."""
+"""The value of `Options.key` that takes no ids from the file, not even from a column `id`."""
 
 _FENCED: Final = re.compile(r"```\w*(\r?\n.*\n)```", re.DOTALL)
 _COMMENTS: Final = r"(?:\s*(?:#|//)[^\n]*\n){0,20}\s*"
@@ -40,7 +41,11 @@ _NOT_TEXT: Final = (b"PK\x03\x04", b"\xd0\xcf\x11\xe0", b"\x1f\x8b")
 
 
 class Options(Struct, frozen=True, kw_only=True):
-    """`known` has the types that the store or the user has fixed. `key` is the column of ids."""
+    """How to read a file.
+
+    `known` has the column types that the table or the user has fixed. `key` names the column with
+    the rows' ids. By default that is the column `id`, if there is one.
+    """
 
     known: Columns = field(default_factory=dict)
     key: str = ""
@@ -52,7 +57,7 @@ class Options(Struct, frozen=True, kw_only=True):
 
 
 class SheetRow(Struct):
-    """A row without an id is appended."""
+    """One row of the file. If it has no id, the table gives it a new one."""
 
     line: int
     id: str = ""
@@ -60,9 +65,11 @@ class SheetRow(Struct):
 
 
 class Sheet(Struct):
-    """`notes` tells the user what was skipped or renamed. `guessed_key` is a column such as `ID`.
+    """The result of reading a file.
 
-    `respelled` has the ids as the file wrote them, such as `1.0`, by the row's id."""
+    `notes` tells the user what was skipped or renamed. `guessed_key` names a column such as `ID`
+    that was taken for `id`. `respelled` maps an id such as `1` to what the file had, such as `1.0`.
+    """
 
     columns: Columns = field(default_factory=dict)
     rows: list[SheetRow] = field(default_factory=list)
@@ -72,7 +79,7 @@ class Sheet(Struct):
 
 
 def read_sheet(data: bytes, options: Options) -> Sheet:
-    """Raises Rejected with the line and the remedy."""
+    """Read a file in either format. Raises Rejected, which names the line and the remedy."""
     sheet = Sheet()
     text = _text_of(data, options.encoding)
     if _JSON.match(text):
@@ -100,7 +107,10 @@ def read_sheet(data: bytes, options: Options) -> Sheet:
 
 
 def _respell_whole_ids(sheet: Sheet, ids: Sequence[str]) -> None:
-    """Spreadsheets and pandas save the id 1 as 1.0. Beside 1.1 it is a name, and stays."""
+    """Turn ids such as `1.0` into `1`, because spreadsheets and pandas save them that way.
+
+    This is done only if all ids are distinct whole numbers. Beside `1.1`, the id `1.0` stays.
+    """
     whole = {id: found[1] for id in ids if (found := _WHOLE.fullmatch(id))}
     if len(set(whole.values())) == len(ids):
         sheet.respelled = {new: old for old, new in whole.items() if new != old}
@@ -109,7 +119,10 @@ def _respell_whole_ids(sheet: Sheet, ids: Sequence[str]) -> None:
 
 
 def _key_of(names: list[str], options: Options, sheet: Sheet) -> int | None:
-    """Return the place of the column with the ids. Its case counts only if that decides."""
+    """Return the index of the column with the ids, or None.
+
+    A name that differs only in letter case is accepted if there is no exact match.
+    """
     wanted = options.key or ID
     if wanted in names:
         return names.index(wanted)
@@ -119,7 +132,8 @@ def _key_of(names: list[str], options: Options, sheet: Sheet) -> int | None:
     if name is None:
         return None
     if not options.key:
-        if ID in map(str.casefold, options.known):  # the store's rows may have other ids
+        # The table already has an ordinary column of that name, so its rows may have other ids.
+        if ID in map(str.casefold, options.known):
             sheet.notes.append(f"{name!r} is a plain column here; --key {name} takes ids from it")
             return None
         sheet.guessed_key = name
@@ -140,6 +154,7 @@ def _text_of(data: bytes, encoding: str) -> str:
 
 
 def _at[T](line: int, check: Callable[[], T]) -> T:
+    """Call `check`, and add the line number to its rejection."""
     try:
         return check()
     except Rejected as error:
@@ -147,9 +162,10 @@ def _at[T](line: int, check: Callable[[], T]) -> T:
 
 
 def _names(given: Sequence[str], options: Options, sheet: Sheet) -> tuple[list[str], int | None]:
-    """Return a valid name for each column, and the place of the one that has the ids.
+    """Return a valid, unique name for each column, and the index of the one with the ids.
 
-    A name that differs from a known one only in case is that column."""
+    A name that differs from a known column only in letter case becomes that column's name.
+    """
     spaced = [re.sub(r"[\x00-\x1f\x7f]+", " ", name).strip(" ") for name in given]
     key = _key_of(spaced, options, sheet)
     if key is not None and sheet.guessed_key:
@@ -272,19 +288,22 @@ def _unescaped(text: str) -> str:
 
 
 def _agreed[T](possible: Sequence[Sequence[T]]) -> T | None:
-    """The convention of the columns that can be read in one way only, if they agree."""
+    """Return the convention that the file uses, such as its decimal mark, or None if unclear.
+
+    `possible` has the conventions that fit each column. The columns with only one must agree on it.
+    """
     certain = {one[0] for one in possible if len(one) == 1}
     return certain.pop() if len(certain) == 1 else None
 
 
 def _dot_by_default(delimiter: str, columns: Mapping[str, Column]) -> Mark | None:
-    """Beside commas between cells, 1.234 has a decimal point. A quoted 1,234 may be either."""
+    """Assume a decimal point if commas separate the cells and no number contains a comma."""
     commas = any("," in text for one in columns.values() if one.marks for text in one.texts)
     return "." if delimiter == "," and not commas else None
 
 
 class Column:
-    """The cells of a CSV column, and the conventions under which all of them can be read."""
+    """The cells of a CSV column, with the decimal marks and date orders that fit all of them."""
 
     def __init__(self, cells: Sequence[str]) -> None:
         filled = [text for cell in cells if (text := cell.strip())]
@@ -303,7 +322,7 @@ class Column:
         return "date" if self.texts and self.orders else "text"
 
     def notes(self, name: str, kind: Kind) -> list[str]:
-        """Say which cells are left empty, or keep a column of numbers or dates from its type."""
+        """Return notes on cells that are left empty, or that keep a mostly typed column as text."""
         if kind != "text":
             return [f"in {name!r}, cells such as {gap!r} are left empty" for gap in self.gaps[:1]]
         sample = list(self.texts)[:200]
@@ -314,7 +333,11 @@ class Column:
     def reader(
         self, kind: Kind, mark: Mark | None, order: DayOrder | None
     ) -> Callable[[str], Cell]:
-        """The function returns a cell that it cannot read as it is, for the check to refuse."""
+        """Return a function that converts a cell of this column to `kind`.
+
+        It raises Rejected for a cell with two readings. One with none is returned as text, which
+        the type check then refuses.
+        """
 
         def read(cell: str) -> Cell:
             if not (text := cell.strip()) or spelling.is_gap(text):
@@ -339,5 +362,6 @@ class Column:
 
 
 def _left[T](possible: Sequence[T], preferred: T | None, every: Sequence[T]) -> Sequence[T]:
+    """Return the conventions to try: `preferred` if it fits, else all `possible`, else `every`."""
     choices = possible or every
     return [preferred] if preferred is not None and preferred in choices else choices

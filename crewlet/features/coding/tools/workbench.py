@@ -42,7 +42,10 @@ _REFUSALS: Final = (Refusal, ValueError, GitFailed, Damaged, SeatBlocked)
 
 
 class Workbench:
-    """Makes one call at a time, so that no command changes a path after it was checked."""
+    """The coding tools of one turn.
+
+    It makes one call at a time, so that no command can change a path after it was checked.
+    """
 
     def __init__(
         self,
@@ -64,7 +67,10 @@ class Workbench:
         """Lines that the model has seen with a hidden secret, and must not write to a file."""
 
     async def prepare(self, turn: Turn, name: str, spec: WorkspaceSpec) -> None:
-        """Call it before each writing call. Raises SeatBlocked and what `Checkout` does."""
+        """Run the workspace's `setup` if this call needs it. Call this before each writing call.
+
+        Raises SeatBlocked, and the errors of `Checkout`.
+        """
         if self._setup is not None:
             async with self._busy:
                 await self._setup.before(turn, name, spec)
@@ -91,6 +97,10 @@ class Workbench:
     async def preview(
         self, given: Mapping[str, Any], spec: WorkspaceSpec
     ) -> Mapping[str, Any] | ToolResult:
+        """Return what a person is shown before they approve a push, or a failed result.
+
+        The tree that was shown is remembered, and `_push` refuses to push any other.
+        """
         try:
             async with self._busy:
                 push = _parsed(given, offer.Push)
@@ -101,7 +111,10 @@ class Workbench:
         return dict(msgspec.to_builtins(structs.replace(asked, **structs.asdict(push))))
 
     async def needs_approval(self, spec: WorkspaceSpec) -> bool:
-        """Whether a push would change a forge's CI. If it cannot tell, the preview says why."""
+        """Whether a push would change the forge's CI configuration, so that a person must approve.
+
+        If that cannot be found out, it is True, and `preview` then reports the error.
+        """
         self._shown_tree = ""
         if not spec.forge:
             return False
@@ -146,7 +159,8 @@ class Workbench:
     async def _read(self, read: offer.Read) -> ToolResult:
         end = max(read.end, 0)
         size = files.read_chars(state_of(self._turn).context_tokens())
-        # Each later round pays for a read again, which a turn's limit may not allow for.
+        # Each later model request pays for the text again. So with a limit on tokens or cost, a
+        # read without an `end` gets only the default size.
         if not end and _has_limit(self._turn):
             size = files.MAX_CHARS
         lines = (read.start or 1, end)
@@ -162,7 +176,10 @@ class Workbench:
         return result
 
     async def _run(self, run: offer.Run) -> ToolResult:
-        """A command that fails has still run, and may have written, so the call has succeeded."""
+        """Run a command.
+
+        The call succeeds whatever the exit code, because it may have written files.
+        """
         timeout_s = run.timeout_s or offer.TIMEOUT_S
         ended = await self._shell.run(
             run.command, timeout_s=timeout_s, kept_bytes=COMMAND_BYTES, expects_more=True
@@ -184,7 +201,8 @@ class Workbench:
 
             raise Refusal(refusals_of(self._turn).ref(branch))
         base = self._workspace.base
-        # A model can write a hook, which must not do what a person would have to approve.
+        # Git's hooks are skipped if `run` or `push` needs approval. A model could otherwise write a
+        # hook that does what a person would have to approve.
         hooks = {"run", "push"}.isdisjoint(spec.approve)
         checkout = self._workspaces.checkout_of(self._workspace)
         kept = await kept_pointers(self._shell, self._root)
@@ -233,8 +251,11 @@ def _has_limit(turn: Turn) -> bool:
 
 
 def _parsed[A](given: Mapping[str, Any], kind: type[A], text: str = "") -> A:
-    """`null` and '' mean that an argument is not given. The argument `text` may be empty, but
-    not forgotten. Raises Refusal and ValidationError."""
+    """Parse a call's arguments, taking `null` and '' as not given.
+
+    `text` names an argument that may be empty but must not be missing, such as a file's content.
+    Raises Refusal and ValidationError.
+    """
     stated = {name: value for name, value in given.items() if value not in (None, "")}
     parsed = msgspec.convert(stated, kind, strict=False)
     if text and given.get(text) is None:

@@ -1,4 +1,8 @@
-"""Runs the tasks of one `delegate`. Each is a phase of the turn, with messages in memory only."""
+"""Runs the sub-agents of one call of the tool `delegate`, all at the same time.
+
+Each gets one task and the seat's reading tools, and ends with a report. It is recorded as a phase
+of the turn. Its messages are kept only in memory.
+"""
 
 from __future__ import annotations
 
@@ -41,7 +45,10 @@ LAST: Final = "This is your last answer. Call no tool, and write your report."
 
 
 class Report(Struct, frozen=True):
-    """The status is `done`, `limit`, `budget`, `failed`, or `parked` if a person was asked."""
+    """What one sub-agent has returned.
+
+    `task.status` is `done`, `limit`, `budget`, `failed`, or `parked` if a call waits for a person.
+    """
 
     task: SubagentTask
     text: str
@@ -51,7 +58,11 @@ class Report(Struct, frozen=True):
 async def run_batch(
     turn: Turn, spec: AgentSpec, models: Sequence[ModelSpec], tasks: Sequence[str], without: str
 ) -> list[Report]:
-    """`without` names the tool that no helper gets. Raises TurnStopped and the log's errors."""
+    """Run a sub-agent for each task, and return their reports in the same order.
+
+    `without` names a tool that they do not get. Raises TurnStopped and the conversation log's
+    errors.
+    """
     session = await agent_session(turn)
     chain = ModelChain(models)
     offered = await session.tools()
@@ -95,7 +106,10 @@ class _Batch:
         return state_of(self._turn).spend() or Spend()
 
     def _is_spent(self) -> bool:
-        """The rest of the turn's limits is kept for the seat's own answer."""
+        """Whether the turn is so near its limit of tokens or cost that the sub-agents must stop.
+
+        The rest is kept for the seat's own answer.
+        """
         now = self._spend()
         limits = self._limits
         tokens = self._used.tokens + now.tokens - self._spent.tokens
@@ -108,7 +122,9 @@ class _Batch:
         async with self._turn.phase(PHASE) as phase:
             try:
                 status, text = await self._work(task)
-            except SeatBlocked as error:  # the seat's own next request meets it too
+            # The budget is used up. The seat's own next request gets the same error, and handles
+            # it.
+            except SeatBlocked as error:
                 status = "budget"
                 text = str(error)
             if status not in ("done", "parked"):
@@ -119,6 +135,7 @@ class _Batch:
         return Report(ended, text, self._parked)
 
     async def _work(self, task: str) -> tuple[str, str]:
+        """Run the model loop for one task. Return the status and the report or the reason."""
         messages = [hint(task)]
         for left in reversed(range(MAX_ROUNDS)):
             self._turn.checkpoint()
@@ -152,6 +169,7 @@ class _Batch:
         return "limit", "No report came in the last round."
 
     def _fixed_bytes(self) -> int:
+        """The size of what every request has: the system prompt and the tools' definitions."""
         return len(self._system.encode()) + bytes_of(list(self._tools.values()))
 
     async def _ask(self, messages: Sequence[Json], final: bool = False) -> ModelReply | ModelError:
@@ -162,7 +180,12 @@ class _Batch:
     async def _ask_for_report(
         self, messages: Sequence[Json], was_refused: bool = False
     ) -> ModelReply | ModelError:
-        """The context's size may be unknown, so each refusal halves the results."""
+        """Ask for the report, with the tool results shortened to fit.
+
+        The model's real context may be smaller than we know. So each time that the request is
+        refused as too long, the messages are halved. `was_refused` says that this has happened once
+        already.
+        """
         room = full_bytes(self._chain.context_tokens) - self._fixed_bytes()
         sent = cut_to(messages, min(room, bytes_of(messages) / (1 + was_refused)))
         while _may_be_too_long(reply := await self._ask([*sent, hint(LAST)], final=True)):
@@ -177,6 +200,7 @@ class _Batch:
             return self._parked
         if call.name not in self._tools:
             return ToolResult(f"You have only these tools: {', '.join(self._tools)}.", failed=True)
-        # Servers repeat ids, and this call must not pass for an open one of the seat's own model.
+        # The call gets a new id. Model servers repeat ids, so it could be taken for an open call of
+        # the seat's own model.
         own = structs.replace(call, id=f"subagent-{secrets.token_hex(8)}")
         return await self._session.call(own, context=messages)

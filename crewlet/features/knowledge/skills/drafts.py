@@ -1,4 +1,7 @@
-"""The auxiliary model drafts a skill from turns or from lessons. A person accepts the draft."""
+"""Has a model draft a skill from recorded turns, or from a seat's lessons for one tool.
+
+The draft is stored as a proposed lesson. It becomes a skill only when a person accepts it.
+"""
 
 from __future__ import annotations
 
@@ -91,7 +94,7 @@ class Drafts:
         return await self._propose(handle, name, origin, evidence, {})
 
     async def _position(self, id: str) -> tuple[str, Position]:
-        """Return the whole id of a recorded turn, and where its rows are."""
+        """Return the full id of a recorded turn, and what is needed to find its transcript."""
         answer = await self._host.vitals.history.turn(ById(id))
         if (turn := answer.summary) is None:
             raise Refused(
@@ -113,9 +116,14 @@ class Drafts:
         return page_of(entries, 0)[0]  # without secrets
 
     async def from_lessons(self, handle: str, tool: str) -> None:
-        """Propose a skill in the place of a tool's lessons, if there are enough. Raises nothing."""
+        """Propose a skill that replaces the seat's lessons for a tool, if there are enough of them.
+
+        A refusal or an outage is only logged.
+        """
         try:
-            async with self._from_lessons:  # so that the next one finds this proposal
+            # One at a time, so that a second call finds the first one's proposal and makes no
+            # other.
+            async with self._from_lessons:
                 await self._try_from_lessons(handle, tool)
         except (Refused, StoreUnavailable) as error:
             log.info("skill_not_drafted", seat=handle, tool=tool, why=str(error))
@@ -145,6 +153,7 @@ class Drafts:
     async def _propose(
         self, handle: str, name: str, origin: Version, evidence: str, metadata: dict[str, str]
     ) -> Lesson:
+        """Ask the model for a skill from `evidence`, and store it as a proposal."""
         await self._check_room(handle, name, origin)
         auxiliary = self._host.use(Auxiliary)
         answer = await auxiliary.ask(handle, "draft", INSTRUCTIONS, evidence, max_tokens=MAX_TOKENS)
@@ -163,7 +172,7 @@ class Drafts:
         return row
 
     async def _check_room(self, handle: str, name: str, origin: Version) -> None:
-        """Refuse before the request what would be refused after it."""
+        """Raise Refused if the draft could not be stored, before a model request is paid for."""
         try:
             skill_file.check_name(name)
         except BadSkill as error:
@@ -176,14 +185,21 @@ class Drafts:
         check_limits(rows.values(), old, old.proposed(origin))
 
     async def _check_new(self, name: str, text: str = "") -> None:
-        """A model never rewrites a skill. One with this `text` is from an interrupted accept."""
+        """Raise Refused if a skill has this name, so that a model's draft never replaces one.
+
+        A skill with exactly this `text` is no obstacle: an interrupted `accept` has written it.
+        """
         with refusals():
             skill = (await self._library.current(exact=True)).get(name)
         if skill is not None and skill.text != text:
             raise Refused("title_taken", f"there is a skill {name}; edit its page {skill.address}")
 
     async def accept(self, row: Lesson, proposal: Version, by: str) -> None:
-        """Write the page, for that seat only: `by` may not speak for others. Raises Refused."""
+        """Store an accepted draft as a skill. Raises Refused.
+
+        The skill is limited to the lesson's seat, because the person `by` may have no say over
+        others.
+        """
         name = row.key.removeprefix(DRAFT)
         try:
             file = checked(name, proposal.text)
@@ -197,7 +213,7 @@ class Drafts:
 
 
 def _described(entries: Sequence[Entry], most: int) -> str:
-    """Each entry gets an equal share, so that a long turn keeps its end."""
+    """Return a transcript in `most` characters. Entries get equal shares, so its end is kept."""
     share = min(ENTRY_CHARS, max(80, most // len(entries) - 60))
     lines = (f"{one.kind} {one.tool}: {shortened(one.text, share)}" for one in entries)
     return "\n".join(lines)[:most]
@@ -212,5 +228,5 @@ def _skill_in(answer: str, name: str, metadata: dict[str, str]) -> SkillFile:
 
 
 def _visible(text: str) -> str:
-    """A person accepts what they can read, so no other character stays."""
+    """Remove secrets and invisible characters, so that a person sees all that they accept."""
     return redacted_for_storage("".join(c for c in text if c.isprintable() or c in "\n\t")).strip()

@@ -1,7 +1,8 @@
 """The child process of the local embedder: `python local_model.py [FOLDER]`.
 
-Each line is JSON. It writes `[]` once the model is loaded, and then a vector for each text that it
-reads. It ends with its input, so it never outlives the node. It imports nothing from crewlet.
+It reads and writes one JSON value a line. It writes `[]` once the model is loaded, and then a
+vector for each text that it reads. It exits when stdin is closed, so it never outlives the node. It
+imports nothing from crewlet.
 """
 
 from __future__ import annotations
@@ -22,7 +23,10 @@ NICENESS: Final = 10
 
 
 def model_files(folder: str) -> list[Path]:
-    """Without a folder, use the Hugging Face cache. A cached revision needs no network."""
+    """Return the paths of the model's files: in `folder`, or else in the Hugging Face cache.
+
+    They are downloaded only if the cache lacks them.
+    """
     if not folder:
         from huggingface_hub import hf_hub_download
 
@@ -33,7 +37,11 @@ def model_files(folder: str) -> list[Path]:
 
 
 class Model:
-    """One text a call, because the 8-bit model gives a text other numbers in another batch."""
+    """Embeds one text at a time.
+
+    There are no batches, because the 8-bit model's vector for a text depends on the rest of its
+    batch.
+    """
 
     def __init__(self, weights: Path, vocabulary: Path) -> None:
         import onnxruntime
@@ -58,9 +66,10 @@ class Model:
 
 
 def main(folder: str = "") -> None:
-    """A line with a text in place of a list is an error, and the last one."""
-    # The node still searches while it drains. A session of its own would keep Ctrl-C away too, but
-    # Linux may schedule each session as a group, which undoes the low priority.
+    """Serve until stdin ends. After an error, write it as a JSON string and exit."""
+    # Ignore Ctrl-C, because the node still searches while it drains. A new process session would
+    # keep the signal away too. But Linux may schedule each session as a group, which would undo the
+    # low priority.
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     answers = os.fdopen(os.dup(1), "w")
     os.dup2(2, 1)  # what a library prints must not mix with the answers

@@ -93,7 +93,7 @@ VERBS: Final = Verbs["RetentionVerbs"]()
 
 
 class _Derived(NamedTuple):
-    """A derived log, which has no `Domain`."""
+    """What `resize` needs to know of a derived log, such as usage, which has no `Domain`."""
 
     name: str
     stream: str
@@ -195,7 +195,10 @@ class RetentionVerbs:
     async def _gate(
         self, keepers: Sequence[LogKeeper], args: OfNode, caller: Caller, *, evicted: bool
     ) -> Rows:
-        """Each log has its own ledger, so one operation id serves all of them."""
+        """Write the eviction or readmission of a node to each log, and yield the results.
+
+        All writes share one operation id. They cannot collide, because each log tracks its own ids.
+        """
         unsure = False
         op_id = args.op_id
         by = Author(name=caller.user, role=OPERATOR)
@@ -207,7 +210,8 @@ class RetentionVerbs:
             except (LogRefusal, BadParams) as error:
                 raise refused(error) from None
             op_id = written.op_id
-            await keeper.beat()  # the trim learns of evictions from the positions
+            # Publish this node's position at once, because the trim learns of evictions from it.
+            await keeper.beat()
             unsure |= written.outcome == "unknown"
             yield GateRow(
                 log=replica.domain.name,
@@ -221,7 +225,7 @@ class RetentionVerbs:
             raise Refused("partial", message, PARTIAL)
 
     async def _followed_by(self, node: str) -> list[LogKeeper]:
-        """All keepers, if the node has followed any of their logs."""
+        """Return the keepers of all logs. Raises Refused if `node` has never had a copy of any."""
         keepers = [self._keeper(domain.name) for domain in self._domains()]
         known: set[str] = set()
         for keeper in keepers:
@@ -248,7 +252,8 @@ class RetentionVerbs:
         if (plan.keeps, plan.records) != (args.keeps, args.records):
             raise Refused("changed", "the log has changed since the list; run the command again")
         by = Author(name=caller.user, role=OPERATOR)
-        # A client that leaves must not stop it between the record and the file.
+        # Finish even if the client disconnects, or the log could have the record while the local
+        # file is not yet changed.
         position = await asyncio.shield(re_anchor.re_anchor(keeper, plan, by))
         yield Done(target=args.log, node=self._node_id, changed=True, note=f"now at {position}")
 

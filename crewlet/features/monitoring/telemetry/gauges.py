@@ -1,4 +1,4 @@
-"""A node's metrics: counters as it publishes, gauges when they are asked for.
+"""A node's metrics. Counters rise as it publishes events, and gauges are read on demand.
 
 Each node reports only its own seats, so that a sum over nodes counts everything once. What belongs
 to no node (dead letters, seats without a node, the router's mailbox) is reported by the live node
@@ -36,7 +36,9 @@ REFRESH_S: Final = 15.0
 class NodeMetrics:
     """Counts the events that the node publishes, and holds the last reading of the gauges.
 
-    It runs a task only if there is a meter."""
+    With an OpenTelemetry `meter`, a background task refreshes the gauges. Otherwise each scrape
+    does.
+    """
 
     def __init__(self, host: Host, meter: Meter | None, alarms: NodeAlarms) -> None:
         self.counts = Counts()
@@ -50,7 +52,11 @@ class NodeMetrics:
             self.counts.forward = connect(meter, host.node_id, self._all)
 
     def _all(self) -> Values:
-        """Also runs in the exporter's thread: `dict.copy` is atomic, and `_gauges` is replaced."""
+        """Return all gauges and counters.
+
+        The exporter's thread calls this too. That is safe, because `dict.copy` is atomic, and
+        `_gauges` is replaced and never changed.
+        """
         counters = {one: series.copy() for one, series in self.counts.counters.items()}
         return {**self._gauges, **counters}
 
@@ -74,7 +80,7 @@ class NodeMetrics:
         return exposition(self._all(), self.counts.histograms)
 
     async def _refresh(self) -> None:
-        """Scrapes that overlap share one reading."""
+        """Read the gauges. Calls that overlap share one reading."""
         if self._reading is None or self._reading.done():
             self._reading = asyncio.create_task(self._take_reading())
         await asyncio.shield(self._reading)
@@ -145,7 +151,7 @@ class NodeMetrics:
 
 
 def _of_copies(copies: Sequence[CopyStatus]) -> Values:
-    """A figure that is unknown is left out, because 0 would look healthy."""
+    """Return the gauges of the state logs. An unknown one is left out, since 0 looks healthy."""
     return {
         names.LOG_SERVING: {(one.domain,): int(not one.refusal) for one in copies},
         names.LOG_SEQUENCE: {(one.domain,): one.seq for one in copies},
@@ -157,5 +163,6 @@ def _of_copies(copies: Sequence[CopyStatus]) -> Values:
 
 
 async def reports_for_fleet(fleet: Fleet, node_id: str) -> bool:
+    """Whether this is the live node with the lowest id."""
     live = (id for id, state in (await fleet.states()).items() if state not in ("silent", "gone"))
     return min(live, default="") == node_id

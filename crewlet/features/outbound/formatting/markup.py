@@ -24,14 +24,17 @@ _CELL_BORDER: Final = re.compile(r"(?<!\\)\|")
 
 
 class Markup(ABC):
-    """A vendor's markup. All text passes through `escaped`, so an answer's own markup is inert."""
+    """Converts Markdown to one vendor's markup.
+
+    All text passes through `escaped`, so vendor markup that an agent has written has no effect.
+    """
 
     QUOTE: ClassVar[str]
     RULE: ClassVar[str]
     WIDEST_COLUMN = 40
 
     def __init__(self, names: Mapping[str, str] | None = None) -> None:
-        """`names` has people's names by their accounts, in lower case."""
+        """`names` maps accounts, in lower case, to people's names."""
         self._names = names or {}
 
     @abstractmethod
@@ -48,19 +51,20 @@ class Markup(ABC):
 
     @abstractmethod
     def inline(self, token: Token, *, bold: bool = False) -> str:
-        """`bold`: the text is bold already."""
+        """Convert the text of a paragraph or cell. `bold` says that all of it is bold already."""
 
     @abstractmethod
     def heading(self, level: int, text: str) -> str: ...
 
     @abstractmethod
     def bullet(self, lists: Sequence[Token], number: str) -> str:
-        """The start of an item in these nested lists. `number` is empty for a bullet."""
+        """Return the start of an item in the nested `lists`. `number` is '' for a bullet."""
 
     @abstractmethod
     def table(self, rows: Sequence[Sequence[Token]]) -> Block: ...
 
     def blocks(self, text: str) -> Iterator[Block]:
+        """Yield the converted blocks. A text that is nested too deeply becomes one code block."""
         tokens = parser(html=False).parse(text)
         lines = text.split("\n")
         if any(token.level >= MAX_DEPTH - 1 for token in tokens):
@@ -94,6 +98,7 @@ class Markup(ABC):
                     gap = "\n" if lists else "\n\n"
 
     def _leaf(self, token: Token, rest: Iterator[Token], lines: Sequence[str]) -> Block | None:
+        """Convert a block that contains no others, taking its tokens from `rest`; else None."""
         start, end = token.map or (0, 0)
         if token.type in CODE_BLOCKS:
             return self.code(token.content.removesuffix("\n"), token.info.strip())
@@ -110,7 +115,8 @@ class Markup(ABC):
                 rows = _rows(rest)
                 source = lines[start:end]
                 widest = max(len(_CELL_BORDER.split(row.strip(" >|"))) for row in source)
-                # The parser drops the cells for which the header has no column.
+                # The parser drops cells beyond the header's columns, so such a table is shown as
+                # code.
                 is_whole = widest <= len(rows[0])
                 return self.table(rows) if is_whole else self.code("\n".join(source), "")
         return None
@@ -127,7 +133,10 @@ class Markup(ABC):
         return ["  ".join(map(str.ljust, row, widths, strict=False)).rstrip() for row in cells]
 
     def _plain(self, cell: Token) -> str:
-        """A cell's text without emphasis. One with a link keeps its source, and so the address."""
+        """Return a cell's text without emphasis.
+
+        A cell with a link stays Markdown, to keep its URL.
+        """
         spans = list(spans_of(cell, self._names))
         if any(span.type in ("link_open", "image") for span in spans):
             return with_names(cell.content, self._names)
@@ -210,13 +219,20 @@ class Jira(Markup):
     _BREAKS_TABLE = re.compile(
         r"\\(?:\||\[[^\[\]]*$|\{(?i:adf|anchor|code|color|noformat|panel|quote))"
     )
-    """Jira finds the cells before it reads escapes: a bar, an open bracket or a macro counts."""
+    """An escaped bar, open bracket or macro, which breaks a table all the same.
+
+    Jira splits the cells before it reads escapes.
+    """
 
     def escaped(self, text: str) -> str:
         return jira_line.escaped(text)
 
     def code(self, text: str, language: str) -> Block:
-        """Jira shows an error for an unknown language, and ends code at its macro's name."""
+        """Return a `{code}` or `{noformat}` block.
+
+        Jira shows an error for a language that it does not know. It also ends a block where the
+        text has the block's own macro, so the other one is chosen then.
+        """
         known = self.LANGUAGES.fullmatch(language)
         if "{code" not in text.lower() and (known or "{noformat" in text.lower()):
             return framed(f"{{code:{language if known else 'none'}}}\n", text, "\n{code}")
@@ -236,7 +252,11 @@ class Jira(Markup):
         return f"h{level}. {text}"
 
     def bullet(self, lists: Sequence[Token], number: str) -> str:
-        """Jira starts to count anew after code or a cut, so the numbers are written out."""
+        """Return the start of an item.
+
+        Numbers are written as text, because Jira's own count starts again after code or in a new
+        post.
+        """
         if number and len(lists) == 1:
             return f"{number}. "
         depth = len(lists) - (lists[0].type == "ordered_list_open")

@@ -26,16 +26,23 @@ from crewlet.framework.feature import Host
 SWEEP_S: Final = 60.0
 
 INCOMPLETE_WAIT: Final = timedelta(minutes=5)
-"""How long a report waits for a part that cannot be read, because the next does not repeat it."""
+"""How long a report is postponed while a part cannot be read.
+
+The next report covers only its own period, so what this one misses is never reported.
+"""
 
 WITHOUT_STORE: Final = ("broker_away", "storage_full")
-"""No singleton keeps its lease during these alarms, so each node sends its own."""
+"""Alarms during which no node can hold the lease for sending, so each node sends its own."""
 
 log = structlog.get_logger(__name__)
 
 
 class Sent(Struct):
-    """The stored row. `report` is the time that the next report starts from."""
+    """What was sent so far.
+
+    The next report starts from the time `report`. `told` has the alarms, and `reminded` the
+    questions.
+    """
 
     report: datetime | None = None
     told: Told = {}
@@ -46,7 +53,11 @@ SENT: Final = StoreTable(CONFIG, "report.sent", Sent, until="for good", erasure=
 
 
 class Sender:
-    """Does the rounds of one of two chores: that of the fleet, or that of a node."""
+    """Sends notices in the rounds of a chore.
+
+    `for_fleet` runs on the one node that has the lease. `for_node` runs on every node, in a second
+    instance, for the alarms in WITHOUT_STORE.
+    """
 
     def __init__(self, host: Host) -> None:
         self._host = host
@@ -56,7 +67,10 @@ class Sender:
         self._first_try: datetime | None = None
 
     async def for_fleet(self, lease: SeatLease) -> None:
-        """The row is written after sending, so a crash may repeat a notice but loses none."""
+        """Send the report, the alarms and the reminders that are due.
+
+        What was sent is stored afterwards, so a crash may repeat a notice but loses none.
+        """
         if not self._stored:
             self._sent = await SENT.get(self._host.store) or Sent()
             self._stored = SENT.codec.encode(self._sent)
@@ -100,7 +114,8 @@ class Sender:
         if self._host.company().approvals.alarms_after_s:
             reader = Reader(self._host, self._host.clock.now())
             report = await reader.read(history=False)
-            # Such a node's other alarms follow from that one, or are sent when it is over.
+            # A node with such an alarm sends it itself. Its other alarms follow from that one, or
+            # are sent when it is over.
             down = {one.node for one in reader.alarms if one.code in WITHOUT_STORE}
             alarms = (troubles.of_alarm(one) for one in reader.alarms if one.node not in down)
             await self._tell([*alarms, *filter(None, map(troubles.of_need, report.needs_you))])
@@ -109,6 +124,9 @@ class Sender:
         self._sent.reminded = await remind(self._host, self._sent.reminded)
 
     async def _tell(self, found: Sequence[Trouble]) -> None:
+        """Send, in one notice, the troubles that have lasted long enough and
+        were not sent before.
+        """
         now = self._host.clock.now()
         lasted = timedelta(seconds=self._host.company().approvals.alarms_after_s)
         due = troubles.due(found, self._sent.told, self._seen, now - lasted)
@@ -119,7 +137,10 @@ class Sender:
             self._sent.told |= {key: None for one in due for key in one.keys}
 
     async def _send(self, kind: str, words: str, **more: object) -> bool:
-        """One way that works is enough, or a broken one would make the other repeat itself."""
+        """Send a notice in each configured way. Return whether at least one has worked.
+
+        One is enough. If all had to work, a broken one would make the others repeat the notice.
+        """
         errors = await self._host.use(Notifier).report(kind, "", words, more)
         if any(errors):
             log.warning("person_not_notified", kind=kind, error="; ".join(filter(None, errors)))

@@ -17,11 +17,15 @@ FORGOTTEN_AFTER: Final = timedelta(hours=1)
 MAX_ALARM_CHARS: Final = 450
 
 Told: TypeAlias = dict[str, datetime | None]
-"""The keys that were sent, each with the time since which it is absent."""
+"""The keys of the troubles that were sent, each with the time at which it went away, or None."""
 
 
 class Trouble(Struct, frozen=True, kw_only=True):
-    """Each cause has a key: a second used budget is news, a second seat under it is not."""
+    """An alarm or a waiting item. It is sent if one of its `keys` is new.
+
+    There is a key for each cause. So a second budget that is used up gets a notice, but a second
+    seat that is held by the same budget does not.
+    """
 
     code: str
     keys: frozenset[str]
@@ -40,7 +44,10 @@ def of_alarm(alarm: Alarm) -> Trouble:
 
 
 def of_need(row: Need) -> Trouble | None:
-    """Return the rows that have neither an alarm nor a notice of their own."""
+    """Turn a row of "Needs you" into a trouble.
+
+    Return None if it gets an alarm or notice anyway.
+    """
     if row.tasks:
         lines = (f"{one.key}: {one.text} (`{one.command}`)" for one in text.need_lines(row))
         causes = frozenset(f"{row.id} {task.cause}" for task in row.tasks)
@@ -56,10 +63,13 @@ def of_need(row: Need) -> Trouble | None:
 def due(
     troubles: Sequence[Trouble], told: Told, seen: Set[str], begun_by: datetime
 ) -> list[Trouble]:
-    """Return as many as one notice holds; the others follow with the next sweep.
+    """Return the troubles to send now, as many as fit one notice. The rest follow in the next
+    round.
 
-    Each must have been `seen` in the sweep before: after a start or a sleep, old messages look
-    stalled for a moment."""
+    A trouble must have begun by `begun_by`, and have a key that was not `told` yet. That key must
+    also have been `seen` in the round before, because after a start or a sleep, old messages look
+    stalled for a moment.
+    """
     found: list[Trouble] = []
     size = 0
     for one in troubles:
@@ -72,6 +82,9 @@ def due(
 
 
 def remembered(told: Told, present: Set[str], now: datetime) -> Told:
-    """Forget what has been absent for an hour. An alarm that comes and goes is sent once."""
+    """Return `told` without the keys that have been absent for an hour.
+
+    So an alarm that comes and goes within that time is sent only once.
+    """
     absent = {key: None if key in present else since or now for key, since in told.items()}
     return {key: at for key, at in absent.items() if at is None or now - at < FORGOTTEN_AFTER}

@@ -1,10 +1,8 @@
-"""Computes which fires are due and which were missed between two times. It reads no clock.
+"""Computes which fires are due, and which were missed, between two times. It reads no clock.
 
-A fire is one due time of a schedule.
-
-Ticks, restarts and sleeping machines are all the same case. Between the last check and now, an
-entry fires at most once, for its newest instant, however late. Earlier instants are reported as
-missed.
+An *entry* is one schedule, and a *fire* is one of its due times. Between the last check and now, an
+entry fires at most once: for its newest due time, however late that is. Earlier ones are reported
+as missed. So a normal tick, a restart and a machine that has slept are all the same case.
 """
 
 from __future__ import annotations
@@ -106,7 +104,10 @@ def _check(one: ActiveEntry, looked: datetime, now: datetime) -> _EntryAgenda:
 
 
 def _newest(entry: Schedule, after: datetime, until: datetime) -> Fire:
-    """The last fire in a period that has one. It searches from the end, as that may be years."""
+    """Return the last fire in a period that is known to have one.
+
+    The search goes backwards in doubling spans, because the period may be years long.
+    """
     span = timedelta(minutes=1)
     while not (fires := list(_between(entry, max(after, until - span), until))):
         span *= 2

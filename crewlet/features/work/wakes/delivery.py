@@ -53,7 +53,7 @@ def delivery_of(
 
 
 def concerns_a_seat(source: str, delivery: Delivery, company: Company) -> bool:
-    """Whether it names a seat, or has an event type that a route covers."""
+    """Whether the delivery could wake a seat: it names one, or a route covers its event type."""
     return any(
         change.to or any(route.covers(source, change.event_type) for route in company.routes)
         for change in delivery.changes
@@ -61,7 +61,11 @@ def concerns_a_seat(source: str, delivery: Delivery, company: Company) -> bool:
 
 
 def _metadata(wake: Wake, by: Author, company: Company) -> Mapping[str, str | tuple[str, ...]]:
-    """Only a comment with `said` can answer a request for a person."""
+    """Return the wake's metadata, with what the router must know about the author.
+
+    `said` is removed for a guest, and for an assistant that acts for a person. Only a comment with
+    `said` can answer a request to a person.
+    """
     is_no_person = by.guest or by.assistant or by.machine
     metadata = {**wake.metadata, BY_MACHINE: "yes"} if is_no_person else wake.metadata
     name = by.name.removeprefix(NAMESAKE)
@@ -76,23 +80,29 @@ def _metadata(wake: Wake, by: Author, company: Company) -> Mapping[str, str | tu
 
 
 def _without_author(to: Mapping[str, str], by: Author) -> Mapping[str, str]:
-    """Leave out the agent that an operator's token is named after.
+    """Remove the agent from `to` that has written the change itself, with an operator's token.
 
-    The applier of pages knows an author only by its seat, and must keep writing the same rows."""
+    Such a token is named after the agent. The stored wakes of pages know an author only by its
+    seat, and that code cannot change, because all releases must store the same rows.
+    """
     if by.role != OPERATOR or to.get(by.name) in (None, UNBLOCKED):
         return to
     return {handle: reason for handle, reason in to.items() if handle != by.name}
 
 
 def _lead(source: str, wake: Wake, company: Company) -> Mapping[str, str]:
+    """Return the lead of the project or space as the recipient, if the wake asks for it."""
     area = (company.projects if source == TRACKER else company.spaces).get(wake.lead_of)
     return {area.lead: UNCLAIMED} if area is not None and area.lead else {}
 
 
 def taker_of(company: Company, project: str, disabled: Set[str] = frozenset()) -> str:
-    """Return who gets an item without an assignee: the lead, the top agent, a person, or ''.
+    """Return the seat that should take an item without an assignee, or ''.
 
-    Handlers without a model get only the wakes that their code was written for."""
+    That is the project's lead if it has one. Otherwise it is the project's only top agent, or else
+    a person who approves for the agents. A seat whose handler has no model is never chosen, because
+    its code was not written for such a wake.
+    """
     if (area := company.projects.get(project)) is None:
         return ""
     if area.lead:

@@ -21,9 +21,11 @@ MAX_FILE_BYTES: Final = 5 * names.MAX_BODY_BYTES
 
 
 class Local(Struct, frozen=True, kw_only=True):
-    """A file. If `body` is None, it is a folder that has no file of its own.
+    """A Markdown file, or, if `body` is None, a folder that has no file of its own.
 
-    `place` is the path without a suffix, and `parent` the place of the page above it."""
+    `place` is the path without a suffix, such as `api/setup`. `parent` is the place of the page
+    above it. `fields` has the front matter, and `lines` the line number of each of its keys.
+    """
 
     path: str
     place: str
@@ -38,14 +40,18 @@ class Local(Struct, frozen=True, kw_only=True):
     dead_links: tuple[str, ...] = ()
 
     def at(self, key: str) -> str:
-        """Name the file, and the line of a key of its front matter."""
+        """Return `PATH:LINE` for a key of the front matter, for an error message."""
         return f"{self.path}:{self.lines.get(key, 1)}" if self.body is not None else self.path
 
 
 class Scan:
-    """`pages` has parents before their children. `skipped` maps other paths to the reason.
+    """Reads the folder `root` when it is created.
 
-    `places` are those of the last import or export. Titles may repeat."""
+    `pages` then has the files, parents before their children. Their titles may repeat. `skipped`
+    maps each other path to the reason, and `problems` has the errors.
+
+    `places` are the places that the last import or export had.
+    """
 
     def __init__(
         self,
@@ -89,6 +95,10 @@ class Scan:
     def _below(
         self, parent: str, files: list[Path], folders: list[Path], *, depth: int
     ) -> list[Local]:
+        """Return the pages for these files and folders, and for all below them.
+
+        A file `api.md` beside a folder `api/` is that folder's page.
+        """
         if depth > names.MAX_DEPTH and files:
             problem = f"pages can be nested at most {names.MAX_DEPTH} levels deep"
             self.problems.append(f"{self._relative(files[0])}: {problem}")
@@ -113,7 +123,11 @@ class Scan:
         return pages
 
     def _index(self, folder: Path, files: list[Path]) -> Path | None:
-        """Return the folder's page: an index, or a namesake that has no page of its own yet."""
+        """Return the file inside a folder that is the folder's own page, or None.
+
+        That is an index file, or else a file named like the folder that was not a page of its own
+        before.
+        """
         namesakes = (
             path
             for path in files
@@ -176,5 +190,5 @@ class Scan:
 
 
 def _name(path: Path) -> str:
-    """macOS writes accents in file names as separate characters."""
+    """Return the file's name in NFC, because macOS writes accents as separate characters."""
     return unicodedata.normalize("NFC", path.name)

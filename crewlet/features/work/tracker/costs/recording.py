@@ -35,14 +35,16 @@ log = structlog.get_logger(__name__)
 
 
 class ItemCosts:
-    """`on_event` is a listener of the node's publisher."""
+    """Reads and records the costs of items. `on_event` gets each event that the node publishes."""
 
     def __init__(self, service: StateLogService) -> None:
         self._service = service
         self._tasks = Tasks()
 
     async def prepare(self, turn: Turn) -> Turn:
-        """Add what the turn's item has cost."""
+        """Return the turn with what its item has cost so far, or with None if that is not known in
+        time.
+        """
         if turn.work_item is None or turn.work_item.backend != TRACKER or not self.is_on():
             return turn
         return structs.replace(turn, work_item_cost=await self._cost_of(turn.work_item.id))
@@ -67,7 +69,7 @@ class ItemCosts:
     def on_event(self, topic: str, event: Event) -> None:
         if event.type != types.AGENT_TURN_COMPLETED or not self.is_on():
             return
-        # Whatever is not appended here is left to `crewlet.features.work.tracker.costs.lost_costs`.
+        # A cost that is not recorded here is found and recorded later by lost_costs.py.
         if chargeable(event) and len(self._tasks) < MAX_WAITING:
             self._tasks.start(self.append(event), name="cost")
 
@@ -75,9 +77,10 @@ class ItemCosts:
         await self._tasks.stop(FLUSH_S)
 
     async def append(self, event: Event) -> str:
-        """Append the cost of a chargeable turn. Return why it must be tried again, or ''.
+        """Record the cost of a chargeable turn. Return why that must be tried again, or ''.
 
-        All tries, on any node, have one operation id, so the cost counts once."""
+        Every try, on any node, uses the same operation id, so the cost counts once.
+        """
         ended = event.read(AgentTurnCompleted)
         assert ended.work_item
         return await self.charge(ended.work_item.id, event, ended.outcome)
@@ -111,6 +114,7 @@ class ItemCosts:
         return "the broker did not confirm the record" if written.outcome == "unknown" else ""
 
     def is_on(self) -> bool:
+        """Whether this company has a tracker."""
         return any(domain.name == TRACKER for domain in self._service.domains())
 
 

@@ -11,7 +11,10 @@ from crewlet.features.work.tracker.schema import NAME
 from crewlet.storage.statelog.domain import Tables, Wake
 
 REASONS: Final = ("assigned", "asked", "answered", "mentioned", "unblocked", "followed")
-"""Why a seat is woken, strongest first. The lead's reason, `unclaimed`, comes from `lead_of`."""
+"""The reasons for which a seat is woken. If it has several, the first in this order counts.
+
+The reason `unclaimed`, for a project's lead, is added later from `Wake.lead_of`.
+"""
 
 MAX_SAID: Final = 2000
 
@@ -21,7 +24,8 @@ _LISTS: Final = (*TAG_KINDS, "blocked_by")
 def wakes_of(tables: Tables, change: Change) -> tuple[Wake, ...]:
     """Return the wake about the item, and one for each item that it unblocked.
 
-    The first may concern no seat: a route can still match it."""
+    The first is returned even if it names no seat, because a route of the company may match it.
+    """
     item = change.item
     to = _concerned(change, tags_of(tables, item, "followers"))
     wake = Wake(
@@ -38,7 +42,10 @@ def wakes_of(tables: Tables, change: Change) -> tuple[Wake, ...]:
 
 
 def unblocked_wakes(tables: Tables, change: Change, what_happened: str) -> tuple[Wake, ...]:
-    """Wake the assignees of the items that waited, even if one of them is the author."""
+    """Return a wake for each item that the change has unblocked.
+
+    Its assignee is woken even if it made the change itself.
+    """
     cause = f"{change.item.key} {what_happened} ({name_of(change.by)})"
     return tuple(
         Wake(
@@ -66,12 +73,15 @@ def metadata_of(tables: Tables, item: Item) -> dict[str, str | tuple[str, ...]]:
 
 
 def _said(change: Change) -> dict[str, str]:
-    """A short comment by itself, with which a person can answer the loop guard."""
+    """Return the text of a short comment as metadata, so that it can be read as
+    a person's answer.
+    """
     text = change.comment.text if change.comment else ""
     return {"said": text} if 0 < len(text) <= MAX_SAID else {}
 
 
 def _concerned(change: Change, followers: Iterable[str]) -> dict[str, str]:
+    """Map each seat that the change concerns, other than its author, to its strongest reason."""
     item = change.item
     comment = change.comment
     before, assigned = change.fields.get("assignee", ("", ""))
