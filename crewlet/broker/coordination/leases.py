@@ -118,6 +118,7 @@ class BucketLeases:
 
 
 def _gone(entry: Entry) -> Lease:
+    """Return a lease without an owner, for a row that was deleted."""
     kind, _, name = entry.key.partition(".")
     resource = f"{kind}:{name}"
     node = name if resource.startswith(NODE) else ""

@@ -1,8 +1,9 @@
 """Reads streams without a consumer: pages, the newest messages, peeks, and stuck messages.
 
-A message is stuck when its durable has delivered it `MAX_DELIVER` times. The server reports only
-how many there are. While nothing is in flight, they are those that it counts as redelivered
-(measured on 2.15.1, across restarts and behind the ack floor)."""
+A message is *stuck* when its durable has delivered it `MAX_DELIVER` times, and so delivers it no
+more. The server does not say which messages those are. But while nothing is in flight, their number
+is the durable's `num_redelivered` (measured on 2.15.1, across restarts and behind the ack floor).
+"""
 
 from __future__ import annotations
 
@@ -43,10 +44,12 @@ _END: Final = "204"
 
 
 class History:
-    """Reads that leave no state at the broker.
+    """Reads ranges of a stream, and leaves no state at the broker.
 
-    Any replica may answer a direct get, also one that lacks the newest messages. So the leader
-    says where a listing ends, and supplies what a replica did not."""
+    Pages come from JetStream's "direct get", which any replica may answer, also one that lacks the
+    newest messages. So the leader is asked where a listing ends, and for any message that a replica
+    lacks.
+    """
 
     def __init__(self, connection: NatsConnection, api: Api) -> None:
         self._connection = connection
@@ -101,9 +104,10 @@ class History:
             start = page[-1].sequence + 1
 
     async def _start(self, stream: str, pattern: str, most: int, last: int) -> int:
-        """The highest sequence from which `most` messages match; 1 where fewer do.
+        """Return where to start reading to get the last `most` matches; 1 if there are fewer.
 
-        A replica that lags counts too few, which only makes the start earlier."""
+        A replica that lags counts too few matches, which only makes the start earlier.
+        """
         low = high = max(1, last - most + 1)
         # Down in growing steps until enough match, then halve the last step.
         while (count := await self._count(stream, pattern, low)) < most and low > 1:
@@ -195,10 +199,11 @@ PEEK_MAX_BYTES: Final = 16 * 1024 * 1024
 async def peek(
     api: Api, mailbox: Mailbox, info: Mapping[str, Any], most: int, after: int = 0
 ) -> Sequence[Waiting]:
-    """The messages that the durable of `info` has not settled, oldest first.
+    """Return the messages that a durable has not settled, oldest first. `info` is its state.
 
-    Up to the durable's last delivery, a message that only another group needs is shown too, as
-    handed out."""
+    The result may have too much: a message that this durable has settled is still stored if another
+    group needs it. Above the ack floor it is then shown as handed out.
+    """
     if not info["num_pending"] and not info["num_ack_pending"]:
         return []
     first = max(after, int(info["ack_floor"]["stream_seq"])) + 1
@@ -236,7 +241,7 @@ async def peek_from(
 log = structlog.get_logger(__name__)
 
 STUCK_LIMIT: Final = 100
-"""Deliveries of one sweep; the next one brings the rest."""
+"""The most stuck messages that one call returns. The next call returns the rest."""
 
 
 async def stuck(api: Api, mailbox: Mailbox, info: Mapping[str, Any]) -> Sequence[Delivery]:
@@ -274,7 +279,11 @@ async def _next(api: Api, mailbox: Mailbox, sequence: int) -> Stored | None:
 
 
 def _delivery(mailbox: Mailbox, message: Stored, turn: int) -> Delivery:
-    """A delivery with a receipt that can settle it: the server reads only the sequence."""
+    """Return a stored message as a delivery that can be settled.
+
+    Its receipt is made up. That works, because the server reads only the message's sequence from
+    it.
+    """
     stream = names.stream_for(mailbox)
     consumer = names.consumer(mailbox)
     return Delivery(

@@ -15,7 +15,7 @@ import structlog
 LOG_EVERY_S: Final = 5.0
 
 BUSY: Final = 0.02
-"""The share of a core above which a server works. One that only runs its timers uses less."""
+"""The share of a core above which a server counts as working. An idle one uses less."""
 
 log = structlog.get_logger(__name__)
 
@@ -31,7 +31,7 @@ def work_of(pid: int) -> tuple[float, int]:
 
 
 class Progress:
-    """`event` is logged every few seconds while the process is waited for."""
+    """Watches a process that is waited for. `event` is logged every few seconds meanwhile."""
 
     def __init__(self, pid: int, patience_s: float, event: str) -> None:
         self._pid = pid

@@ -18,8 +18,11 @@ from crewlet.broker.health import STORAGE_FULL, Trouble
 MIB: Final = 2**20
 
 RESERVE_BYTES: Final = 256 * MIB
-"""Four times the webhook bodies that can be in flight; at most half of a small disk. Deleting needs
-space too: the server copies a block of 8 MiB to compact it, and 10 MiB were too few (measured)."""
+"""The free space below which new messages are refused. On a small disk, it is half of the disk.
+
+It is four times the webhook bodies that can be in flight. Deleting needs space too: the server
+copies a block of 8 MiB to compact it, and 10 MiB were too few (measured).
+"""
 
 FULL_BYTES: Final = MIB
 """With less free space, any write may fail, also that of the error to the server's log."""

@@ -1,8 +1,12 @@
 """Puts the streams of a backup into an empty broker, while the fleet's other nodes wait.
 
-They wait while the stream MARKER exists. Before a new cluster can store one, they learn of the
-restore by a request to its node. If several nodes have a backup, the marker's last message names
-the one that restores."""
+The restoring node creates the stream MARKER, and deletes it when it is done. The others wait while
+it exists. A new cluster may not be able to create a stream yet, so until then they ask on the
+subject QUESTION, which the restoring node answers.
+
+If several nodes have a backup, each tries to append its address to MARKER. The last message there
+names the one that restores.
+"""
 
 from __future__ import annotations
 
@@ -55,13 +59,20 @@ SAY_S: Final = 5.0
 WAIT_S: Final = 20.0
 TRIES: Final = 5
 PIECE_BYTES: Final = 16 * 1024
-"""The server gives up a restore if it takes five seconds to store one piece."""
+"""The size of the pieces in which a snapshot is sent.
+
+They are small, because the server gives up a restore if storing one piece takes five seconds.
+"""
 
 log = structlog.get_logger(__name__)
 
 
 class Restore:
-    """`folder` is where `crewlet restore` leaves streams; without a plan in it, nothing is."""
+    """One node's part in a restore, at its start.
+
+    `folder` is where `crewlet restore` leaves the streams. If it has no plan file, this node
+    restores nothing.
+    """
 
     def __init__(self, api: Api, topology: Topology, folder: Path | None) -> None:
         self._api = api
@@ -73,7 +84,10 @@ class Restore:
         self._said = time.monotonic()
 
     def announce(self) -> None:
-        """Call it as soon as the client is connected."""
+        """If this node has a restore to do, begin to answer other nodes' questions about it.
+
+        Call this as soon as the client is connected.
+        """
         if self._folder is not None and (self._folder / PLAN).exists():
             self._plan = msgspec.json.decode((self._folder / PLAN).read_bytes(), type=Plan)
             subjects = (QUESTION, self._address)
@@ -83,7 +97,10 @@ class Restore:
         self._api.connection.send(question.reply, b"yes")
 
     async def run(self) -> None:
-        """Restore, if there is a plan. Raises BrokerRefused and Unavailable; it can run again."""
+        """Do the restore, if there is one, and delete its folder.
+
+        Raises BrokerRefused and Unavailable. After either, it can be called again.
+        """
         if self._plan is None or self._folder is None:
             return
         if await self._begin(self._plan):
@@ -110,10 +127,16 @@ class Restore:
         return False
 
     async def _begin(self, plan: Plan) -> bool:
-        """Return False if the broker continues the backup's history, and so has newer data."""
+        """Claim the restore, waiting while another node has it. Return whether to restore.
+
+        False means that another node has done it, or that the broker already has this backup's
+        history and newer data.
+        """
         waited = False
         while True:
-            filled = await self._filled()  # before the marker, so it has none of a running restore
+            # Read this before the marker. If there is then no marker, none of these streams is from
+            # a running restore.
+            filled = await self._filled()
             if (marker := await self._info(MARKER)) is None:
                 restored = waited and await self._info(names.AGENT)
                 if restored or not await self._is_empty(plan, filled):
@@ -131,12 +154,16 @@ class Restore:
         return True
 
     async def _filled(self) -> list[str]:
+        """Return the names of crewlet's streams that have messages."""
         found = [one async for one in self._api.pages("STREAM.LIST", "streams")]
         filled = (one["config"]["name"] for one in found if one["state"]["messages"])
         return sorted(name for name in filled if name.startswith(OURS))
 
     async def _is_empty(self, plan: Plan, filled: list[str]) -> bool:
-        """Raises BrokerRefused for data that does not continue the backup."""
+        """Return True for an empty broker, and False for one that continues the backup's history.
+
+        Raises BrokerRefused if it has any other data.
+        """
         if (seats := await self._info(names.AGENT)) is None:
             if not filled:
                 return True
@@ -153,7 +180,10 @@ class Restore:
         )
 
     async def _claim(self, last: int) -> bool:
-        """Take the restore, unless the node that has it still runs."""
+        """Append this node's address to MARKER, whose last message is `last`. Return if it worked.
+
+        It does not while the node that is named there still runs.
+        """
         try:
             if last:
                 claim = await self._api.call(f"STREAM.MSG.GET.{MARKER}", {"seq": last})
@@ -178,11 +208,13 @@ class Restore:
         return True
 
     async def _has_logs(self, plan: Plan) -> bool:
+        """Whether the broker has one of the backup's state logs, known by its identity."""
         configs = [one["config"] async for one in self._api.pages("STREAM.LIST", "streams")]
         return any(one.get("metadata", {}).get(IDENTITY_KEY) in plan.logs for one in configs)
 
     async def _restore_all(self, plan: Plan, folder: Path) -> None:
-        # The seats' stream is last, so a node that finds it and no marker finds all.
+        # The seats' stream comes last. So a node that finds it, and no marker, knows that all are
+        # there.
         for copy in sorted(plan.streams, key=lambda one: one.stream == names.AGENT):
             await self._insist(copy.stream, file_of(folder, copy.stream), copy.bytes)
         await self._api.call(f"STREAM.DELETE.{MARKER}")
@@ -194,7 +226,10 @@ class Restore:
         )
 
     async def _insist(self, stream: str, path: Path, size: int) -> None:
-        """A new cluster may change a stream's leader, and then gives up its restore."""
+        """Restore one stream, with up to TRIES attempts.
+
+        A new cluster may change the stream's leader meanwhile, which aborts its restore.
+        """
         for left in reversed(range(TRIES)):
             try:
                 await self._restore(stream, path, size)
@@ -209,6 +244,7 @@ class Restore:
                 return
 
     async def _restore(self, stream: str, path: Path, size: int) -> None:
+        """Restore one stream from its file: the snapshot, its consumers, then later messages."""
         with path.open("rb") as file:
             head = snapshot_file.read(file)
             assert isinstance(head, Head)
@@ -217,7 +253,8 @@ class Restore:
             if head.by_message:
                 await self._publish_all(config, file, size)
                 return await self._forget(stream, head)
-            # Without its consumers, a stream of interest would drop its messages.
+            # With `interest` retention a stream drops messages that no consumer needs. So it gets
+            # that only once its consumers are back.
             of_interest = config["retention"] == "interest"
             first = config | {"retention": "limits"} if of_interest else config
             request = {"config": first, "state": head.state}
@@ -235,7 +272,9 @@ class Restore:
                 await self._api.call(f"STREAM.UPDATE.{stream}", config)
             last = head.state["last_seq"]
             while isinstance(frame, Late | Reached):
-                if stream == OWNERSHIP:  # its sequences are stored elsewhere, so they must not move
+                # Sequence numbers of this stream are stored elsewhere, so gaps are filled to give
+                # each message its old number.
+                if stream == OWNERSHIP:
                     await self._advance(last, frame.sequence - isinstance(frame, Late))
                 if isinstance(frame, Late):
                     await self._api.ask(frame.subject, frame.body, headers=self._headers(frame))
@@ -243,7 +282,11 @@ class Restore:
         return await self._forget(stream, head)
 
     async def _publish_all(self, config: dict[str, Any], file: IO[bytes], size: int) -> None:
-        """The messages keep their order, above each sequence that another stream may name."""
+        """Create the stream, and publish the file's messages in their order.
+
+        They are numbered from above the old last sequence, so that no number that is stored
+        elsewhere names a wrong message.
+        """
         stream = config["name"]
         start = file.tell()
         last = max((one.sequence for one in _messages(file)), default=0)
@@ -258,7 +301,11 @@ class Restore:
             self._say("broker_restoring", stream=stream, percent=100 * file.tell() // size)
 
     def _headers(self, late: Late) -> dict[str, str]:
-        """A lease of an older backup has no time of its own, so it gets that of its copy."""
+        """Return the headers with which a message is published again.
+
+        A lease needs the time of its first write. If the backup lacks that, it gets the time of its
+        copy.
+        """
         assert self._plan is not None
         if not names.is_lease(late.subject):
             return dict(late.headers)
@@ -269,7 +316,10 @@ class Restore:
             await self._api.call(f"STREAM.PURGE.{stream}", {"filter": subject})
 
     async def _ensure_consumer(self, stream: str, name: str, config: dict[str, Any]) -> None:
-        """Create a durable unless the snapshot has brought it, which a cluster shows late."""
+        """Create a durable consumer, unless the snapshot has brought it.
+
+        A cluster shows such a consumer only after a moment, so this first looks for it for a while.
+        """
         deadline = time.monotonic() + CONSUMER_S
         while time.monotonic() < deadline:
             with contextlib.suppress(ApiError, Unavailable):
@@ -280,7 +330,10 @@ class Restore:
         await self._api.call(f"CONSUMER.CREATE.{stream}.{name}", request)
 
     async def _until_replicated(self, stream: str, durables: tuple[str, ...]) -> None:
-        """A cluster confirms a restore before the stream has its leader, replicas and consumers."""
+        """Wait until the stream and these consumers have a leader and current replicas.
+
+        A cluster confirms a restore before that.
+        """
         verbs = [f"STREAM.INFO.{stream}", *(f"CONSUMER.INFO.{stream}.{c}" for c in durables)]
         deadline = time.monotonic() + WAIT_S
         while verbs:
@@ -301,6 +354,7 @@ class Restore:
             decoded(answer)
 
     async def _advance(self, last: int, through: int) -> None:
+        """Publish short-lived filler messages until the stream's last sequence is `through`."""
         while last < through:
             last = (await self._api.ask(PROBE, b"", headers={TTL: "60"}))["seq"]
 
@@ -313,13 +367,14 @@ class Restore:
             raise
 
     def _say(self, event: str, **fields: object) -> None:
+        """Log progress, at most every SAY_S."""
         if time.monotonic() - self._said >= SAY_S:
             self._said = time.monotonic()
             log.warning(event, **fields)
 
 
 def _leases_copied_at(plan: Plan) -> datetime:
-    """A backup is dated at its end, which may be minutes after this."""
+    """Return when the leases were copied, which may be minutes before the backup's own time."""
     ends = {copy.stream: copy.at for copy in plan.streams}
     return plan.created - (max(ends.values()) - ends[OWNERSHIP])
 

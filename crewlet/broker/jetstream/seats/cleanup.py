@@ -1,8 +1,10 @@
-"""Deletes the messages of the seats' stream that no leased owner deletes.
+"""Deletes the messages of the seats' stream that a seat's owner does not delete itself.
 
-These are messages that a shared reader settled in the seat's own group, and messages on a topic
-that has no seat's mailbox: other groups have their copies of those. A server that was killed may
-also have brought deleted messages back.
+There are three kinds:
+
+- settled: a reader without the seat's lease has finished them, in the seat's own group.
+- unowned: their topic has no seat's mailbox. Other groups read their own copies of those.
+- returned: they were deleted, and a server that was killed has brought them back.
 """
 
 from __future__ import annotations
@@ -23,8 +25,10 @@ from crewlet.broker.jetstream.wire.api import ApiError
 from crewlet.broker.subjects import is_seat_mailbox, mailbox_of
 
 MAX_PENDING: Final = 1000
-"""A reader waits while more settled messages than this are not deleted yet. The server acks
-faster than it deletes, and what is left when the process ends stays in the stream."""
+"""A reader waits while more than this many settled messages are not yet deleted.
+
+The server acks faster than it deletes, and what is left when the process ends stays in the stream.
+"""
 
 RETRY_S: Final = 1.0
 
@@ -43,14 +47,16 @@ class SeatCleanup:
         self._search: asyncio.Task[None] | None = None
 
     def look_for_returned(self) -> None:
-        """Delete the settled messages that are stored again. No owner would hand them out, but
-        listings count them."""
+        """Start a search for settled messages that are stored again, and delete them.
+
+        No owner would deliver them, but listings would count them as waiting.
+        """
         if self._search is not None:
             self._search.cancel()
         self._search = asyncio.create_task(self._search_until_done())
 
     def settled(self, topic: str, position: int) -> None:
-        """A reader of the seat's durable has settled this message for good."""
+        """Queue a message for deletion that a reader of the seat's durable has settled for good."""
         if (topic, position) in self._void:
             self._void.remove((topic, position))
         else:
@@ -58,14 +64,19 @@ class SeatCleanup:
             self._start()
 
     def reset(self, in_flight: Iterable[tuple[str, int]]) -> None:
-        """The stream's positions may name other messages now. Drop the pending deletions, and
-        those that will follow from the deliveries in flight, given as topic and position."""
+        """Drop all pending deletions, because their positions may now name other messages.
+
+        `in_flight` has the topic and position of each running delivery. When those are settled,
+        nothing is deleted for them either.
+        """
         self.close()
         self.look_for_returned()
         self._void.update(in_flight)
 
     def unowned(self, topic: str, position: int) -> None:
-        """This message was stored while the topic had no seat's mailbox."""
+        """Queue the deletion of a topic's messages up to `position`, unless it has a seat's
+        mailbox.
+        """
         self._unowned[topic] = position
         self._start()
 
@@ -108,7 +119,8 @@ class SeatCleanup:
     async def _search_until_done(self) -> None:
         with contextlib.suppress(NotLive):
             while True:
-                await asyncio.sleep(RETRY_S)  # also at first: the seats' own requests go before
+                # Also wait before the first try, so that the seats' own requests come first.
+                await asyncio.sleep(RETRY_S)
                 with contextlib.suppress(ApiError, Unavailable):
                     return await self._remove_returned()
 
@@ -120,7 +132,8 @@ class SeatCleanup:
                 log.info("settled_messages_removed", mailbox=str(mailbox), count=len(positions))
 
     async def _remove_settled(self, topic: str) -> None:
-        # No purge: it would empty the durable's queue of redeliveries (nats-server 2.15.1).
+        # Delete them one by one. A purge would empty the durable's queue of redeliveries
+        # (nats-server 2.15.1).
         positions = tuple(sorted(self._settled[topic]))
         await self._stream.remove_from(topic, Removal(0, positions))
         self._settled[topic].difference_update(positions)

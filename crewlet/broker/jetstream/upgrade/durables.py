@@ -38,7 +38,11 @@ class DurableDeleted(Exception):
 
 
 class Durable(Struct, frozen=True, kw_only=True):
-    """The state of one durable. `start`, `floor` and `delivered` are positions in the stream."""
+    """The state of one durable consumer.
+
+    `start`, `floor` (all up to it are acked) and `delivered` (the last one) are positions in the
+    stream. `deliveries` counts all deliveries so far, and `pending` the messages in flight.
+    """
 
     name: str
     mailbox: Mailbox
@@ -65,7 +69,7 @@ class OldDurables:
         return sorted({name async for name in pages if _NAME.fullmatch(name)})
 
     async def read(self, name: str) -> Durable | None:
-        """None for a consumer that crewlet did not make. Raises DurableDeleted."""
+        """Return a durable's state, or None if crewlet did not make it. Raises DurableDeleted."""
         info = await self._consumers.info_of(names.AGENT, name)
         if info is None:
             raise DurableDeleted(name)
@@ -95,7 +99,10 @@ class OldDurables:
         return max(durable.start, durable.floor + 1)
 
     async def unsettled(self, durable: Durable, delivered: Sequence[int]) -> Sequence[int]:
-        """Those of the stored positions up to `durable.delivered` that may still be open."""
+        """Return the positions in `delivered` that the durable may not have settled.
+
+        `delivered` has the topic's stored messages up to the durable's last delivery.
+        """
         candidates = [one for one in delivered if one >= durable.start]
         if len(candidates) <= durable.pending or await self._may_hide_exhausted(durable):
             return candidates
@@ -105,7 +112,11 @@ class OldDurables:
         return await self._pending(durable, candidates) if durable.pending else []
 
     async def _pending(self, durable: Durable, candidates: Sequence[int]) -> Sequence[int]:
-        """Hand every candidate back: the server sends an advisory only for a pending one."""
+        """Find out which candidates are in flight.
+
+        Each is handed back with a nak, and the server sends an advisory only for one that was in
+        flight.
+        """
         pending: set[int] = set()
         complete = asyncio.Event()
 
@@ -130,13 +141,17 @@ class OldDurables:
         return candidates
 
     async def _may_hide_exhausted(self, durable: Durable) -> bool:
-        """Whether a message may have reached MAX_DELIVER. It is then unsettled but not pending,
-        and the ack floor passes it. Only the count of redelivered messages still includes it."""
+        """Whether a message below the ack floor may be unsettled, because it reached MAX_DELIVER.
+
+        Such a message is no longer pending, and the floor passes it. Only the durable's count of
+        redelivered messages still includes it.
+        """
         if not durable.redelivered or durable.deliveries < MAX_DELIVER:
             return False
         if durable.redelivered > durable.pending:
             return True
-        # Once every pending message was redelivered, the two counts differ by the exhausted ones.
+        # Have each pending message redelivered. The count of redelivered messages then exceeds that
+        # of pending ones by exactly the exhausted ones.
         stored = await self.stored(durable.mailbox.topic, durable.delivered)
         await self._hand_back(durable, [one for one in stored if one > durable.floor])
         received = await self._pull(durable)

@@ -30,7 +30,10 @@ class Account(Struct, frozen=True):
 
     @property
     def log_bytes(self) -> int:
-        """The most that a new state log may take: a full log must leave room for the mailboxes."""
+        """The most bytes for a new state log, or 0 for any.
+
+        A full log must leave room for mailboxes.
+        """
         return min(filter(None, (self.max_storage // 8, self.max_stream_bytes)), default=0)
 
     def check_room(self, missing: int) -> None:
@@ -50,7 +53,7 @@ class Account(Struct, frozen=True):
 
 
 def read_account(info: Mapping[str, Any], replicas: int) -> Account:
-    """An account with tiers has limits of its own for each number of replicas."""
+    """Read the account's limits. If it has tiers, take those for this number of replicas."""
     tier = (info.get("tiers") or {}).get(f"R{replicas}", info)
     limits = tier.get("limits") or {}
     return Account(

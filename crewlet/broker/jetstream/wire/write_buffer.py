@@ -1,4 +1,8 @@
-"""The outgoing buffer of a connection: nats-py's own list, which survives a reconnect."""
+"""Adds to, and takes back from, the outgoing buffer of a NATS connection.
+
+The buffer is a private list of nats-py's client. It survives a reconnect, so what is still in it
+would be sent afterwards.
+"""
 
 from __future__ import annotations
 
@@ -16,8 +20,10 @@ ROOM_BYTES: Final = 64 * 1024
 
 
 def queue(client: Client, data: bytes) -> None:
-    """Append to the buffer; Unavailable if it is full. Bytes that a flush or a barrier has moved
-    into the transport count until the socket takes them."""
+    """Append to the buffer, or raise Unavailable if it is full.
+
+    Bytes that have moved on into the transport count against the limit until the socket takes them.
+    """
     if client._pending_data_size + (_unsent(client) or 0) + len(data) > PENDING_BYTES:
         raise Unavailable("the buffer of messages for the broker is full")
     client._pending.append(data)
@@ -40,8 +46,11 @@ def take_back_all(client: Client, begins: bytes) -> None:
 
 
 def take_back_verdicts(client: Client, stream: str, consumer: str) -> None:
-    """Remove the buffered verdicts for a consumer. One item may hold those of several consumers,
-    and a receipt may have a domain and an account before the stream."""
+    """Remove the buffered acks and naks for one consumer.
+
+    One entry of the buffer may hold those of several consumers. Their subjects may have a domain
+    and an account before the stream's name.
+    """
     names = re.escape(f"{stream}.{consumer}.").encode()
     verdict = re.compile(rb"PUB \$JS\.ACK\.(?:[^. ]+\.[^. ]+\.)?%s.*\r\n.*\r\n" % names)
     client._pending = [
