@@ -39,7 +39,13 @@ async def reviewed(
         with log.drafting():
             outcome = await _until_accepted(call, turn, review, programs)
         if isinstance(outcome, Ack | Answered):
-            await log.end(outcome.answer or "", state.work, state.verdict, failed=state.work_failed)
+            await log.end(
+                outcome.answer or "",
+                state.work,
+                state.verdict,
+                failed=state.work_failed,
+                short_work=state.short_work,
+            )
     except StoreUnavailable as error:
         if log.failure is None:
             raise

@@ -79,7 +79,7 @@ def test_the_remedy_keeps_all_that_a_company_has(folder, vendor, as_service):
 
         found = acme.doctor()
         assert found["state"] == "failed" and "`.crewlet`" in found["detail"]
-        assert re.search("(?s)red already.*`crewlet doctor`", "\n".join(acme.comments(red)))
+        assert re.search("(?s)this work too.*`crewlet doctor`", "\n".join(acme.comments(red)))
         acme.follow(found, as_service)
 
         assert acme.doctor()["state"] == "ok"

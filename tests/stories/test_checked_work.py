@@ -231,7 +231,7 @@ def test_auto_asks_about_the_work_for_an_outsider(tmp_path, origin):  # noqa: F8
             return await node.runs.all()
 
     (asked,) = asyncio.run(main())
-    assert "An outsider woke the agent" in asked.request.arguments
+    assert "a message from outside your team" in asked.request.arguments
     assert sh(origin, "git rev-list --count trunk") == "1"
 
 
@@ -250,7 +250,7 @@ def test_a_red_base_goes_back_once_and_work_that_mends_it_is_merged(shop):
     shop.commit("red", "echo BUG > hello.txt")
     key = shop.file("red", *work("echo k > k.txt"), *work("echo l > k.txt"))
     shop.after(key)
-    assert "The base is red already" in shop.comments(key)[0]
+    assert "fails on main without this work too" in shop.comments(key)[0]
     assert len(shop.requests[key]) == 8
     item = shop.after(shop.file("red", *work("echo hi > hello.txt")))
     assert item["state"] == "done"

@@ -2,6 +2,7 @@
 
 import pytest
 
+from crewlet.features.approvals.wording import is_notice
 from crewlet.features.landing.checks import lander
 from tests.features.landing.checks.embedded import embedded
 from tests.features.landing.checks.shop import mend
@@ -28,6 +29,19 @@ def test_a_yes_merges_on_a_paused_seat_without_a_turn_or_a_second_check(shop):
     assert "Merged into main" in shop.comments(key)[-1]
     assert len(shop.requests[key]) == 4
     assert "mail" not in shop.why("dev")
+
+
+def test_an_item_says_each_fact_once_from_the_request_to_the_merge(shop):
+    key = offered(shop)
+    shop.wait(lambda: len(shop.comments(key)) == 2)
+    id = shop.say(key, "yes")["id"]
+    shop.reaches(key, "done")
+    said = "\n".join(shop.comments(key))
+    facts = ("sh check.sh", "a.txt +1", f"crewlet approve {id}", "Merged into main", "Approved by")
+    assert {fact: said.count(fact) for fact in facts} == dict.fromkeys(facts, 1)
+    assert f"`Check passed on {shop.verdicts(key)[0]['head'][:7]}.`\n\nAll tests pass." in said
+    (request,) = (one for one in shop.comments(key) if id in one)
+    assert is_notice("dev", request)
 
 
 @pytest.mark.certifies(951)

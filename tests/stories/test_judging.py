@@ -10,8 +10,8 @@ pytestmark = [pytest.mark.real, pytest.mark.quick]
 AUTO = {"check": "sh check.sh", "merge": "auto", "sandbox": "off", "check_retries": 0}
 MARKERS = r"printf '<<<<<<< a\n1\n=======\n2\n>>>>>>> b\n' > a.txt"
 FAILURES = {
-    "pipe": ({"check": "(test ! -e a.txt || exit 2) | cat\ntrue"}, "touch a.txt", "ended with 2"),
-    "setup": ({"setup": "test ! -e a.txt"}, "touch a.txt", "ended with 1"),
+    "pipe": ({"check": "(test ! -e a.txt || exit 2) | cat\ntrue"}, "touch a.txt", "exit code 2"),
+    "setup": ({"setup": "test ! -e a.txt"}, "touch a.txt", "exit code 1"),
     "time-out": ({"check": "sleep 600", "check_timeout_s": 1}, "touch a.txt", "did not end"),
     "markers": ({}, MARKERS, "markers of a conflict"),
 }

@@ -279,6 +279,7 @@ def test_automerge_ends_a_request_that_only_ask_has_caused(asking):
     asking.shop.wait(lambda: not asking.requests())
     assert request["id"] not in asking.run("work", "show", key)
     assert request["id"] in asking.run("work", "show", key, "-o", "json")
+    asking.shop.wait(lambda: "with automerge" in str(asking.shop.comments(key)))
 
 
 @also_quick

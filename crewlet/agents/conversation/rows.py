@@ -147,12 +147,14 @@ class Output(_Row, frozen=True, kw_only=True, tag="output"):
 class End(_Row, frozen=True, kw_only=True, tag="end"):
     """Ends the turn. If it was stopped or abandoned, `answer` is None.
 
-    `work` is the node's own line about the turn's checkout, and `verdict` that of its check."""
+    `work` is the node's own line about the turn's checkout, and `verdict` that of its check.
+    `short_work` stands above a posted answer in place of `work`, if it is not empty."""
 
     answer: str | None
     work: str = ""
     verdict: str = ""
     work_failed: bool = False
+    short_work: str = ""
 
 
 Row: TypeAlias = Start | Events | Said | Begun | Result | Replaced | Note | Output | End

@@ -26,11 +26,10 @@ from crewlet.turns.runs.publication import publication_of
 PASSED_LINES: Final = 5
 """Of the output of a check that has passed. `-o json` has all."""
 
-_OFFERED: Final = re.compile(
-    r"^(?:`To merge it: |Reply `|Run `)crewlet [^`\n]*\b(approval-[0-9a-f]{10})\b.*\n*",
-    re.MULTILINE,
-)
-"""The node's line with the command for a request, in a seat's comment."""
+_COMMAND: Final = r"crewlet [^`\n]*\b(approval-[0-9a-f]{10})\b[^`\n]*`"
+_IN_REQUEST: Final = re.compile(rf"^.*`{_COMMAND}.*\n*", re.MULTILINE)
+_ABOVE_ANSWER: Final = re.compile(rf"^`[^`\n]*{_COMMAND}$\n*", re.MULTILINE)
+"""The node's line with the command for a request. Above an answer, the whole line is code."""
 
 _COLOURS: Final = {"+": "green", "-": "red", "@": "cyan"}
 
@@ -56,12 +55,17 @@ def branches_of(data: Path, key: str) -> list[Json]:
 def drop_ended_commands(data: Path, item: Json) -> None:
     """Take out of the seats' comments each command whose request has ended. Raises Failed."""
     seats = {one["seat"] for one in item.get("branches", ())}
-    offers = [one for one in item["comments"] if one["by"] in seats]
-    if not any(_OFFERED.search(one["text"]) for one in offers):
+    # Only the node writes under a seat's name outside a turn.
+    offers = [
+        (one, _ABOVE_ANSWER if one.get("turn") else _IN_REQUEST)
+        for one in item["comments"]
+        if one["by"] in seats
+    ]
+    if not any(offer.search(one["text"]) for one, offer in offers):
         return
     waiting = {json.loads(row)["id"] for row in ask(data, "todo")}
-    for one in offers:
-        one["text"] = _OFFERED.sub(lambda line: line[0] if line[1] in waiting else "", one["text"])
+    for one, offer in offers:
+        one["text"] = offer.sub(lambda line: line[0] if line[1] in waiting else "", one["text"])
 
 
 def verdict_on(data: Path, part: Json) -> str:

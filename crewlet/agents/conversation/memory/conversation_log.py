@@ -145,13 +145,22 @@ class ConversationLog:
             await self.write(Note(key=REFUSED, text=kind))
 
     async def end(
-        self, answer: str | None, work: str = "", verdict: str = "", *, failed: bool = False
+        self,
+        answer: str | None,
+        work: str = "",
+        verdict: str = "",
+        *,
+        failed: bool = False,
+        short_work: str = "",
     ) -> None:
         """End the turn, unless it has ended. None means that it was stopped or abandoned."""
         if self.state.end is not None:
             return
         if not self._reviews:
-            await self.write(End(answer=answer, work=work, verdict=verdict, work_failed=failed))
+            end = End(
+                answer=answer, work=work, verdict=verdict, work_failed=failed, short_work=short_work
+            )
+            await self.write(end)
         elif answer is not None and answer != self.state.draft:
             await self.write(Note(key=DRAFT, text=answer))
 

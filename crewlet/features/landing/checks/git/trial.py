@@ -195,7 +195,7 @@ class Trials:
                     )
                     return Ran(f"{named(script)} {late}", _output(ended), timed_out=True)
                 if ended.code != 0:
-                    failure = f"{named(script)} ended with {ended.code}"
+                    failure = f"{named(script)} ended with exit code {ended.code}"
                     return Ran(failure, _output(ended), in_setup=script != check)
             skipped = why_skipped(check, _output(ended), checkout.path)
             for goal, question in questions.items():

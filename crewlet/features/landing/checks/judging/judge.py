@@ -83,7 +83,7 @@ class Judge:
         found = structs.replace(found, timed_out=ran.timed_out, in_setup=ran.in_setup)
         # A base that has passed before may fail now, as when a service or a registry is down.
         if tips.base and (await self._trials.run_on_base(tips)).failure:
-            red = f"The base is red already: {tips.base_name} fails without this work."
+            red = f"The check fails on {tips.base_name} without this work too."
             return structs.replace(found.adding(red), reason="base")
         return structs.replace(found, reason="check")
 

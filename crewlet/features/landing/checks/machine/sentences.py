@@ -30,15 +30,15 @@ QUESTION_CHARS: Final = 1500
 
 UNCLAIMED: Final = "Not merged: the agent has not set its item to review or done."
 CLOSED: Final = "Not merged: its item was closed or reassigned."
-ASIDE: Final = "Not merged: the node merges only the branch of the item's assignee."
+ASIDE: Final = "Not merged: only the work of the item's assignee is merged."
 
 ASKED_BEFORE: Final = "A person was asked about this branch before, and decides again."
-OUTSIDER: Final = "An outsider woke the agent, so a person decides."
+OUTSIDER: Final = "The agent had a message from outside your team, so a person decides."
 TASK_STOPPED: Final = "A task that was cancelled or stopped has worked on it, so a person decides."
 WANTS_REVIEW: Final = "The agent set the item to review, so a person decides."
 NOT_CLAIMED: Final = "The agent has not called it finished, so a person decides."
 NOT_CLAIMED_AGAIN: Final = (
-    "The agent has not called it finished since its last commit or news, so a person decides."
+    "The agent has not called it finished since the last commit or message, so a person decides."
 )
 STOPPED: Final = "This work was set back or refused, so a person decides."
 OPENED_EARLY: Final = (
@@ -120,7 +120,7 @@ def words_stand(words: Sequence[Words]) -> str:
     place = f"{last.where[0].upper()}{last.where[1:]} at {_when(last)}"
     text = f"{place}, {last.by} {REFUSED if last.is_no else DISCUSSED}"
     if others := [*dict.fromkeys(one.by for one in words if one.by != last.by)]:
-        text += f" Earlier words are from {listed(others)}."
+        text += f" Before that, {listed(others)} wrote too."
     if last.goal and all(one.goal == last.goal for one in words):  # it ends no others
         text += f" An approver's comment `{APPROVE}` on {last.goal} ends that for all its parts."
     return text
@@ -204,7 +204,7 @@ def goal_step(goal: str, approvers: Sequence[str]) -> str:
 
 
 def goal_approved(goal: str, approver: str) -> str:
-    return f"`{approver}` has approved, so the words above no longer hold the parts of {goal}."
+    return f"`{approver}` has approved, so the comments above no longer stop the parts of {goal}."
 
 
 def filed_for_outsider(key: str) -> str:
@@ -313,13 +313,15 @@ def for_person(found: Finding, seat: str) -> str:
     facts = code_block(f"{found.text}\n\n{output}".strip())
     if found.reason == "base" and not found.on_forge:
         facts += (
-            "\nIf the base passes in your shell, run `crewlet doctor`. The cause may be the "
-            "sandbox, or the path of the node's data folder."
+            "\nIf the check passes in your shell, run `crewlet doctor`. The cause may be the "
+            "sandbox, or the path of crewlet's data folder."
         )
     return f"The work did not pass its check. What should {seat} do?\n{facts}"
 
 
 def no_answer_needed(found: Finding) -> str:
+    if found.reported == "passed":
+        return f"No answer is needed now: {found.head[:7]} has passed the check."
     return f"No answer is needed now.\n{code_block(found.text)}"
 
 
@@ -338,7 +340,7 @@ def sent_back(verdict: Verdict) -> list[str]:
 def closed_unmerged(key: str, branches: list[str]) -> str:
     return (
         f"{key} is done, but its work is not merged and stays on {', '.join(branches)}. "
-        "To have it offered again, set the item to doing."
+        "To be asked about its merge again, set the item to doing."
     )
 
 
@@ -370,7 +372,7 @@ def progress(row: Landing, doing: str) -> str:
 
 # -- the reviewer ----------------------------------------------------------------------
 
-REVIEW_ENDED: Final = "The node no longer waits for this review."
+REVIEW_ENDED: Final = "This review is no longer needed."
 AFTER_REVIEW: Final = (
     "Mend it, push, and answer again. If you disagree, say why without a new commit; a person "
     "then decides."

@@ -143,7 +143,7 @@ def _naming_words(row: Landing, found: Finding) -> Finding:
 
 def telling(row: Landing, tell: Tell) -> Landing:
     """Wake the agent once. If it does not claim again, the lander asks a person."""
-    row = held(replace(row, told_at=tell.at), Hold("unread", f"a new claim of {row.seat}"))
+    row = held(replace(row, told_at=tell.at), Hold("unread", f"{row.seat} to call it finished"))
     advice = sentences.told_to_claim(row, tell.words)
     text = f"{sentences.instructed(tell.words)}\n\n{advice}".strip()
     return owing(row, Wake(text=text, advice=advice))
@@ -240,11 +240,15 @@ def submitted(row: Landing) -> Landing:
 
 
 def merged(row: Landing, found: Finding, *, in_turn: bool) -> Landing:
+    # A request has shown the pass, so only the merge is news.
+    shown = row.check.outcome if row.requests and row.check and not found.skipped else ""
     row = replace(row, pull=row.pull and replace(row.pull, state="merged"))
     row = judged(replace(entered(row, "merged"), reason=row.reason), found)
     if not in_turn:
         by = f"Approved by {row.approved_by}." if row.approved_by else ""
-        row = posted(row, with_work(by, found.text))
+        if row.automerge and row.reason and not by:  # a merge by hand has no reason
+            by = f"Approved in advance by {row.automerge}, with automerge."
+        row = posted(row, with_work(by, found.text.removeprefix(shown).strip()))
     starts = (*row.starts, found.head)
     row = replace(row, needs_person="", starts=starts, unmerged="", stopped_by="", tasks=())
     row = replace(row, is_only_asked=False, outdated=(), words=row.words and ())

@@ -77,9 +77,13 @@ class Finding(Struct, frozen=True, kw_only=True):
         bare = structs.replace(self, text=self.text.removesuffix(self.obstacle).strip())
         return structs.replace(bare.adding(obstacle), obstacle=obstacle)
 
+    @property
+    def outcome(self) -> str:
+        """`text` without the reasons for which the work waits."""
+        return " ".join(self.held_by("").text.replace(self.doubt, "").split())
+
     def merged(self, base_name: str, commit: str) -> Finding:
-        text = " ".join(self.held_by("").text.replace(self.doubt, "").split())
-        text = f"{text} Merged into {base_name} as {commit[:7]}."
+        text = f"{self.outcome} Merged into {base_name} as {commit[:7]}.".strip()
         return structs.replace(
             self, verdict="merged", merge=commit, text=text, obstacle="", doubt="", quotes=()
         )

@@ -22,7 +22,7 @@ from crewlet.agents.tools.limits import cut
 from crewlet.agents.workspaces.clone import HEADS
 from crewlet.agents.workspaces.service import conversation_of
 from crewlet.common.redaction import redacted_for_storage
-from crewlet.common.wording import CHECK_FAILED, argument
+from crewlet.common.wording import CHECK_FAILED
 from crewlet.features.approvals.approvals import origin_of_request
 from crewlet.features.coding.tools.loss import loss_in
 from crewlet.features.landing.checks.git.trial import Ran, Tips
@@ -37,9 +37,11 @@ from crewlet.features.landing.checks.merge import Merger
 from crewlet.features.landing.checks.people.colleagues import checkouts_of_task, missed
 from crewlet.features.landing.checks.people.holds import Holds
 from crewlet.features.landing.checks.repositories import is_same_repo
+from crewlet.features.landing.checks.turn import beside_answer
 from crewlet.features.landing.checks.turn.claims import can_mend, turn_key_of
 from crewlet.features.landing.checks.turn.reading import began, heard_by, item_for
 from crewlet.features.work.tracker.lookup import item_of
+from crewlet.sources.native import TRACKER
 from crewlet.turns.context import confirm, node_context
 from crewlet.turns.contract.branch import Branch
 from crewlet.turns.contract.turn import Turn, state_of
@@ -308,12 +310,10 @@ class AnswerReview:
         await self._stage_note()
         state = state_of(self._turn)
         state.verdict = found.reported
-        lines = [found.text, state.work]
-        if row.state == "waiting":
-            lines.append(f"To merge it: crewlet approve {argument(row.request)}")
-        if row.state == "failed" and row.waits_for:
-            lines.append(f"The node checks it again. It waits for {row.waits_for}.")
-        state.work = "\n".join(filter(None, lines))
+        kind, _, key = row.source.origin.conversation_identity.partition(":")
+        is_on_item = kind == TRACKER and key in row.keys
+        state.short_work = beside_answer.short(row, found, state.work) if is_on_item else ""
+        state.work = beside_answer.whole(row, found, state.work)
         return ""
 
     async def _stage_note(self) -> None:
