@@ -83,6 +83,9 @@ GOOD: dict[str, dict[str, object]] = {
     "workspace.branches": {"key": "ENG-1"},
     "workspace.decide": {"handle": "dev", "of": "ENG-1", "commit": "a", "text": "a secret thing"},
     "workspace.diff": {"handle": "dev", "of": "ENG-1"},
+    **{f"workspace.{name}": {"key": "ENG-1"} for name in ("automerge", "refuse")},
+    **{f"workspace.{name}": {"key": "ENG-1"} for name in ("consent", "parts_diff")},
+    "workspace.review": {},
     "stalls.seats": {"handles": ["dev"]},
     "report": {},
     "backup": {},
@@ -118,6 +121,7 @@ GOOD: dict[str, dict[str, object]] = {
     "alarms": {},
     "search.status": {},
     "alarms.local": {},
+    "alarms.drop_row": {"row": "n1"},
     "token.create": {"name": "n1"},
     "token.ls": {},
     "token.revoke": {"name": "n1"},
@@ -132,6 +136,7 @@ GOOD: dict[str, dict[str, object]] = {
     "task.retry": {"handle": "dev", "id": "a secret thing"},
     "task.reschedule": {"handle": "dev", "id": "a secret thing", "delay_s": 5},
     "task.ls": {"handle": "dev"},
+    "task.history": {"handle": "dev", "conversation": "a secret thing"},
     "task.delayed": {},
     "task.progress": {"turn_id": "t1", "text": "a secret thing"},
     "webhook.test": {"source": "dev", "text": "a secret thing"},
@@ -188,6 +193,7 @@ def test_an_action_is_recorded_once_without_its_arguments() -> None:
                     verb
                 )
                 wanted = "" if verb == "state.write" else wanted
+                wanted = GOOD[verb].get("key", wanted)
                 if verb.startswith(
                     ("seat.", "run.", "tools.", "trace.", "turn.", "webhook.", "lesson.", "skill.")
                 ) or verb in (

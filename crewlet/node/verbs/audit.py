@@ -5,13 +5,21 @@ The arguments are left out, because they may hold private text.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
+from typing import Final
 
 from actors.admin import Caller
 from crewlet import topics
 from crewlet.events import Event, Trace, types
 from crewlet.events.bodies import OperatorActed
 from crewlet.node.core import NodeCore
+
+_ITEM_KEY: Final = re.compile(r"[A-Z][A-Z0-9_]{0,31}-[0-9]{1,15}")
+
+
+def _is_name(text: str) -> bool:
+    return bool(topics.is_handle(text) or _ITEM_KEY.fullmatch(text))
 
 
 def record_act(
@@ -27,7 +35,7 @@ def record_act(
     `reply` may have the `op_id` and `position` of a write, or the code that it was `refused` with.
     """
     target = node.node_id if target is None else target
-    named = target if all(map(topics.is_handle, target.split(","))) else ""
+    named = target if all(map(_is_name, target.split(","))) else ""
     facts = reply if isinstance(reply, Mapping) else {}
     actor = caller.token or caller.person or caller.user
     by_tool = caller.transport == "mcp"
