@@ -140,7 +140,7 @@ def _unreadable(facts: NodeFacts) -> Iterator[Alarm]:
             since=facts.now,
             text=f"cannot read {counted(len(rows), 'stored row')}, so work may wait: {named}",
             fix="a later version may have written it, so upgrade this node. If it is damaged, "
-            f"restore a backup, or lose that row: `crewlet alarms --drop-row {rows[0]}`",
+            f"restore a backup, or lose that row: `crewlet alarms --drop-row {argument(rows[0])}`",
             count=len(rows),
             causes=rows,
         )

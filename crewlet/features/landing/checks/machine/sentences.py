@@ -8,7 +8,7 @@ from typing import Final
 
 from crewlet.agents.prompt import fenced
 from crewlet.agents.tools.limits import cut
-from crewlet.common.wording import code_block
+from crewlet.common.wording import argument, code_block
 from crewlet.features.approvals.grammar import APPROVE
 from crewlet.features.landing.checks.machine.consent import Words
 from crewlet.features.landing.checks.machine.row import Landing, Move, Opinion
@@ -147,7 +147,8 @@ def not_shown(row: Landing, run_id: str) -> str:
     start = f"since {run_id} was asked" if run_id else "that you were not shown"
     way = "A second yes"
     if row.state == "waiting" or (run_id and row.keys):
-        way = f"`crewlet approve {row.request if row.state == 'waiting' else row.keys[0]}`"
+        what = row.request if row.state == "waiting" else row.keys[0]
+        way = f"`crewlet approve {argument(what)}`"
     elif run_id:
         way = "The node asks again when its agent has read them. That yes"
     lines = [f"{name} is not merged, because of words {start}:", *quotes_of(row.words or ())]
