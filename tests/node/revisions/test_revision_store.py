@@ -86,7 +86,7 @@ def test_an_interrupted_apply_leaves_no_visible_change(kind: str, tmp_path: Path
 def test_an_unreadable_revision_is_unknown_and_not_absent(kind: str, tmp_path: Path):
     async def play(one: Store, other: Store) -> None:
         await one.put(CONFIG, "active", b'{"number": 1, "and": "no more"}')
-        with pytest.raises(StoreUnavailable, match="later"):
+        with pytest.raises(StoreUnavailable, match="config/active cannot be read"):
             await Revisions(other).active()
 
     run(kind, tmp_path, play)

@@ -25,8 +25,8 @@ async def state(roster: Roster, handle: str) -> str:
 
 @pytest.mark.real
 @both
-@pytest.mark.certifies(148, 151)
-def test_register_makes_a_seat_present_from_any_record(kind: str, tmp_path: Path):
+@pytest.mark.certifies(148, 151, 3275)
+def test_register_makes_a_seat_present_from_any_readable_record(kind: str, tmp_path: Path):
     async def play(one: Store, other: Store) -> None:
         roster = Roster(one, LoopClock())
         await roster.write("gone", absent(NOW), None)
@@ -39,7 +39,8 @@ def test_register_makes_a_seat_present_from_any_record(kind: str, tmp_path: Path
         )
         assert {
             handle: known and known.record.state for handle, known in (await roster.all()).items()
-        } == dict.fromkeys(["gone", "dead", "odd", "here", "new", "other"], "present")
+        } == dict.fromkeys(["gone", "dead", "here", "new", "other"], "present") | {"odd": None}
+        assert (await one.get(SEATS, "odd")).value == b"of a later build"
         after = await roster.of("here")
         assert after is not None and after.stored == before.stored, "it is not written again"
 
