@@ -30,9 +30,10 @@ MISCONFIGURED: Final = "misconfigured"
 
 
 class Attempt(Struct, frozen=True):
-    """A running turn with its input and start time.
+    """One try at a turn: the `Turn`, its messages (`work`) and its start time.
 
-    `notes` and `inquiries` go into its completion event."""
+    The settler fills `notes` and `inquiries` for the event that records the turn's end.
+    """
 
     turn: Turn
     work: PendingTurn

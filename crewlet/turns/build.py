@@ -44,7 +44,7 @@ _CARRIED: Final[Mapping[str, Basis]] = {
 
 
 class Charge(Struct, frozen=True):
-    """The work item of a turn and the rule that chose it. Both are None if no event names one."""
+    """The work item that pays for a turn, and the rule that chose it. Both may be None."""
 
     work_item: WorkItem | None = None
     basis: Basis | None = None

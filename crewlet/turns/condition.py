@@ -17,7 +17,10 @@ _NAMED_HOLDS: Final = ("paused", "provider", "setup", "budget", "run", "no handl
 
 
 class Condition(Struct, frozen=True, omit_defaults=True):
-    """`code` is one of `crewlet why`, or `absent`. The fields from `since` on are an outage's."""
+    """Why a seat is in its state. `code` is a code of `crewlet why`, or `absent`.
+
+    The fields from `since` on are set only during an outage.
+    """
 
     code: str
     detail: str = ""
@@ -29,7 +32,10 @@ class Condition(Struct, frozen=True, omit_defaults=True):
 
 
 def braked(holds: Sequence[str], flags: Sequence[str]) -> Condition:
-    """Name one reason why a seat is stopped. A hold comes first, because a person must lift it."""
+    """Return the condition of a stopped seat, from the names of its holds and its other brakes.
+
+    Only one reason is named. A hold wins over the `flags`, because a person must lift it.
+    """
     if hold := next((name for name in _NAMED_HOLDS if name in holds), ""):
         return Condition(hold.replace(" ", "_"))
     if holds:

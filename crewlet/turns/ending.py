@@ -20,10 +20,11 @@ from crewlet.turns.messages.constituent import whatever_of
 
 
 class Ending(Struct, frozen=True, kw_only=True):
-    """`events` are the turn's messages. With a Nak, they become dead letters.
+    """How a turn has ended. `events` are its messages; with a Nak, they become dead letters.
 
-    `has_model`: the model loop or an agent program ran it. `goes_on`: a colleague's reply or the
-    end of a run will continue its task."""
+    `has_model`: the model loop or an agent program ran the turn. `goes_on`: a colleague's reply or
+    the end of a long run will continue its task.
+    """
 
     turn: Turn
     events: tuple[Event, ...]

@@ -11,8 +11,11 @@ from msgspec import Struct
 
 
 class RunningReflection(Struct):
-    """`function` is the name of the user's, once that runs. `is_overdue`: it has passed its limit
-    and cannot be stopped."""
+    """A reflection on the turn `turn_id`.
+
+    `function` is the name of the user's function, once that runs. `is_overdue`: the reflection has
+    passed its time limit and cannot be stopped.
+    """
 
     seat: str
     turn_id: str

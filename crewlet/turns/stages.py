@@ -51,7 +51,7 @@ NO_HANDLER: Final = "no handler"
 """The hold on a seat without a handler. Its messages wait in order and use no deliveries."""
 
 AGAIN_S: Final = 1.0
-"""The deferral's own hold ends after this time. The named hold stays."""
+"""How long a held seat's messages are deferred. The named hold keeps them waiting after that."""
 
 Reason = Callable[[PendingTurn], Awaitable[str]]
 """Returns the name of a hold that the seat needs, or an empty string."""
@@ -113,7 +113,10 @@ class OfferRunAnswers:
 
 
 def _is_near_delivery_limit(message: ReceivedMessage) -> bool:
-    """A first delivery is never near the limit, however few attempts the seat allows."""
+    """Whether the message has so few deliveries left that it must become a turn (see RESERVE).
+
+    A first delivery is never near the limit, however few attempts the seat allows.
+    """
     reserve = min(RESERVE, message.delivery.limit - 2)
     return message.headroom is not None and message.headroom <= reserve
 

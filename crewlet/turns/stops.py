@@ -19,7 +19,7 @@ from crewlet.turns.messages.cancelled import SAME_TASK
 from crewlet.turns.running import RunningTurn
 
 MOST: Final = 100
-"""The stopped turns in a seat's row. Only those that ran at the node's death are needed."""
+"""How many stops a seat's row keeps. Only those of turns that ran when a node died are needed."""
 
 
 class Stop(Struct, frozen=True, kw_only=True):

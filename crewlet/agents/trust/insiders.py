@@ -1,4 +1,9 @@
-"""Decides whether a turn was woken only by insiders, and may use `insiders` tools. No I/O."""
+"""Decides whether only insiders sent a turn's events. No I/O.
+
+An *insider* is a seat of the company, a schedule or an operator. Any other sender, such as a
+stranger who comments on a public issue, is an *outsider*. Tools that are marked `insiders` are
+offered only in a turn that no outsider has woken.
+"""
 
 from __future__ import annotations
 
@@ -18,21 +23,22 @@ from crewlet.turns.contract.turn import TurnEvent
 from crewlet.turns.messages.outsiders import is_marked
 
 _INTERNAL: Final = frozenset({types.TASK_ASSIGNED, types.A2A_REQUEST})
-"""Sent by the operator, a schedule or a colleague. A webhook cannot choose an event's type."""
+"""The types of a task and of a colleague's question. A webhook cannot forge an event's type."""
 
 RUN_EVENTS: Final = frozenset({types.RUN_COMPLETED, types.RUN_FAILED, types.RUN_ANSWERED})
 
 FOLLOW_UPS: Final = RUN_EVENTS | {types.A2A_MESSAGE}
-"""Caused by an earlier turn of the same seat."""
+"""The types of events that an earlier turn of the same seat has caused."""
 
 
 def from_insiders(
     events: Sequence[TurnEvent], company: CompanyLike, *, origin_was: bool = False
 ) -> bool:
-    """Whether insiders sent all events.
+    """Whether insiders sent all events, and none is marked as sent for an outsider.
 
-    The answer to the seat's own question, or the end of its own run, counts as the turn that caused
-    it (`origin_was`). Otherwise an outsider could gain the tools by having the seat ask anything.
+    A colleague's answer to the seat's own question, or an event of its own long run, is trusted
+    only as much as the earlier turn that caused it. `origin_was` says whether insiders woke that
+    turn. Otherwise an outsider could gain the tools by having the seat ask a colleague anything.
     """
     return not any(map(is_marked, events)) and all(
         origin_was if event.type in FOLLOW_UPS else _is_insider(event, company) for event in events
@@ -43,7 +49,8 @@ def _is_insider(event: TurnEvent, company: CompanyLike) -> bool:
     if event.type != types.EXTERNAL_NOTIFICATION:
         return event.type in _INTERNAL
     if is_native(event.source):
-        # Only seats and operators can write there, but an outsider could have a seat wake itself.
+        # Only seats and operators can write to the node's own tracker and pages. But a seat may
+        # have written there in an outsider's turn, and so have woken itself.
         return not event.metadata.get(FROM_OUTSIDER)
     # The sender of a custom webhook is a field of its payload, not an account that was verified.
     if event.sender in ("", UNKNOWN_SENDER) or event.source.startswith(PREFIX):
@@ -60,7 +67,11 @@ def _is_insider(event: TurnEvent, company: CompanyLike) -> bool:
 
 
 def _only_insiders_push(handle: str, company: CompanyLike) -> bool:
-    """Otherwise an outsider could gain the tools by having the seat push code that fails CI."""
+    """Whether the seat can push only in turns that insiders woke.
+
+    Only then does a failed CI run of its code count as an insider's event. Otherwise an outsider
+    could gain the tools by having the seat push code that fails CI.
+    """
     if not isinstance(company, Company) or (seat := company.seat(handle)) is None:
         return False
     handler = company.handler_of(seat)

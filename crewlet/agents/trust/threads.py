@@ -15,9 +15,12 @@ from crewlet.turns.contract.turn import Turn
 
 
 class Post(Struct, frozen=True):
-    """A chat's post has an `id`, and so has a comment on the turn's own item.
+    """One earlier message of a chat, or one comment on an item.
 
-    `is_own` says that the seat wrote it. `typed` is such a comment without what the node adds."""
+    `id` is set for a chat's post and for a comment on the turn's own item. `is_own` says that the
+    seat itself wrote it. For a comment on the turn's own item, `typed` is its text as the author
+    typed it, without what the node adds to `text`.
+    """
 
     by: str
     at: datetime | None
@@ -28,12 +31,13 @@ class Post(Struct, frozen=True):
 
 
 class Thread(Struct, frozen=True):
-    """What a conversation had before a turn's events. The oldest post is first.
+    """What a conversation contained before a turn's events. The oldest post is first.
 
-    In a chat, `last` is the id of the post up to which the seat then knows the thread.
-
-    An item's texts are called `title` and `description`. Those in `unedited` are known to be as
-    they were filed. `rewritten` has the time of a person's latest edit of each."""
+    - `title`, `description`: those of the item or issue that the conversation is about.
+    - `last`: in a chat, the id of the newest post that the seat knows once it has read this.
+    - `unedited`: which of "title" and "description" are known to be unchanged since the filing.
+    - `rewritten`: for each of those two names, the time at which a person last edited that text.
+    """
 
     description: str = ""
     posts: Sequence[Post] = ()
@@ -44,7 +48,7 @@ class Thread(Struct, frozen=True):
 
 
 class ThreadUnreadable(Exception):
-    """The text says why."""
+    """The earlier messages could not be read. The exception's text says why."""
 
 
 ReadThread: TypeAlias = Callable[[Turn], Awaitable[Thread | None]]

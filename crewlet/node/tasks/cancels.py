@@ -28,7 +28,10 @@ KEPT: Final = timedelta(hours=1)
 """The least time for which a cancel is kept. A message may still be on its way to the inbox."""
 
 SAME_TASK: Final = timedelta(days=6)
-"""Times less than this apart are of one task, because an id is free only after seven days."""
+"""A message that is sent this long after a cancel is a new task with the same id.
+
+An id is free again only seven days after its task has ended.
+"""
 
 
 class Cancel(Struct, frozen=True):
@@ -39,7 +42,7 @@ class Cancel(Struct, frozen=True):
     at: datetime
 
     def is_outdated(self, at: datetime) -> bool:
-        """Whether a task with its id, sent at this time, would be a new one."""
+        """Whether a task that has this id and was sent at `at` is newer than the cancelled one."""
         return self.at + SAME_TASK < at
 
     @property
@@ -67,7 +70,7 @@ class SeatCancels:
         self.rows: dict[str, Cancel] = {}
         self.unreadable: set[str] = set()
         self.unfinished: set[str] = set()
-        """The cancels whose tasks may still lack their result, or have something open."""
+        """The event ids of cancelled tasks that may still lack their result, or have a run open."""
         self.changed = asyncio.Event()
         self.is_current = False
         self._store = store
@@ -87,14 +90,20 @@ class SeatCancels:
             self.is_current = True
 
     async def read_again(self, tasks: set[str]) -> None:
-        """Raise UnreadableRow while the cancel of one of these tasks cannot be read."""
+        """Retry the rows that `load` could not decode, for these tasks.
+
+        Raises UnreadableRow if one still cannot be decoded.
+        """
         for task in self.unreadable & tasks:
             if cancel := await ROWS.get(self._store, f"{self.handle}.{task}"):
                 self.remember(task, cancel)
             self.unreadable.discard(task)
 
     async def store(self, task: str, cancel: Cancel) -> None:
-        """Write the row, which counts here from `remember` on. Raises Fenced too."""
+        """Write the cancel to the store. Also raises Fenced.
+
+        The copy in `rows` is unchanged until the caller calls `remember`.
+        """
         key = f"{self.handle}.{task}"
         try:
             with suppress(Conflict):

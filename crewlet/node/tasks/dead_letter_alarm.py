@@ -41,7 +41,9 @@ POLL_S: Final = 60.0
 """How often it looks without being woken, in case a broadcast was lost or a pass has failed."""
 
 REPLAYS_S: Final = 300.0
-"""How often it looks for replays that were cut, which takes one read for each dead letter."""
+"""How often it looks for replays that a crash interrupted. That reads a row for each dead
+letter.
+"""
 
 SETTLE_S: Final = 1.0
 """The wait after a broadcast, which arrives before its dead letter can be read."""
@@ -176,7 +178,10 @@ class DeadLetterAlarm:
 
 
 def _is_outsiders(letter: DeadLetter, company: Company) -> bool:
-    """Whether an outsider sent the message. The notice has its error, which may quote it."""
+    """Whether an outsider sent the dead message.
+
+    The notice is then marked as an outsider's too, because it has the error, which may quote them.
+    """
     dead = event_of(letter)
     if dead is None or not topics.handle_of(letter.mailbox.topic):
         return False

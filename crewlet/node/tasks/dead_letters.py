@@ -198,7 +198,10 @@ async def _fate_of_copy(
 
 
 async def find(broker: CompanyBroker, id: str) -> DeadLetter | None:
-    """By its own id, or by that of its event, which errors, recorded events and logs show."""
+    """Return the dead letter with this id, or None.
+
+    `id` may also be the id of its event, because errors, recorded events and logs show that one.
+    """
     if (found := await broker.dead_letter(id)) is not None or id.isdigit() or not id:
         return found
     newest = next((head for head in await letter_heads(broker) if head.event.id == id), None)

@@ -25,7 +25,10 @@ from crewlet.errors import NodeRefused
 from crewlet.node.core import NodeCore
 
 MAX_READERS: Final = 256
-"""Half of the connections of the node's socket, so that readers cannot lock out a cancel."""
+"""The most readers of a node.
+
+It is half the connections of the node's socket, so that readers cannot lock out a cancel.
+"""
 
 ASK_EVERY_S: Final = 0.05
 """How long a question waits for new text. A reader that comes meanwhile is in the next one."""
@@ -33,17 +36,26 @@ ASK_EVERY_S: Final = 0.05
 ASK_S: Final = 1.0
 
 PAUSE_A_READER_S: Final = 0.0006
-"""After a reply with text, the next question waits this long for each reader of the node. A
-question costs in proportion to its readers, so many readers get larger pieces instead of more."""
+"""After a reply with text, the next question waits this long for each reader of the node.
+
+The cost of a question grows with its readers. So with many readers, the node asks less often and
+gets larger pieces.
+"""
 
 MAX_WAITING: Final = AT_A_TIME // 2
-"""Further questions are answered at once, so that none is queued behind those that wait."""
+"""How many questions may wait on the owner for new text.
+
+Further ones are answered at once, so that no question is queued behind those that wait.
+"""
 
 OWNER_EVERY_S: Final = 0.5
-"""How often the readers of a seat that no other node has look for a new owner."""
+"""How often the node checks whether a seat that is here, or nowhere, has moved to another node."""
 
 MAX_REPLY_CHARS: Final = 900_000
-"""With one more piece, and six bytes for each character, a reply still fits a broker's message."""
+"""A reply takes no further piece once it has this many characters.
+
+With the last piece, and at six bytes for each character, it still fits a message of the broker.
+"""
 
 
 class TooManyReaders(NodeRefused):
@@ -58,7 +70,7 @@ class _Question(Struct, frozen=True):
 
 
 class _Reader:
-    """`fetched` is its next piece, if another node has sent one."""
+    """One reader of a draft. `fetched` is its next piece, if the seat's owner has sent one."""
 
     def __init__(self, id: str, cursor: str) -> None:
         self.id = id
@@ -179,7 +191,11 @@ class DraftReaders:
                     reader.woken.set()
 
     async def _ask_and_pause(self, owner: str, handle: str, readers: list[_Reader]) -> None:
-        """An owner that is gone, or has MAX_WAITING, is asked only every ASK_EVERY_S."""
+        """Ask the owner for new text, and wait until the next question is due.
+
+        If the reply had no text, or none came, that is ASK_EVERY_S after this question began.
+        Otherwise an owner that is gone or replies at once would be asked in a busy loop.
+        """
         clock = self._core.clock
         next_at = clock.monotonic() + ASK_EVERY_S
         with suppress(NoReply):  # the next round asks again

@@ -31,7 +31,7 @@ from crewlet.turns.runs.state_machine import IllegalInput, Run, Used
 WITHDRAWN: Final = "withdrawn"
 
 HOST: Final = "the host"
-"""Who has ended a task, if the caller has no name."""
+"""The name under which a task is ended if the caller has no name."""
 
 SEAT_REMOVED: Final = Result(STOPPED, reason="its seat was removed from the company")
 
@@ -42,7 +42,10 @@ def messages_of(task: str, inquiries: Sequence[Inquiry]) -> set[str]:
 
 
 def open_runs(host: TaskHost, handle: str, messages: Collection[str]) -> list[Run]:
-    """The runs that keep the turn of one of these messages waiting. A merge has no such turn."""
+    """Return the open runs that keep the turn of one of these messages waiting.
+
+    Requests for a merge and those of the loop guard are left out, because no turn waits for them.
+    """
     return [
         run
         for run in host.runs.of(handle)
@@ -85,7 +88,11 @@ class TaskEnder:
     async def record_beside(
         self, handle: str, task: str, id: str, result: Result, fence: Fence | None
     ) -> None:
-        """Like `record`, for a task whose own row belongs to its suspended turn, or to a run."""
+        """Like `record`, for a task whose own row in the ledger is taken and has no result.
+
+        That row was written by its suspended turn or by a run, and never changes. So the result
+        goes into a second row.
+        """
         await self._write(handle, resumed_key(task), result, fence)
         await self._announce(handle, task, id, result)
 

@@ -27,10 +27,13 @@ async def _nothing_known(handle: str) -> Mapping[str, str]:
 
 
 class TaskHost(Struct, frozen=True, kw_only=True):
-    """`owner_of` returns the node of a seat, or None if it has none.
+    """The parts of a node that the code for tasks needs.
 
-    `waits` says what the oldest messages of a seat on this node wait for, by their ids.
-    `scheduler_node` returns the node that has the scheduler's lease, or ''."""
+    - `owner_of`: returns the node that runs a seat, or None if it has none.
+    - `waits`: returns what the oldest messages of a seat on this node wait for, by their ids.
+    - `open_ids`: returns the features' readers of the ids that their open work needs.
+    - `scheduler_node`: returns the node that has the scheduler's lease, or ''.
+    """
 
     node_id: str
     company: Callable[[], Company]

@@ -41,16 +41,21 @@ class TaskIds:
         if worked is not None:  # only a sweep can tell whether a colleague may still reply
             inquiries = InquiryStore(self._store)
             return not (row.cancelled and await inquiries.of(row.handle, [event_id]))
-        # Rare: its message has moved, or a sweep was cut after it erased the result.
+        # Rare: the task has no result. Either its message has moved in the inbox, or a sweep was
+        # interrupted after it had erased the result. Only a search of all open work can tell.
         is_open = event_id in (await open_work(self._broker)).ids
         return not is_open and await self._ledger.with_result(row.handle, event_id) is None
 
     async def _may_wait(self, row: TaskRow) -> bool:
+        """Whether the inbox still has a message that is as old as the task's."""
         oldest = await self._broker.peek(topics.inbox_of(row.handle), 1)
         return any(message.position <= row.position for message in oldest)
 
     async def take(self, event_id: str, now: datetime) -> TaskRow | None:
-        """Return the row of the task that has this id. That of a forgotten one is erased."""
+        """Return the row of the task that has this id, or None if the id is free.
+
+        If the id's earlier task is forgotten, this erases that task's rows and returns None.
+        """
         if (row := await ROWS.read(self._store, event_id)) is None:
             return None
         if not await self.is_forgotten(event_id, row.value, now):

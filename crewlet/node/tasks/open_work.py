@@ -34,9 +34,10 @@ OpenIds: TypeAlias = Callable[[], Awaitable[Iterable[str]]]
 
 
 class OpenWork(Struct, frozen=True):
-    """`ids` are those of messages, of suspended turns and of channels.
+    """The work that has not ended. `ids` are those of messages, of suspended turns and of channels.
 
-    `waiting_since` has the time of each seat's oldest message."""
+    `waiting_since` has, for each seat, the time of the oldest message in its inbox.
+    """
 
     ids: set[str] = field(default_factory=set)
     waiting_since: dict[str, datetime] = field(default_factory=dict)
@@ -45,8 +46,9 @@ class OpenWork(Struct, frozen=True):
 async def open_work(broker: CompanyBroker, further: Sequence[OpenIds] = ()) -> OpenWork:
     """Collect the open ids. Raises StoreUnavailable or a BrokerError.
 
-    Work moves between an inbox and the other places, and is stored in the new place before it
-    leaves the old one. So these are read before and after the inboxes.
+    Work may move during the search, between an inbox and a timer, a run or a dead letter. It is
+    stored in the new place before it leaves the old one. So those other places are read both before
+    and after the inboxes, and no work is missed.
     """
     found = OpenWork(await _outside_inboxes(broker, further))
     async for handle, message, event in inbox_messages(broker):
@@ -100,7 +102,10 @@ async def inbox_messages(broker: CompanyBroker) -> AsyncGenerator[tuple[str, Wai
 async def messages_in(
     broker: CompanyBroker, mailbox: Mailbox, after: int = 0, first_page: int = PAGE
 ) -> AsyncGenerator[tuple[Waiting, Event]]:
-    """The oldest first. A broker without `peek_after` shows only what one `peek` has."""
+    """Yield a mailbox's messages after this position, oldest first.
+
+    With a broker that has no `peek_after`, it yields only what one `peek` returns.
+    """
     most = first_page
     while page := await _page(broker, mailbox, after, most):
         for message in page:

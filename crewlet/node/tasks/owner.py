@@ -76,6 +76,7 @@ class TaskOwner:
         return seat if lease and lease.may_settle(self._host.clock.monotonic()) else None
 
     def _seat_under(self, handle: str, lease: SeatLease) -> SeatCancels:
+        """Return the seat's cancels for this lease. A new lease starts with an unloaded copy."""
         seat = self._seats.get(handle)
         if seat is None or seat.fence != lease.fence:
             seat = SeatCancels(self._host.store, handle, lease)
@@ -127,11 +128,15 @@ class TaskOwner:
         return "cancelled"
 
     async def expire(self, seat: SeatCancels, task: str, id: str, at: datetime) -> bool:
-        """End the task if it has not begun by `at`. False if that cannot be told yet."""
-        is_open = self._host.clock.now() < at or bool(self._turns_of(seat.handle, {task}))
+        """End the task if it has not begun by `at`.
+
+        Returns False if the caller must ask again: `at` has not come on this node's clock, or a
+        turn is being prepared for the task.
+        """
+        may_still_begin = self._host.clock.now() < at or bool(self._turns_of(seat.handle, {task}))
         if await has_begun(self._host, seat.handle, task):
             return True
-        if is_open:
+        if may_still_begin:
             return False
         row = await self._rows.get(task)
         if row is None or not row.dead_letter:
@@ -168,7 +173,8 @@ class TaskOwner:
         for work in turns:
             if not _serves_others(seat, event_id, _triggers(work)):
                 work.stop(StopRequest(cancel.by or HOST, cancel.result.reason), self._host.turns)
-        # A stopped turn may take long to end, and `auto` must not merge for it meanwhile.
+        # Note the cancel now. A stopped turn may take long to end, and its branch must not be
+        # merged automatically meanwhile.
         await note_cancelled(self._host.store, seat.handle, messages, cancel.at)
         if not turns:
             await self._ender.record(seat.handle, event_id, cancel.id, cancel.result, seat.fence)
@@ -176,7 +182,7 @@ class TaskOwner:
             seat.unfinished.discard(event_id)
 
     async def _is_forgotten(self, event_id: str, cancel: Cancel) -> bool:
-        """Whether the cancelled task has lost its row, to a sweep or to a new task."""
+        """Whether the cancelled task's row is gone: a sweep erased it, or a new task has its id."""
         if not cancel.is_outdated(self._host.clock.now()):
             return False
         row = await self._rows.get(event_id)
@@ -220,7 +226,9 @@ class TaskOwner:
                 continue
             if open_runs(self._host, seat.handle, {event_id}):  # its end is not yet in the inbox
                 continue
-            # A colleague may reply late, and a later owner may have ended the task's run.
+            # If the task has asked a colleague or had a run, a message for it may still come: the
+            # colleague may reply late, and a later owner may have ended the run. Such a cancel
+            # stays as long as the task's row.
             has_asked = bool(await self._inquiries.of(seat.handle, [event_id]))
             has_waited = has_asked or await self._host.ledger.has(
                 seat.handle, resumed_key(event_id)
@@ -260,7 +268,10 @@ class TaskOwner:
                 )
 
     def _seat_of(self, work: PendingTurn) -> SeatCancels | None:
-        """None if no message can be of a task with an id."""
+        """Return the cancels of the turn's seat, or None if no cancel can concern the turn.
+
+        That is so without a seat lease, and if no message can belong to a task with an id.
+        """
         lease = work.partition.right
         if not isinstance(lease, SeatLease) or not any(map(_may_be_of_task, work.messages)):
             return None
@@ -332,7 +343,10 @@ class TaskOwner:
         )
 
     async def _resumed_ids(self, work: PendingTurn) -> tuple[str, ...]:
-        """The own ids of the tasks that the turn continues, as far as the store tells."""
+        """Return the ids that senders gave to the tasks which the turn continues.
+
+        If the store fails, the result is incomplete.
+        """
         task_ids: list[str] = []
         with suppress(StoreUnavailable):
             for message in (one for one in work.messages if not is_named(one.id)):
@@ -354,6 +368,7 @@ class TaskOwner:
 
 
 def _serves_others(seat: SeatCancels, event_id: str, triggers: Iterable[str]) -> bool:
+    """Whether the triggers include another task than this one that is not cancelled."""
     return any(other != event_id and other not in seat.rows for other in tasks_among(triggers))
 
 
@@ -366,6 +381,7 @@ def _triggers(work: PendingTurn) -> tuple[str, ...]:
 
 
 def _progress(turns: list[PendingTurn], runs: list[Run], inquiries: list[Inquiry]) -> str:
+    """Return the text that a running task's status shows: what it does, or whom it waits for."""
     if turns:
         running = turns[0].running
         return "" if running is None else running.latest_progress

@@ -29,10 +29,11 @@ FINAL: Final = ("ack", "stopped", "abandon", "dead_letter", "timeout")
 
 
 class Progress(Struct, frozen=True, kw_only=True):
-    """`outcome` is that of a turn, `dead_letter` or `timeout`. The last row is `final`.
+    """One update for a task's caller. The last one is `final`.
 
-    For `running`, a program works in the run that `reason` names, until `deadline` at the latest.
-    For `suspend` and `timeout`, `awaits` names the colleagues whose replies the seat has not heard.
+    `outcome` is that of a turn, or `running`, `dead_letter` or `timeout`. For `running`, a program
+    works in the run that `reason` names, until `deadline` at the latest. For `suspend` and
+    `timeout`, `awaits` names the colleagues whose replies the seat has not heard.
     """
 
     outcome: str
@@ -63,7 +64,7 @@ class TaskTracker:
         self._suspended: set[str] = set()
 
     def resumes_as(self, turn_id: str) -> None:
-        """A suspended turn resumes under its id, with another trigger."""
+        """Follow this suspended turn. It resumes under the same id, but for another message."""
         self._suspended.add(turn_id)
 
     def progress(self, event: Event) -> Progress | None:
@@ -99,7 +100,10 @@ class TaskTracker:
         return row
 
     def in_inquiry(self, inquiry: InquiryState, turn: Progress) -> Progress:
-        """The row that takes the place of a turn's own."""
+        """Return the update for a task whose seat has asked colleagues.
+
+        The outcome and the answer come from the inquiry, and not from the single `turn`.
+        """
         self.messages.update(inquiry.due)
         self._due = set(inquiry.due)
         self.awaits = inquiry.awaits
@@ -117,6 +121,9 @@ class TaskTracker:
         )
 
     def timeout(self) -> Progress:
+        """Return the last update for a caller whose time is up. It names the colleagues who are
+        late.
+        """
         if self._due <= self._arrived:  # a reply stays due while its turn waits or is retried
             return Progress(outcome="timeout", final=True)
         awaits = self.awaits or UNSET

@@ -40,7 +40,11 @@ async def retry(host: TaskHost, task: str, row: TaskRow | None, status: TaskStat
 
 
 async def _letter_of(host: TaskHost, task: str, row: TaskRow) -> DeadLetter | None:
-    """The row's number spares a search, unless it is missing or outdated."""
+    """Return the dead letter of the task, or None.
+
+    The task's row has the letter's id. Only if that is missing or outdated are all letters
+    searched.
+    """
     known = await host.broker.dead_letter(row.letter) if row.letter else None
     if known is not None and await _is_of(host, known, task, row.handle):
         return known

@@ -124,8 +124,9 @@ async def _publish_once(core: NodeCore, handle: str, task: Event, within_s: floa
         return await _delay(core, rows, handle, task)
     sent = await _publish(core, handle, task, within_s)
     await _until_answered(lambda: core.timers.add_expiry(handle, task))
-    # The row comes second: without a task it would turn every repeat away, while a second copy of
-    # a task is skipped.
+    # The row is written second. After a crash between the two writes, a row without its task would
+    # turn every repeated send away. A task without its row only leads to a second copy, which the
+    # seat skips.
     row = TaskRow(handle, sent.receipt.position, id=task_id_of(task))
     await _until_answered(lambda: rows.add(task.id, row))
     return sent
@@ -146,7 +147,10 @@ async def _publish(core: NodeCore, handle: str, task: Event, within_s: float) ->
 
 
 async def _until_answered[T](call: Callable[[], Awaitable[T]]) -> T:
-    """Repeat a call of the store through an election. Raises NotLive if the node has stopped."""
+    """Repeat a call of the store until it answers, as during an election of the broker's leader.
+
+    Raises NotLive if the node has stopped.
+    """
     while True:
         try:
             return await call()

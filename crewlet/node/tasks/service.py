@@ -58,7 +58,7 @@ from crewlet.turns.ledger.store import Result
 from crewlet.turns.runs.store import RunStore
 
 LOOK_S: Final = 1.0
-"""How long `status` waits for the owner. Without it, a running task reads `waiting`."""
+"""How long `status` waits for the owner. Without its reply, a running task reads `waiting`."""
 
 VIEW_S: Final = 3.0
 ASK_S: Final = 6.0
@@ -152,7 +152,9 @@ class Tasks:
     async def drop(self, letter: DeadLetter) -> bool:
         """Delete a dead letter and end its tasks. False if it was gone. Raises one of OUTAGES.
 
-        The result comes second, because it would answer for a replay of the letter."""
+        The tasks get their result only after the letter is gone. If a replay of the letter came in
+        between, it would otherwise find that result, and not run.
+        """
         await self.owner.marks.mark(letter)  # or a kill after the drop would leave it `waiting`
         if not await self._host.broker.drop_dead_letter(letter.id):
             return False
@@ -202,7 +204,8 @@ class Tasks:
     async def reschedule(self, handle: str, id: str, delay_s: float) -> TaskStatus:
         """Make a delayed task due in `delay_s`. Raises as `status`.
 
-        The one write to its timer decides a race with the release. The task's row only follows it.
+        This may race with the scheduler, which releases the task into the inbox. The conditional
+        write to the timer decides which wins. The task's row is updated afterwards.
         """
         check_delay(delay_s)
         await self._check(handle, id)
@@ -261,7 +264,8 @@ class Tasks:
         row = await self._rows.get(event_id)
         if row is not None and await self._ids.is_forgotten(event_id, row, self._host.clock.now()):
             return Facts()
-        # The row is missing if the send was cut, and has the old time if a move was.
+        # Read the timer too. The task's row is missing if the send was interrupted, and has the old
+        # time if a reschedule was.
         may_have_timer = row is None or row.due_at is not None
         key = key_of("due", handle, event_id)
         if may_have_timer and (timer := await self._host.timers.get(key)):

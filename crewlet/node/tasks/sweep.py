@@ -46,7 +46,11 @@ from crewlet.turns.messages.cancelled import erase_cancelled
 from crewlet.turns.settling.reflect_outbox import UNSENT, erase_unsent
 
 EVERY: Final = timedelta(hours=6)
-"""The time between two sweeps. One must see each tombstone, which expires after a day."""
+"""The time between two sweeps.
+
+It is well below a day, because a sweep must see each tombstone of a deleted row before that
+expires.
+"""
 
 LOOK_S: Final = 60.0
 """The first sweep begins this late, so that the seats' own requests go first."""
@@ -63,16 +67,17 @@ log = structlog.get_logger(__name__)
 
 
 async def erase_covered_values(store: Store) -> None:
-    """Erase the deleted values that still lie below their tombstones. Raises StoreUnavailable.
+    """Erase the deleted values that the broker still has behind their tombstones.
 
     In these buckets a tombstone expires and a value does not, so such a value would come back.
+    Raises StoreUnavailable.
     """
     for bucket in (TIMERS, CANCELS, UNSENT):
         await erase_covered(store, bucket)
 
 
 class Sweeps:
-    """Any node may sweep: each role sees all open work, and two sweeps at once are safe."""
+    """Runs a node's sweeps. Any node may: each sees all open work, and two at once are safe."""
 
     def __init__(self, host: TaskHost) -> None:
         self._host = host
@@ -92,7 +97,10 @@ class Sweeps:
         self._has_looked = True
 
     async def at_stop(self) -> None:
-        """Sweep if that is overdue. A node within a short script never lives until `LOOK_S`."""
+        """Sweep while the node stops, if a sweep is overdue.
+
+        A node that runs within a short script never lives for `LOOK_S`, and would never sweep.
+        """
         try:
             if not self._has_looked:
                 await _sweep_if_overdue(self._host)
@@ -141,7 +149,9 @@ async def _delete_returned_timers(host: TaskHost) -> None:
 
 
 class _EndedWork:
-    """The rows of the ledger, of inquiries, of tasks and of their steps."""
+    """Erases the old rows of the ledger, of inquiries, of tasks and of their steps, in
+    one sweep.
+    """
 
     def __init__(self, host: TaskHost, work: OpenWork, now: datetime) -> None:
         self._store = host.store
@@ -150,9 +160,9 @@ class _EndedWork:
         self._now = now
         self._steps = EndedSteps(host.store, TaskRows(host.store, host.clock), work.ids, now)
         self._late: list[tuple[str, str]] = []
-        """The seats and ids of the tasks whose rows have gone long after their first send."""
+        """The seats and event ids of tasks whose rows were erased long after their first send."""
         self._tasks: set[str] = set()
-        """The tasks that have lost a row of the ledger, and may still have their own."""
+        """The tasks of which a ledger row was erased. Their own rows may still be there."""
 
     async def erase(self, links: Sequence[Row[list[str]]]) -> None:
         store = self._store
@@ -167,7 +177,11 @@ class _EndedWork:
             await self._steps.erase_of(handle, task)
 
     async def _erase_rows_of(self, tasks: Collection[str]) -> None:
-        """A row that was written late, or was once needed, lies behind younger ones."""
+        """Erase the old rows of these tasks, which are read one by one.
+
+        The ordered scan can miss them: a row that was written late, or was still needed at an
+        earlier sweep, lies behind younger rows.
+        """
         for task in tasks:
             entry = await task_rows.ROWS.read(self._store, task)
             if entry is None or (at := entry.value.at) is None or self._now < at + KEPT:

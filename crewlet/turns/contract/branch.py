@@ -18,7 +18,9 @@ NAME_CHARS: Final = 120
 
 
 class FileChange(Struct, frozen=True):
-    """The counts are lines. They are None for a binary file."""
+    """A changed file, with its numbers of added and removed lines. They are None if it is
+    binary.
+    """
 
     path: str
     added: int | None
@@ -37,12 +39,16 @@ class MergeRecord(Struct, frozen=True):
 
 
 class Branch(Struct, frozen=True, kw_only=True):
-    """`head` and `base` are commits of the repository, or empty. `files` is what `head` changes.
+    """The state of a turn's branch, in the repository and in the checkout.
 
-    `unpushed` describes the work that only the checkout has. `others` are further branches that
-    were pushed from the checkout. `from_elsewhere`: another has pushed `head`. `refusal` says
-    why the last push has failed. `starts` are the commits of the base that the checkout was given.
-    `left` has the first names of the files that are changed and not committed.
+    - `head`, `base`: the commits of the branch and of its base in the repository, or empty.
+    - `files`: what `head` changes.
+    - `from_elsewhere`: `head` was not pushed from this checkout.
+    - `others`: further branches that were pushed from the checkout.
+    - `unpushed`: describes the work that only the checkout has.
+    - `left`: the first few paths that are changed and not committed.
+    - `refusal`: why the last push has failed.
+    - `starts`: the commits of the base that the checkout was given.
     """
 
     name: str
@@ -68,7 +74,10 @@ class Branch(Struct, frozen=True, kw_only=True):
         return is_new and bool(self.files or before)
 
     def line(self, before: str = "") -> str:
-        """`before` is the head at the turn's start, so that no turn gets credit for older work."""
+        """Return the line for people, such as "pushed 1a2b3c4 to dev/ENG-7: app.py +3 -1".
+
+        `before` is the head at the turn's start, so that no turn gets credit for older work.
+        """
         parts = [f"not pushed: {self.unpushed_and_why}"] if self.unpushed else []
         if self.others:
             parts.append(f"pushed to {listed([shown(name) for name in self.others])}")
@@ -82,7 +91,7 @@ class Branch(Struct, frozen=True, kw_only=True):
 
 
 def with_subject(line: str) -> str:
-    """For a reader who may not know that the seat has a checkout."""
+    """Expand the line "no change", for a reader who may not know that the seat has a checkout."""
     return f"{NO_CHANGE} in the repository" if line == NO_CHANGE else line
 
 
@@ -92,7 +101,10 @@ def listed(things: Sequence[object], limit: int = NAMED_FILES) -> str:
 
 
 def shown(name: str) -> str:
-    """An agent chose the name, so it may have line ends, escape codes or a secret."""
+    """Make the name of a file or branch safe to show: masked, short and on one line.
+
+    An agent chose the name, so it may have line ends, escape codes or a secret.
+    """
     name = redacted_for_storage(name)
     if len(name) > NAME_CHARS:
         name = f"...{name[-NAME_CHARS:]}"

@@ -321,7 +321,11 @@ class Phase:
         )
 
     def _listed_rounds(self) -> tuple[Round, ...]:
-        """`spend` and `usage` add up the listed rounds, so those that do not fit are summed."""
+        """Return at most MAX_LISTED rounds for an event.
+
+        The commands `spend` and `usage` add up the listed rounds. So the rounds that do not fit are
+        not dropped, but summed into one entry for each model.
+        """
         if len(self.rounds) <= MAX_LISTED:
             return tuple(self.rounds)
         single = max(0, MAX_LISTED - len(summed_by_model(self.rounds)))

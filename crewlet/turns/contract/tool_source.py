@@ -40,7 +40,10 @@ class Preparing(Protocol):
     """An optional part of `ToolSource`, for a writing call that first needs something set up."""
 
     async def prepare(self, turn: Turn, name: str) -> None:
-        """It may raise SeatBlocked. The call has not begun then, so a later attempt makes it."""
+        """Set up what the call needs, before the call is logged as begun.
+
+        It may raise SeatBlocked. The call has not begun then, so a later attempt makes it.
+        """
 
 
 @runtime_checkable

@@ -43,7 +43,10 @@ class DraftMask:
         self._initial = re.compile("|".join(sorted({re.escape(one[0]) for one in self._starts})))
 
     def _open_end(self, text: str) -> int:
-        """The start of the longest end that more text could turn into a secret or a character."""
+        """Return the index from which the text is held back, because it may be incomplete.
+
+        That is the longest end of the text that is the start of a secret, or half a character.
+        """
         cut = len(text)
         if "\ud800" <= text[-1:] <= "\udbff":  # JSON may split a character into two escapes
             cut -= 1
@@ -75,7 +78,10 @@ def _start_across(text: str, cut: int, secret: str) -> int:
 
 
 def _version_of_secrets() -> tuple[int, int]:
-    """It changes with a new secret. `known_secrets` is too slow to call for each piece."""
+    """Return a value that changes with each new secret.
+
+    It tells when to call `known_secrets` again, which is too slow to call for each piece.
+    """
     return registrations(), len(os.environ)
 
 

@@ -1,4 +1,4 @@
-"""The texts that running turns have written so far. They are in memory only.
+"""Keeps the drafts: the texts that running turns have written so far. They are in memory only.
 
 A write only appends to a list. The text is masked when it is read, so a turn without a reader does
 not pay for that, and a slow reader gets larger pieces.
@@ -30,7 +30,10 @@ Key: TypeAlias = tuple[str, str]
 
 
 class _Epoch:
-    """One text of a draft, as its readers see it. A cursor is its id and an offset."""
+    """The masked text of a draft since it was last replaced.
+
+    A reader's cursor is `ID.OFFSET`. If the id is that of an older epoch, the reader starts again.
+    """
 
     def __init__(self) -> None:
         self._id = new_span()
@@ -43,6 +46,7 @@ class _Epoch:
         self._length += self._text.write(self._mask.feed(written))
 
     def after(self, cursor: str) -> Piece | None:
+        """Return the next piece for a reader at this cursor, or None if there is nothing new."""
         found = _CURSOR.fullmatch(cursor)
         goes_on = found is not None and found[1] == self._id and int(found[2]) <= self._length
         start = int(found[2]) if found and goes_on else 0
@@ -55,9 +59,11 @@ class _Epoch:
 
 
 class Draft:
-    """Any thread may `write`. Only the node's event loop may `read`.
+    """The text that one turn has written so far.
 
-    `on_news` is called on that loop after the first write, and the first after each read."""
+    Any thread may `write`. Only the node's event loop may `read`. `on_news` is called on that loop
+    after the first write, and again after the first write that follows each read.
+    """
 
     def __init__(self, on_news: Callable[[], None]) -> None:
         self._on_news = on_news

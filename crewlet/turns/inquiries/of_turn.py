@@ -1,10 +1,11 @@
 """Records a turn's questions to colleagues, so that its caller waits for the final answer.
 
-An *inquiry* links the caller's message to those questions (see `rules`). This module finds the
-inquiries that one turn takes part in, and adds its questions and its end to them.
+An *inquiry* links the caller's message to those questions (`rules` has an example). This module
+finds the inquiries that one turn takes part in, and adds its questions and its end to them.
 
-A turn without a question reads no row. A reply is known by its type, and a caller whose turn runs
-again by a note in the conversation log, which that turn has read anyway.
+Most turns have no inquiry, and must not pay for a read of the store. So it is read only if the turn
+has asked a question, has a colleague's reply among its messages, or runs again for a caller that is
+noted in the conversation log.
 """
 
 from __future__ import annotations
@@ -39,8 +40,12 @@ from crewlet.turns.pending import PendingTurn
 from crewlet.turns.runs.events import ENDS, triggers_of
 
 NOTE: Final = "callers"
+"""The key of the note in the conversation log that lists the messages with an inquiry."""
 NOTED: Final = 100
-"""Earlier callers in the note. The rerun of an older one finds its inquiry only by asking again."""
+"""How many earlier callers the note keeps.
+
+If the turn of an older caller runs again, it finds its inquiry only when it repeats a question.
+"""
 
 
 class TurnInquiries:
@@ -59,19 +64,27 @@ class TurnInquiries:
         self._asking = asyncio.Lock()  # a program may ask several questions at once
 
     async def hears_last_reply(self) -> bool:
+        """Whether this turn handles the last open reply of one of its inquiries."""
         return any(hears_last_reply(one, self._handled()) for one in await self._find())
 
     async def callers(self) -> list[str]:
-        """The messages whose answer waits for the replies that this turn hears."""
+        """Return the ids of the messages whose senders wait for the result of this turn's
+        inquiries.
+        """
         return [id for one in await self._find() for id in one.callers]
 
     async def may_be_silent(self) -> bool:
+        """Whether all callers get an answer even if this turn gives none."""
         found = await self._find()
         return bool(found) and all(may_be_silent(one, self._handled()) for one in found)
 
     @asynccontextmanager
     async def awaiting(self, session: Session, colleague: str, channel: str) -> AsyncIterator[None]:
-        """Store a question before the block sends it, so that no reply can come first."""
+        """Add a question to the turn's inquiries. Send it inside the block.
+
+        It is stored first, so that its reply cannot arrive before it. If the block raises
+        AskRefused, it is removed again.
+        """
         question = Question(channel, colleague)
         await session.expect(channel)
         async with self._asking:
@@ -98,12 +111,14 @@ class TurnInquiries:
             asked=tuple(self._asked),
             branch=branch.name if branch else "",
         )
-        # A redelivery may bring further callers along, who share the turn's answer.
+        # A redelivered caller may arrive in one batch with newer messages. Those share this turn's
+        # answer, so they join its inquiry.
         if shared := [one for one in found if {*one.callers} & {*one.due} & {*self._triggers}]:
             await self._join(shared[0], self._new_callers(found))
         return tuple([await self._store.change(one, partial(after_turn, end=end)) for one in found])
 
     async def _add(self, session: Session, question: Question) -> None:
+        """Add the question to the turn's open inquiries. New callers join one, or start one."""
         found = await self._find()
         inquiries = [one for one in found if one.result is None]
         if callers := self._new_callers(found):
@@ -125,6 +140,7 @@ class TurnInquiries:
             await self._store.change(inquiry, lambda it: with_callers(it, callers, self._triggers))
 
     async def _find(self) -> list[Inquiry]:
+        """Read the inquiries that the turn's messages belong to."""
         noted = self._noted()
         ids = [id for id in self._handled() if self._asked or id in noted or self._may_be_reply(id)]
         return await self._store.of(self._seat, ids)
@@ -132,7 +148,8 @@ class TurnInquiries:
     def _may_be_reply(self, id: str) -> bool:
         """Whether the message may be a colleague's reply.
 
-        Of a message from before a suspension only the id is left, so its form decides.
+        If the message came before the turn was suspended, only its id is known. A reply's id is
+        derived from its channel, and is not one that a sender gave to a task.
         """
         event = next((one for one in self._events if one.id == id), None)
         if event is None:
@@ -146,6 +163,9 @@ class TurnInquiries:
         return tuple(dict.fromkeys((*self._triggers, *logged)))
 
     def _new_callers(self, found: Sequence[Inquiry]) -> list[str]:
+        """Return the turn's messages that are in no inquiry yet, except replies and ends
+        of runs.
+        """
         others = {one.id for one in self._events if one.type in (types.A2A_MESSAGE, *ENDS)}
         others = others.union(*(one.messages for one in found))
         return [id for id in self._handled() if id not in others]
@@ -156,6 +176,9 @@ class TurnInquiries:
         return msgspec.json.decode(note, type=list[str]) if note else []
 
     def _asked_on(self) -> str:
-        """The channel of the turn's message, if that is a colleague's question. It comes alone."""
+        """Return the channel id if the turn was woken by a colleague's question, else ''.
+
+        Such a question is always the only message of its turn.
+        """
         first = self._events[0]
         return first.value("channel_id", str, "") if first.type == types.A2A_REQUEST else ""

@@ -19,11 +19,16 @@ BITS: Final = 2**23
 """One MiB for all seats of a node. After a million keys, one free key in nine is read in vain."""
 
 LIST_AFTER: Final = 3
-"""Completions under one lease after which the seat's keys are listed. A listing costs as much as
-the reads of several turns, and many seats change their owner at once."""
+"""The number of finished turns under one seat lease after which the seat's keys are listed.
+
+The filter knows a seat only from that listing. It is put off because it costs as much as the reads
+of several turns, and many seats change their owner at once.
+"""
 
 
 class _Tenure(Struct):
+    """What is known about one seat during one lease, which `fence` identifies."""
+
     fence: Fence
     completions: int = 0
     listed: bool = False
@@ -32,8 +37,8 @@ class _Tenure(Struct):
 class LedgerKeys:
     """A Bloom filter of the keys that may have a row. No I/O.
 
-    Under its fence the owner is the only writer of a seat's completions. Once the filter has a
-    listing from that time, every other key is free.
+    While a node holds a seat's lease, only that node records the seat's finished turns. So once it
+    has listed the stored keys and adds each key that it writes, any other key has no row.
     """
 
     def __init__(self) -> None:
@@ -66,7 +71,7 @@ class LedgerKeys:
         return tenure.completions == LIST_AFTER
 
     def listed(self, seat: str, fence: Fence, keys: Iterable[str]) -> None:
-        """Take a listing that has all rows of the owners before `fence`."""
+        """Add all stored keys of the seat, which were listed under the lease `fence`."""
         self.add(keys)
         if (tenure := self._tenures[seat]).fence == fence:
             tenure.listed = True

@@ -28,7 +28,7 @@ from crewlet.events.ids import is_named, work_key
 from crewlet.turns.ledger.keys import LedgerKeys
 
 MOST_LISTED: Final = 10_000
-"""The owner of a seat with more rows reads each one that it needs."""
+"""The most keys of a seat that are listed for `LedgerKeys`. With more, each row is read."""
 
 REREAD_S: Final = 3.0
 """How long an owner repeats a failed read before it runs the turn: a server may restart."""
@@ -55,9 +55,12 @@ TAKEN: Final = Result("ack", reason="taken as the answer to a question")
 
 
 class Worked(Struct, frozen=True, omit_defaults=True):
-    """Which turn handled a trigger, and when. `event_id` may be a `message_key` or `resumed_key`.
+    """A row of the ledger: which turn handled an event, and when.
 
-    The row of a named task has the turn's `result`, or in `result_in` the id of the row with it."""
+    `event_id` may also be a `message_key` or a `resumed_key`. The row of a *named* task, one whose
+    sender gave it an id, has the turn's `result`. If several tasks share a result, one row has it,
+    and the others have that row's `event_id` in `result_in`.
+    """
 
     turn_id: str
     event_id: str
@@ -73,7 +76,9 @@ WORKED: Final = StoreTable(
 
 
 class Ledger:
-    """Rows keyed by seat and event id, which a sweep erases. The first writer wins."""
+    """The rows, keyed by seat and event id. The first writer of a row wins; a sweep erases it
+    later.
+    """
 
     def __init__(self, store: Store) -> None:
         self._store = store
@@ -81,7 +86,9 @@ class Ledger:
         self._listeners: list[Callable[[Worked], None]] = []
 
     def on_result(self, listener: Callable[[Worked], None]) -> None:
-        """Call the listener with each row with a result that this node writes under a fence."""
+        """Call the listener whenever this node, as a seat's owner, writes a row that has
+        a result.
+        """
         self._listeners.append(listener)
 
     def expect(self, seat: str, event_ids: Sequence[str]) -> None:
@@ -122,7 +129,10 @@ class Ledger:
         return await self._row(seat, event_id) is not None
 
     async def with_result(self, seat: str, event_id: str) -> Worked | None:
-        """The row with a named task's result, else its own row. Raises StoreUnavailable."""
+        """Return the row that has a named task's result, or else the task's own row, if any.
+
+        Raises StoreUnavailable.
+        """
         row = await self._row(seat, event_id)
         if row is None or not (row.result or row.result_in):
             row = await self._row(seat, resumed_key(event_id)) or row
@@ -154,8 +164,10 @@ class Ledger:
 
         With a fence, the rows are written atomically and only while this node owns the seat; Fenced
         means that nothing was or will be written. After StoreUnavailable a row may be missing, and
-        the caller must not ack. The `result` is kept only for named tasks. Those in `instead` get
-        another, or none yet.
+        the caller must not ack.
+
+        The `result` is kept only for named tasks. `instead` overrides it for single tasks: with
+        another result, or with None for a task that still waits for its own.
         """
         rows = [Worked(turn_id, event_id, node, at) for event_id in event_ids]
         if result is not None:
@@ -210,7 +222,10 @@ class Ledger:
         await WORKED.delete(self._store, ledger_key(seat, event_id))
 
     async def erase_before(self, seat: str, task: str, before: datetime) -> None:
-        """Erase a task's rows, but none of a later task with its id. The result goes last."""
+        """Erase the rows of a task that were written up to `before`.
+
+        Newer rows belong to a later task with the same id. The row with the result is erased last.
+        """
         for id in (begun_key(task), task, resumed_key(task)):
             row = await WORKED.read(self._store, ledger_key(seat, id))
             if row is not None and row.value.completed_at <= before:
@@ -218,7 +233,10 @@ class Ledger:
 
 
 def _add_result(rows: list[Worked], result: Result, instead: Mapping[str, Result | None]) -> None:
-    """An answer can have 1 MiB, so only one row of a turn holds it."""
+    """Put the result into the rows of named tasks, in place.
+
+    An answer can have 1 MiB, so only the first row gets it, and the others point to that row.
+    """
     holders: dict[Result, str] = {}
     for at, row in enumerate(rows):
         task = row.event_id.removeprefix(_RESUMED)
@@ -232,7 +250,10 @@ def _add_result(rows: list[Worked], result: Result, instead: Mapping[str, Result
 
 
 def resumed_key(event_id: str) -> str:
-    """The ledger id for the end of a named task whose own row an earlier turn has written."""
+    """Return the ledger id for the result of a named task that a later turn has finished.
+
+    The task's own row was written when its first turn ended, and a row never changes.
+    """
     return _RESUMED + event_id
 
 
@@ -257,7 +278,10 @@ def ledger_key(seat: str, event_id: str) -> str:
 
 
 def ledger_digest(event_id: str) -> str:
-    """The `work_key` of a turn with only this event. Event ids are arbitrary text."""
+    """Hash an event id for a store key, because it may be any text.
+
+    The hash equals the `work_key` of a turn that has only this event.
+    """
     return work_key([event_id])
 
 

@@ -1,9 +1,11 @@
-"""Remembers which messages were of cancelled tasks, so that no later turn finishes their work.
+"""Remembers the messages of cancelled tasks, so that no later turn finishes their work.
 
-A task can be cancelled while its turn waits for a person or a retry. Its log then has open tool
-calls, which the conversation's next turn must not make. Nor may the node merge its branch by
-itself, or those of the colleagues that it has asked. So a note is kept for as long as a log or a
-branch has that work. An expired task counts as cancelled.
+A task can be cancelled while its turn waits for a person or a retry. Its conversation log then has
+open tool calls, which the conversation's next turn must not make. Nor may the node merge the task's
+branch by itself, or the branches of the colleagues that the task has asked for help.
+
+So the time of the cancel is stored for each message, for as long as a log or a branch has that
+work. An expired task counts as cancelled.
 """
 
 from __future__ import annotations
@@ -29,10 +31,17 @@ NOTES: Final = StoreTable(
 )
 
 KEPT: Final = timedelta(days=30)
-"""The least time. It covers the colleagues' work, which only their channels tie to the task."""
+"""The shortest time for which a note is kept.
+
+The sweep sees whether the task's own log or branch still needs the note. It cannot see that for a
+colleague's work, which only the question's channel links to the task.
+"""
 
 SAME_TASK: Final = timedelta(days=1)
-"""Allows for the nodes' clocks. A turn that began later has a new task with the same id."""
+"""A turn that began this long after the cancel serves a new task with the same id.
+
+The margin allows for differences between the nodes' clocks.
+"""
 
 
 async def note_cancelled(store: Store, handle: str, messages: Iterable[str], at: datetime) -> None:

@@ -164,5 +164,8 @@ def _in_utc(moment: datetime) -> str:
 
 
 def author_of(source: str, sender: str, metadata: Mapping[str, Any]) -> str:
-    """Return who wrote a message. The sender of the node's own is the seat that it acted for."""
+    """Return who wrote a message: its sender, or NODE if the node wrote it in the tracker or pages.
+
+    In that case `sender` is not the author, but the seat for which the node acted.
+    """
     return NODE if is_native(source) and metadata.get("author_role") == SYSTEM else sender

@@ -15,10 +15,13 @@ from crewlet.turns.contract.attempt_state import AttemptState
 from crewlet.turns.contract.turn import Turn, TurnEvent, state_of
 
 OUTSIDER: Final = "outsider"
-"""The field of a marked event, and the note of a conversation log that has had such an event."""
+"""The name of the metadata field that marks an event as an outsider's.
+
+It is also the key of the note in a conversation log that has had such an event.
+"""
 
 GUESTS_TOOLS: Final = ("workspace_", "work_")
-"""The tools for insiders that stay on an item with a stranger's words."""
+"""The prefixes of the insiders' tools that a turn keeps if its item has a stranger's words."""
 
 _MAY_BE_MARKED: Final = frozenset(
     {
@@ -35,6 +38,7 @@ _LABELS: Final = {types.TASK_ASSIGNED: "an outsider", types.A2A_REQUEST: "for an
 
 
 def is_marked(event: TurnEvent) -> bool:
+    """Whether the event is marked as an outsider's task, or as caused by one."""
     return event.type in _MAY_BE_MARKED and bool(event.metadata.get(OUTSIDER))
 
 
@@ -43,7 +47,9 @@ def serves_outsider(turn: Turn) -> bool:
 
 
 def is_outsiders(state: AttemptState) -> bool:
-    """Whether an outsider woke this attempt or, as only the log knows, an earlier one."""
+    """Whether an outsider woke this attempt, or an earlier one that the conversation log
+    knows of.
+    """
     return state.woken_from_outside or (state.session is not None and not state.session.insiders)
 
 

@@ -28,7 +28,10 @@ Recorder = Callable[[Note, bool, str, int], None]
 
 
 def is_told(note: Note) -> bool:
-    """Whether it is from `seat tell`. Such a note has a UUID, and a feature names its own."""
+    """Whether the note is from `crewlet seat tell`, and not from a feature.
+
+    Only that command gives its notes a UUID as their id.
+    """
     try:
         UUID(note.id)
     except ValueError:
@@ -37,7 +40,7 @@ def is_told(note: Note) -> bool:
 
 
 def fate_id(note: Note) -> str:
-    """The id of the event that will have the text of a note from `seat tell`."""
+    """Return the id of the event that records the fate and the text of a note from `seat tell`."""
     return derived_id(note.id, "steered")
 
 
@@ -86,7 +89,10 @@ class NoteQueue:
         self._save: Callable[[Sequence[Note]], None] | None = None
 
     def keep(self, earlier: Sequence[Note], save: Callable[[Sequence[Note]], None]) -> None:
-        """Take over saved notes, and save each change. From now on, saved notes do not expire."""
+        """Add the `earlier` notes of a previous attempt, and pass each later change to `save`.
+
+        From now on, unread notes do not expire with the turn, because they are stored.
+        """
         with self._lock:
             self._save = save
             self._set(list({note.id: note for note in (*earlier, *self._waiting)}.values()))

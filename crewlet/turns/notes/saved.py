@@ -17,11 +17,14 @@ from crewlet.turns.contract.turn import Note
 from crewlet.turns.notes.inbox import MAX_WAITING
 
 MOST: Final = 2 * MAX_WAITING
-"""The newest notes stay. Older ones are of turns that were cut and never ran again."""
+"""How many notes a seat's row keeps, the newest.
+
+Older ones belong to turns that were interrupted and never ran again.
+"""
 
 
 class SavedNote(Struct, frozen=True):
-    """`messages` are the ids of the messages whose turn was told."""
+    """An unread note, with the ids of the messages of the turn that it was sent to."""
 
     messages: tuple[str, ...]
     note: Note

@@ -28,8 +28,8 @@ Blame: TypeAlias = Literal["provider", "message", "unclear"]
 class Suspect(Struct, frozen=True):
     """A message that failed `failures` times in a row, last at `at` (monotonic seconds).
 
-    `proven` counts the failures that followed another turn's success. `fresh` is true if the last
-    failure was one of them.
+    `proven` counts the failures before which another turn had succeeded with the same provider, so
+    that the provider was up. `fresh` is true if the last failure was one of them.
     """
 
     failures: int

@@ -51,7 +51,11 @@ log = structlog.get_logger(__name__)
 
 
 class _SeatOutage(Struct):
-    """An outage and the handler that reported it. Once `lifted`, the next delivery is the probe."""
+    """A seat's outage and the handler that reported it.
+
+    `waiting` is the task that lifts the hold in time. Once the hold is `lifted`, the seat's next
+    turn shows whether the outage is over.
+    """
 
     outage: Outage
     handler: Handler
@@ -164,6 +168,7 @@ class ProviderHealth:
             current.waiting = asyncio.ensure_future(waiting)
 
     async def _was_held(self, handle: str, hold: str) -> bool:
+        """Set the hold. Return False if the seat is not on this node or does not reply."""
         try:
             return await self._holds.hold(handle, hold)
         except TimeoutError:

@@ -1,8 +1,10 @@
 """Pure rules for a provider outage: when to probe next, and when a failure starts a new outage.
 
-A try that costs no delivery has a capped backoff. If the broker cannot take a delivery back, the
-backoff between turns keeps doubling: capped at ten minutes, it would use all 25 deliveries of a
-message in four hours. A wrong set-up is an outage too, with its own hold.
+Each failure doubles the wait. A try is *free* if it uses none of a message's deliveries, and the
+wait between free tries is capped at ten minutes. The wait between other tries is not: with that
+cap, they would use all 25 deliveries of a message in four hours.
+
+A wrong set-up is an outage too, with its own hold.
 """
 
 from __future__ import annotations
@@ -33,7 +35,10 @@ LONGEST_FREE_S: Final = 600.0
 """The longest wait between two probes that cost no delivery."""
 
 LONGEST_SETUP_S: Final = 60.0
-"""The longest wait between two free tries with a wrong set-up: its operator waits for the next."""
+"""The longest wait between two free tries with a wrong set-up.
+
+It is short, because an operator who has mended the set-up waits for the next try.
+"""
 
 LONGEST_ASKED_S: Final = 24 * 3600.0
 """The longest `Retry-After` that is honoured, so that a wrong value cannot disable a seat."""

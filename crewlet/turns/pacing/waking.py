@@ -1,4 +1,7 @@
-"""Waits for a time of the wall clock, which goes on while the machine sleeps."""
+"""Sleeps in a way that also counts the time for which the machine was suspended.
+
+The monotonic clock of `asyncio.sleep` stands still meanwhile, but the wall clock goes on.
+"""
 
 from __future__ import annotations
 
@@ -10,6 +13,7 @@ from typing import Final
 from actors.ports import Clock
 
 LOOK_S: Final = 5.0
+"""How often the wall clock is read."""
 
 
 async def wait_by_both_clocks(

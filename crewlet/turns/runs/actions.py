@@ -16,7 +16,7 @@ from msgspec import Struct
 from crewlet.turns.runs.publication import publication_of
 
 RAISE: Final = "item.raise_budget"
-"""The name of the call that is approved. No tool can have it, because of the dot."""
+"""The tool name in a request to raise a budget. No real tool can have it, because of the dot."""
 
 MIN_VALUE_CHARS: Final = 40
 """No value is cut below this, so that an address or a path stays readable."""

@@ -26,7 +26,10 @@ from crewlet.turns.runs.store import RunStore, StoredRun
 PUBLISH_S: Final = 10.0
 
 SWEEP_EVERY: Final = timedelta(minutes=10)
-"""A sweep reads all runs of its seat, of which a thousand may end within a minute."""
+"""The shortest time between two sweeps of a seat's finished runs.
+
+A sweep reads all runs of the seat, and a thousand of them may end within a minute.
+"""
 
 LOOP_ENDED: Final = Result("stopped", reason="the loop guard held it, and a person said no")
 
@@ -96,9 +99,11 @@ class RunFinisher:
                 )
 
     async def worked(self, run: Run) -> None:
-        """Record the suspended turn's triggers, in case its node died before it could.
+        """Record the suspended turn's messages as handled, in case its node died before it could.
 
-        A request is stored before its turn ends. That turn may run again, and finds it.
+        This is not done for a request to a person, which is stored before its turn has ended: that
+        turn may have to run again, and then finds the request. Nor for an agent program's run,
+        whose turn was never suspended.
         """
         origin = run.origin
         if origin.triggers and run.request is None and run.process is None:
@@ -111,7 +116,10 @@ class RunFinisher:
             )
 
     async def leaves(self, run: Run, reply: RunReply) -> bool:
-        """Record the reply's delivery as handled by the run. False if a turn has handled it."""
+        """Record in the ledger that the run has handled this reply, so that it starts no turn.
+
+        Returns False if a turn has handled the reply first.
+        """
         worker = f"run {run.run_id}"
         await self._ledger.record(
             run.handle,
@@ -124,9 +132,11 @@ class RunFinisher:
         return row is None or row.turn_id == worker
 
     async def sweep(self, handle: str, but: str = "") -> None:
-        """Delete the seat's expired runs. Called when one of its runs ends.
+        """Delete the seat's finished runs that are old enough. Called when one of its runs ends.
 
-        That run stays even if its end was reported weeks ago, because a repeat may follow."""
+        `but` names that run. It stays even if its end was reported weeks ago, because the control
+        message with that end may be delivered again.
+        """
         now = self._clock.now()
         if (last := self._swept_at.get(handle)) is not None and abs(now - last) < SWEEP_EVERY:
             return
@@ -139,10 +149,12 @@ class RunFinisher:
             log.info("runs_not_swept", seat=handle, error=str(error))
 
     async def forget(self, stored: StoredRun) -> None:
+        """Delete the row if its end was published long enough ago."""
         run = stored.run
         if not run.told or run.end is None or self._clock.now() - run.end.at <= self._kept:
             return
-        # Such an answer may still wait in the mailbox of a seat that is held.
+        # The answer to a request for a merge may still wait in the mailbox of a seat that is held.
+        # Its row stays until the ledger shows that the answer was handled.
         may_wait = run.request is not None and run.request.waits_for_lander
         if not may_wait or await self._ledger.worked(run.handle, [notices.ended(run, run.end).id]):
             await self._store.delete(stored)

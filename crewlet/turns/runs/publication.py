@@ -16,21 +16,27 @@ from msgspec import Struct
 from crewlet.common.wording import counted
 
 MERGE: Final = "workspace.merge"
-"""No tool can have this name, because of the dot."""
+"""The tool name in a request to merge. No real tool can have it, because of the dot."""
 
 PUSH: Final = "workspace_push"
 
 MAX_FILES: Final = 1000
 FILES_CHARS: Final = 100_000
-"""Of all their lines, so that a request stays within its own limit."""
+"""The most characters of all lines in `files`, so that a request stays within its size limit."""
 
 
 class Publication(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The diff runs from `start` to `commit`, or to `tree` if a push has yet to commit.
+    """A push or a merge that waits for approval.
 
-    `files` has a line for each file, and `more_files` counts those beyond the limit. A merge has a
-    `base`, the verdict of its `check`, and the `items` that it finishes. `earlier` counts the
-    requests before it, and `landing` is the id of its row. `words` quotes what people have written.
+    The diff runs from `start` to `commit`, or to `tree` if a push has yet to commit. `files` has a
+    line for each file, and `more_files` counts those beyond the limit. A merge also has:
+
+    - `base`: the branch that it goes into.
+    - `check`: the verdict of its check.
+    - `items`: the items that it finishes.
+    - `earlier`: how many requests came before this one.
+    - `landing`: the id of the stored row that tracks the merge.
+    - `words`: quotations of what people have written about the work.
     """
 
     branch: str
@@ -60,14 +66,20 @@ class Publication(Struct, frozen=True, kw_only=True, omit_defaults=True):
         return f"{'force-push' if self.force else 'push'} to {self.branch}"
 
     def lines(self) -> list[str]:
-        """The agent's message comes last, so that it cannot push the files out of a notice."""
+        """Return the lines that a person is shown.
+
+        The agent's message comes last, so that a long one cannot push the files out of a notice.
+        """
         more = f"and {counted(self.more_files, 'more file')}" if self.more_files else ""
         message = f"Message: {self.message!r}" if self.message else ""
         return list(filter(None, [self.check, *self.words, *self.files, more, message]))
 
 
 def publication_of(tool: str, arguments: str) -> Publication | None:
-    """None for another request, also for a push whose request was stored without these facts."""
+    """Decode the arguments of a request to push or merge.
+
+    Returns None for another request, and for a push whose request was stored without these facts.
+    """
     if tool not in (MERGE, PUSH):
         return None
     try:

@@ -16,9 +16,10 @@ Kind: TypeAlias = Literal["approval", "question", "loop"]
 
 
 class Verdict(Struct, frozen=True, kw_only=True):
-    """The outcome of a request. `by` is a human seat or an operator; empty if it expired.
+    """The answer to a request. `by` is a human seat or an operator; empty if the request expired.
 
-    `event_id` is the message that gave it, if any. `is_withdrawal`: `by` has ended the work.
+    `event_id` is the message that gave the answer, if any. `is_withdrawal`: `by` did not answer the
+    question, but ended the work that it was about.
     """
 
     answer: Literal["yes", "no", "text", "expired"]
@@ -36,7 +37,8 @@ class Request(Struct, frozen=True, kw_only=True):
     - `notices` counts the notice and its reminders; `notice_error` is why the last one failed.
     - `used_by` names the call that received the verdict, and `used_in` its turn.
     - `held` has the events, as JSON, that the loop guard keeps from the seat.
-    - A merge has the `title` of its items, and what the `agent_said` of the work.
+    - For a merge, `title` is that of its items, and `agent_said` is the agent's summary of the
+      work.
     """
 
     kind: Kind
@@ -55,12 +57,19 @@ class Request(Struct, frozen=True, kw_only=True):
 
     @property
     def waits_for_lander(self) -> bool:
-        """Whether this is an answer to a merge that is not applied yet. It stays unpublished."""
+        """Whether a merge was answered, but the lander, which merges, has not used the answer yet.
+
+        Until it has, the end of the run is not published.
+        """
         return self.tool == MERGE and self.verdict is not None and not self.used_in
 
     @property
     def wakes(self) -> bool:
-        """Whether the end of its run starts a turn. The loop guard has no turn to resume."""
+        """Whether the end of the request's run starts a turn of the seat.
+
+        A merge never does, because it happens outside turns. The loop guard has no turn to resume,
+        so its request starts one only if the person answered with a text.
+        """
         if self.tool == MERGE:
             return False
         return self.kind != "loop" or (self.verdict is not None and self.verdict.answer == "text")

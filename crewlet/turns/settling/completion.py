@@ -42,7 +42,11 @@ class CompletionRecorder:
     async def with_inquiries(
         self, turn: CompletedTurn, inquiries: TurnInquiries | None
     ) -> CompletedTurn | None:
-        """Add the turn to its inquiries, before `record`. None if the result stays unknown."""
+        """Add the turn's result to its inquiries, and return the turn with them.
+
+        An inquiry links a caller to the seat's questions to colleagues. Call this before `record`.
+        Returns None if the store does not answer.
+        """
         if inquiries is None or (result := turn.result) is None:
             return turn
         found = await self._retried(turn, lambda: inquiries.end(turn.turn_id, result))
@@ -60,6 +64,8 @@ class CompletionRecorder:
         own = [message.id for message in turn.messages]
         triggers = triggers_of([event_of(message) for message in turn.messages])
         results = _results_by_caller(turn)
+        # A caller with an inquiry has ended only once the inquiry has a result. If an earlier turn
+        # has written that caller's own row, its result needs a second row.
         ended = [id for id in triggers if id not in results]
         ended += [id for id, result in results.items() if result is not None]
         resumed = [resumed_key(id) for id in ended if id not in own and is_named(id)]
@@ -111,4 +117,5 @@ class CompletionRecorder:
 
 
 def _results_by_caller(turn: CompletedTurn) -> dict[str, Result | None]:
+    """Return the result for each caller that has an inquiry; None while that is still open."""
     return {id: one.result for one in turn.inquiries for id in one.callers}

@@ -32,7 +32,8 @@ async def end_log(attempt: Attempt, outcome: Outcome | Stopped) -> Settlement | 
     session = attempt.context.state.session
     if session is None:
         return None
-    # A lost `end` row does no harm: the next turn folds this one as unfinished.
+    # Losing the `end` row does no harm: the next turn takes this one for unfinished. So only a
+    # failure from before this write counts.
     failure = session.log.failure
     with suppress(StoreUnavailable):
         match outcome:

@@ -128,7 +128,10 @@ class ReflectOutbox:
         return _later(attempt.work.messages[0])
 
     async def resend(self, handle: str, message: ReceivedMessage, row: Worked) -> Defer | None:
-        """Publish what the turn of this ledger row has left. Returns a deferral if that fails."""
+        """Publish the stored event of the turn in this ledger row, if it is still unsent.
+
+        Returns a deferral if that fails.
+        """
         if self._store is not None and await self._has_reader(handle):
             try:
                 await send_unsent(self._store, self._queue, handle, row)
@@ -137,6 +140,7 @@ class ReflectOutbox:
         return None
 
     async def _has_reader(self, handle: str) -> bool:
+        """Whether the seat's own reflection or another group reads the seat's finished turns."""
         if self._services.reflects(handle):
             return True
         return not await self._queue.is_only_mailbox(topics.reflect_of(handle))
@@ -167,7 +171,7 @@ class ReflectOutbox:
 
 
 async def send_unsent(store: Store, queue: Publisher, handle: str, row: Worked) -> None:
-    """Publish the event that the turn of this ledger row has left. Raises StoreUnavailable."""
+    """Publish the stored event of the turn in this ledger row, if any. Raises StoreUnavailable."""
     key = _key(handle, _event_id(row.turn_id, row.node, row.event_id))
     event = await EVENTS.get(store, key)
     if event is not None and not await _publish(store, queue, handle, event):
@@ -199,7 +203,10 @@ async def _publish(store: Store | None, queue: Publisher, handle: str, event: Ev
 
 
 def _event_id(turn_id: str, node: str, trigger: str) -> str:
-    """The turn's id is not enough: a resumed or adopted turn keeps that of an earlier one."""
+    """Derive the id of a finished turn's event.
+
+    The turn's id is not enough: a resumed or adopted turn keeps the id of an earlier one.
+    """
     return derived_id(TurnCompleted.TYPE, turn_id, node, trigger)
 
 

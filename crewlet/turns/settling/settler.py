@@ -282,7 +282,12 @@ class TurnSettler:
         return outcome
 
     def _inquiries_of_reply(self, work: PendingTurn) -> TurnInquiries | None:
-        """A reply also counts after a panic, or if a user's code has taken the model's place."""
+        """Return the inquiries of a turn that has none in its context, if it hears a colleague's
+        reply.
+
+        The context has none after an internal error, or if a user's code has replaced the model
+        that asked. The callers who wait for that reply must get their result all the same.
+        """
         services = self._services
         if services.inquiries is None or event_of(work.messages[0]).type != types.A2A_MESSAGE:
             return None

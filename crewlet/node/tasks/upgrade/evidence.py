@@ -34,14 +34,19 @@ MOST_PEEKED: Final = 100
 
 
 def late_row(timer: Timer) -> TaskRow:
-    """What a start of 0.9.1 wrote for a late task. Unlike a send's row, it has no id."""
+    """Return the row that 0.9.1 wrote at its start for an overdue delayed task.
+
+    Unlike the row that a send writes, it has no id.
+    """
     return TaskRow(timer.handle, due_at=timer.at)
 
 
 class EvidenceReader:
-    """`cancels` and `cancelled` are the keys of those buckets, so that most timers cost no read.
+    """Reads the `Evidence` about timers. Methods raise StoreUnavailable or Unavailable.
 
-    Methods raise StoreUnavailable or Unavailable."""
+    `cancels` and `cancelled` are all keys of the buckets of those names, so that most timers cost
+    no read there.
+    """
 
     def __init__(
         self,
@@ -58,7 +63,10 @@ class EvidenceReader:
         self._peeking = asyncio.Lock()
 
     async def is_cancelled(self, timer: Timer, revision: int) -> bool:
-        """Whether a cancel came after the timer. A deleted one may lie below its tombstone."""
+        """Whether the task was cancelled after the timer was written.
+
+        A cancel that has been deleted since counts too, if the store still has its old value.
+        """
         rows: tuple[tuple[Bucket, str, Collection[str]], ...] = (
             (CANCELS, f"{timer.handle}.{timer.event_id}", self._cancels),
             (CANCELLED, ledger_key(timer.handle, timer.event_id), self._cancelled),
@@ -70,7 +78,7 @@ class EvidenceReader:
         return False
 
     async def completed(self, known: Evidence, timer: Timer, row: Row[TaskRow] | None) -> Evidence:
-        """Return `known` with the task's `row`, and with the fields of the timer's kind."""
+        """Return `known` with the task's `row`, and with the further facts that its kind needs."""
         known = structs.replace(known, row=None if row is None else row.value)
         if timer.kind == "due":
             return structs.replace(known, renewed_at=await self._renewed_at(timer, known.row))
@@ -85,7 +93,7 @@ class EvidenceReader:
         )
 
     async def _renewed_at(self, timer: Timer, row: TaskRow | None) -> datetime | None:
-        """When a start has written the row; None if a send has."""
+        """Return when a start of 0.9.1 wrote the row, or None if the row is not of that kind."""
         if row != late_row(timer):
             return None
         writes = await self._store.writes(TASKS, timer.event_id)
@@ -95,6 +103,7 @@ class EvidenceReader:
         return await Ledger(self._store).has(timer.handle, begun_key(timer.event_id))
 
     async def _is_in_inbox(self, timer: Timer, row: TaskRow | None) -> bool | None:
+        """Whether the timer's task is in its seat's inbox. None if that cannot be told."""
         if row is not None and row.position and isinstance(self._broker, PeeksFurther):
             inbox = topics.inbox_of(timer.handle)
             return _has_task(await self._broker.peek_after(inbox, row.position - 1, 1), timer)
@@ -117,6 +126,10 @@ class EvidenceReader:
             return self._oldest[handle]
 
     async def _expired_before_sent(self, timer: Timer, row: Row[TaskRow] | None) -> bool:
+        """Whether the id had the result "expired" well before the task's row was written.
+
+        Then the old timer has expired the id, and a later task with that id never ran.
+        """
         if row is None:
             return False
         result = await WORKED.read(self._store, ledger_key(timer.handle, timer.event_id))
@@ -129,7 +142,10 @@ class EvidenceReader:
 
 
 def _has_task(messages: Sequence[Waiting], timer: Timer) -> bool:
-    """A later task with the same id has another expiry."""
+    """Whether the timer's task is among the messages.
+
+    The expiry must match too, because a later task may have the same id.
+    """
     for message in messages:
         with suppress(CorruptEvent):
             task = decode(message.body)

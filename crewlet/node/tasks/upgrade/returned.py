@@ -1,8 +1,10 @@
-"""Decides whether a stored timer still has a task. No I/O.
+"""Migration: decides whether a stored timer still has a task. No I/O.
 
-A timer either releases a delayed task (`due`) or ends one that has waited too long (`expiry`). A
-deleted timer returns when its tombstone expires, if its value has stayed below that. 0.9.0 left it
-there, and a killed broker can put it back (docs/internals/adr/0039). It would run its task again.
+A timer either releases a delayed task (`due`) or ends one that has waited too long (`expiry`).
+
+A deletion in the store writes a tombstone, which expires. If the old value is still stored behind
+it, the deleted timer then *returns*, and would run its task again. 0.9.0 left the value there, and
+a killed broker can put it back (docs/internals/adr/0039).
 
 A timer is judged ended only on evidence, because removing one that waits would lose its task.
 """
@@ -19,28 +21,36 @@ from crewlet.node.tasks.rows import TaskRow
 from crewlet.node.timer_rows import Kind
 
 ROW_LASTS: Final = timedelta(days=7)
+"""The TTL that older releases gave to a task's row."""
 
 MARGIN: Final = timedelta(minutes=1)
 """A scheduler that has run for this long after a timer's time has acted on it."""
 
 LONGEST_BACKLOG: Final = timedelta(hours=1)
-"""By then a scheduler has released all tasks that were late at its start."""
+"""A scheduler that has run for this long has released all tasks that were overdue at its start."""
 
 
 class Verdict(Enum):
     WAITS = "waits"
     ENDED = "ended"
     LOST_SEND = "lost_send"
-    """It has ended, and has since made the node lose a new task with the same id."""
+    """Its task has ended, and the returned timer has made the node lose a new task with that id."""
 
 
 class Evidence(Struct, frozen=True, kw_only=True):
-    """What is stored about a timer of the time `at`, and about its task.
+    """What is stored about a timer and about its task.
 
-    `scheduler_ran_until` is None if no scheduler is known. `renewed_at` is set if a start of 0.9.1
-    has written the `row`. Only an expiry has the last three. `is_in_inbox` is None if that is not
-    known. `expired_before_sent`: the task's id got the result of an expiry, and the task's row is
-    of a later send."""
+    - `at`: the timer's time.
+    - `scheduler_ran_until`: until when a scheduler has run; None if none is known.
+    - `row`: the task's row.
+    - `renewed_at`: when a start of 0.9.1 wrote that row, if one did.
+
+    Only for an expiry:
+
+    - `is_in_inbox`: whether the task is in its inbox; None if that is not known.
+    - `has_begun`: the task's start is recorded.
+    - `expired_before_sent`: the id got the result "expired", and `row` is of a later send.
+    """
 
     kind: Kind
     at: datetime
@@ -73,7 +83,11 @@ def _was_released(due: Evidence) -> bool:
 
 
 def _has_renewed_row_returned(timer: Evidence) -> bool:
-    """A release without a rollup leaves that row below its own, which lasts a week."""
+    """Whether the row is an old one of 0.9.1 that has come back after the task was released.
+
+    The release wrote a newer row over the one that 0.9.1 had written at its start, but may have
+    left that one stored. When the newer row expires after a week, the older one shows again.
+    """
     at = timer.renewed_at
     if at is None or timer.now + MARGIN < at + ROW_LASTS:
         return False
@@ -90,7 +104,11 @@ def _has_row_of_send(timer: Evidence) -> bool:
 
 
 def _has_outlived_its_time(timer: Evidence) -> bool:
-    """The send's row may outlast that of the release by a second, or longer after a restore."""
+    """Whether the send's row is still there about a week after the task was due.
+
+    It then proves nothing. The row that the release wrote over it may have expired first: by a
+    second, or by longer after a restore.
+    """
     return _has_row_of_send(timer) and timer.at + ROW_LASTS < timer.now + MARGIN
 
 
@@ -101,7 +119,10 @@ def _has_lost_a_send(timer: Evidence) -> bool:
 
 
 def _is_needless(expiry: Evidence) -> bool:
-    """A task expires without its timer too, once its seat fetches it."""
+    """Whether the expiry timer can be removed.
+
+    A wrong removal is harmless: a late task also expires when its seat fetches it.
+    """
     if expiry.has_begun:
         return True
     if expiry.is_in_inbox is None:
@@ -110,6 +131,10 @@ def _is_needless(expiry: Evidence) -> bool:
 
 
 def _scheduler_ran_past(timer: Evidence, at: datetime) -> bool:
-    """That time is the broker's, and a host may give its node a clock that is behind."""
+    """Whether a scheduler ran for MARGIN after `at`.
+
+    `scheduler_ran_until` is by the broker's clock. A host may give its node a clock that is behind,
+    so the earlier of the two times counts.
+    """
     ran_until = timer.scheduler_ran_until
     return ran_until is not None and at + MARGIN < min(ran_until, timer.now)

@@ -19,18 +19,22 @@ from crewlet.broker.coordination.store import LEASES, lease_key
 from crewlet.node.tasks.upgrade.returned import LONGEST_BACKLOG
 
 LONG_ABSENCE: Final = timedelta(days=1)
-"""After a shorter one, each late task still has its row, and the lease decides nothing."""
+"""After a shorter time without a scheduler, each overdue task still has its row to judge by."""
 
 
 class Tenure(Struct, frozen=True):
-    """One owner's time with the lease, by the broker's clock."""
+    """The time for which one node held the scheduler's lease, by the broker's clock."""
 
     since: datetime
     until: datetime
 
 
 def ran_until(tenures: Sequence[Tenure]) -> datetime | None:
-    """An owner that came after a long absence may not have worked off the backlog."""
+    """Return the time until which the timers were acted on, or None without a tenure.
+
+    A brief tenure after a long absence does not count: that node may not have worked off the
+    backlog.
+    """
     ran = None
     for one in tenures:
         is_brief = one.until - one.since < LONGEST_BACKLOG
@@ -40,15 +44,18 @@ def ran_until(tenures: Sequence[Tenure]) -> datetime | None:
 
 
 def awake_until(signs: Sequence[datetime]) -> datetime:
-    """`signs` are the last renewals of a session and its end, which follow within seconds.
+    """Return the last time at which a node was surely running.
 
-    A long gap is a machine's sleep, after which the node may have stopped at once."""
+    `signs` are the times of its session's last renewals and of its end, which are normally seconds
+    apart. A long gap means that the machine slept, and the node may have stopped right after it
+    woke.
+    """
     gaps = (before for before, after in pairwise(signs) if after - before > LONGEST_BACKLOG)
     return next(gaps, signs[-1])
 
 
 async def scheduler_ran_until(store: KeepsReplaced) -> datetime | None:
-    """None if no scheduler is known. Raises StoreUnavailable."""
+    """Return until when a scheduler has run, or None if none is known. Raises StoreUnavailable."""
     writes = await store.writes(LEASES, lease_key(f"{WORKER}scheduler"))
     rows = [(lease, one.at) for one in writes if (lease := lease_of(one.entry)) is not None]
     tenures = []
@@ -63,7 +70,11 @@ async def scheduler_ran_until(store: KeepsReplaced) -> datetime | None:
 
 
 async def _renewals(store: KeepsReplaced, lease: Lease) -> list[datetime]:
-    """A peer may end a dead node's session days later, and the node's next one holds nothing."""
+    """Return the times at which the session that held this lease was renewed.
+
+    The session's end is left out, because a peer may write it days after the node has died. So are
+    the node's later sessions, which did not hold the lease.
+    """
     return [
         write.at
         for write in await store.writes(LEASES, lease_key(NODE + lease.node))

@@ -1,7 +1,7 @@
 """Migration: removes the leftover timers of ended tasks, which would run those tasks again.
 
-0.9.0 has left deleted timers below their tombstones. A timer goes after its task's row, so the next
-run repeats a removal that a crash has interrupted.
+0.9.0 has left the values of deleted timers in the store (see `returned`). A timer is removed after
+its task's row, so the next run repeats a removal that a crash has interrupted.
 """
 
 from __future__ import annotations
@@ -96,7 +96,10 @@ class _Repair:
         return (values[-1], entries[-1].gone) if values else (None, False)
 
     async def _remove_row(self, timer: Timer, entry: Row[TaskRow] | None) -> None:
-        """A row that says `delayed`, now or later, would turn each new task with its id away."""
+        """Erase the task's row if it still says that this timer delays the task.
+
+        Such a row would turn each new task with its id away. So would an older value that returns.
+        """
         if entry is None or timer.kind != "due":
             return
         # The row of a release or of a newer task stays. Older values beneath it could return.
