@@ -40,9 +40,10 @@ class Question(Struct, frozen=True, forbid_unknown_fields=True):
 
 
 def tools_for(colleagues: Sequence[SeatView], *, may_be_silent: bool = False) -> list[Json]:
-    """Return the tool definitions; `a2a_ask` only if there are colleagues.
+    """Return the definitions of `reply` and, if there are colleagues, of `a2a_ask`.
 
-    The system text lists their handles. In a schema, they would keep seats from sharing a cache.
+    The colleagues' handles are listed in the system text, not here. So all seats send the same
+    definitions, and can share the provider's prompt cache.
     """
     text = "Your answer; may be empty" if may_be_silent else "Your answer"
     reply = _tool(REPLY, "End your turn, once the work is done.", text=text)

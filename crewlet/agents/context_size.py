@@ -33,19 +33,26 @@ FIX_FIXED: Final = (
 
 
 def with_count(progress: Progress, text_bytes: int, tokens: int) -> Progress:
-    """Record the server's count of a request, unless only the request has grown."""
+    """Record how many tokens the server counted for a request of `text_bytes`.
+
+    If the request has grown and the count has not, the earlier pair stays, for `is_truncated`.
+    """
     if tokens > progress.read_tokens or text_bytes < progress.read_bytes:
         return replace(progress, read_tokens=tokens, read_bytes=text_bytes)
     return progress
 
 
 def is_truncated(progress: Progress, text_bytes: int, tokens: int) -> bool:
-    """Whether the request has grown and the server's count has not, or that count is too low for
-    the text and is a typical context size.
+    """Whether the server seems to have cut the prompt without an error.
 
-    A lower count may come from another model's tokenizer, so it must be too low for any.
+    `tokens` is its count for a request of `text_bytes`. Either of two signs is enough:
+
+    - The count is a typical context size, and too low for the text.
+    - The request has grown since an earlier one, and the count has not. A lower count may come from
+      another model's tokenizer, so it must be too low for any tokenizer.
     """
-    if tokens and -tokens % CONTEXT_STEP <= 1 and text_bytes > 5 * tokens:
+    is_typical_context_size = tokens > 0 and -tokens % CONTEXT_STEP <= 1  # also one below it
+    if is_typical_context_size and text_bytes > 5 * tokens:
         return True
     if not SMALLEST_CONTEXT <= progress.read_tokens >= tokens > 0:
         return False

@@ -1,6 +1,7 @@
-"""Names what an agent's processes do not get of the node's environment, and the edit that gives it.
+"""Finds what an agent's processes lack of the node's environment, for `check` and `doctor`.
 
-These are notes and no warnings, because the same file is right for a user who needs none of it.
+Each note names the edit that provides it. They are not warnings, because the same company file is
+right for a user who needs none of it.
 """
 
 from __future__ import annotations
@@ -43,7 +44,10 @@ def _of_programs(company: Company) -> Iterator[str]:
 
 
 def of_packages(company: Company) -> Iterator[str]:
-    """`crewlet doctor` prints this note too, because none of its tries would show it."""
+    """Yield a note if crewlet's own virtual environment is active, which agents do not get.
+
+    `crewlet doctor` prints this note too, because none of the things that it tries would show it.
+    """
     is_active = sys.prefix != sys.base_prefix and f"{sys.prefix}/bin" in os.get_exec_path()
     if is_active and any(not (one.setup or one.check) for one in company.workspaces.values()):
         yield (
@@ -69,6 +73,7 @@ def _of_commands(company: Company, folder: Path) -> Iterator[str]:
 
 
 def _words_in(command: Sequence[str], folder: Path) -> set[str]:
+    """Return the words in the command's arguments, and in the small files that these name."""
     texts = list(command)
     for path in map(folder.joinpath, command):
         with suppress(OSError, ValueError):

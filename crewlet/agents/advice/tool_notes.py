@@ -17,7 +17,7 @@ from crewlet.company.sections.tools import ToolServerSpec
 
 _WORD: Final = r"[A-Za-z][a-z]{,19}"
 _WORDS: Final = re.compile(rf"(?:{_WORD}|[A-Z]{{1,12}})(?:[-_. ](?:{_WORD}|\d{{1,4}})){{,2}}")
-"""Such as `production` or `eu-west-1`. A pass phrase has more words."""
+"""Matches up to three plain words, such as `production` or `eu-west-1`. A pass phrase has more."""
 
 _PART: Final = r"[\w.~+-]{1,19}"
 _HOST: Final = r"[a-z0-9-]{1,63}(?:\.[a-z0-9-]{1,63})*(?::\d+)?"
@@ -27,7 +27,10 @@ _ADDRESS: Final = re.compile(
     rf"|[a-z-]+:\d+"
     rf"|[.~]*(?:/{_PART})+/?"
 )
-"""A URL, a mail address, a host or a path. A password, a query or a long part may be a secret."""
+"""Matches a URL, a mail address, a host or a path that looks harmless.
+
+One with a password, a query or a long part does not match, because it may be a secret.
+"""
 
 
 def notes(company: Company, folder: Path) -> list[str]:

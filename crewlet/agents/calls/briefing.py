@@ -29,12 +29,15 @@ _VENDORS: Final = frozenset(SOURCES) - {"generic", "pages"}
 
 
 class Briefing(Struct, frozen=True, kw_only=True):
-    """The parts of a request that stay the same in every round.
+    """The parts of a model's request that stay the same in every round of a turn.
 
-    - `situation`: by topic, the texts that change between turns, as of `now`. Some are empty.
-    - `tools`: the seat's. `definitions` has `reply` first, then the other built-in ones, then them.
+    - `situation`: the texts that change between turns, such as the time, by topic. They are as of
+      `now`, and some are empty.
+    - `tools`: the seat's own tools.
+    - `definitions`: all offered tools: `reply`, the other built-in ones, and then the seat's.
     - `people`: set if the model may call `ask_person`.
-    - `posts`: the node posts the reply. `expects_write`: people wait for a write of the model.
+    - `posts`: the node posts the reply where the message came from.
+    - `expects_write`: people get an answer only if the model writes it with a tool.
     - `may_be_silent`: `reply` may have an empty text.
     """
 
@@ -54,6 +57,7 @@ class Briefing(Struct, frozen=True, kw_only=True):
         return [one["function"]["name"] for one in self.definitions]
 
     def wrote_outside(self, session: AgentSession) -> bool:
+        """Whether the turn has made, or may have made, a write that others can see."""
         return any(session.written(tool.name) for tool in _outward(self.tools))
 
 
@@ -67,8 +71,11 @@ async def briefing_for(
     may_be_silent: bool = False,
     tells_posting: bool = False,
 ) -> Briefing:
-    """`tools` is whether the model can call any. With `tells_posting`, the situation says who
-    will see the answer. Raises ToolsUnavailable."""
+    """Build the briefing of a turn. Raises ToolsUnavailable.
+
+    `tools` says whether the model can call tools at all. With `tells_posting`, the situation tells
+    the model who will see its answer.
+    """
     agents = agents_of(turn)
     offered = await session.tools() if tools else ()
     colleagues = turn.colleagues() if tools else ()
@@ -117,7 +124,10 @@ async def keep_tools(session: AgentSession, definitions: Sequence[Mapping[str, A
 
 
 def _shown(tools: Sequence[Tool]) -> list[Tool]:
-    """A provider caches a request's start, so the tools that all seats share come first."""
+    """Return the tools to offer now, those that all seats share first.
+
+    A provider caches the start of a request, so this order lets seats share that cache.
+    """
     needed = (tool for tool in tools if tool.needed is not False)
     return sorted(needed, key=lambda tool: (tool.needed is True, bool(tool.server)))
 
@@ -132,7 +142,10 @@ def _posting(turn: Turn, offered: Sequence[Tool], *, tools: bool, posts: bool) -
 
 
 def _continues_task(turn: Turn) -> bool:
-    """Its events do not show who gets the answer, so what its first turn was told still holds."""
+    """Whether the turn only continues a task, on a colleague's reply or the end of a run.
+
+    Such events do not show who gets the answer, so what the first turn was told still holds.
+    """
     later = (types.A2A_MESSAGE, *ENDS)
     return not conversation_in(turn) and all(one.type in later for one in turn.events)
 

@@ -27,7 +27,10 @@ READ_MORE: Final = Tool(
 
 
 def name_of(text: str) -> str:
-    """Named by content, so that a name from an earlier attempt never means another text."""
+    """Return the name under which `read_more` serves this text.
+
+    It is a hash of the text, so that a name from an earlier attempt never means another text.
+    """
     return hashlib.sha256(text.encode(errors="replace")).hexdigest()[:8]
 
 

@@ -31,7 +31,9 @@ from crewlet.turns.contract.turn import Turn
 MAX_PARALLEL: Final = 8
 MAX_EQUAL_FAILURES: Final = 3
 EQUAL_RESULTS: Final = 3
-"""From this many rounds with one call and one result, the model is told that it repeats itself."""
+"""How many rounds with the same call and result make the node tell a model that it
+repeats itself.
+"""
 
 ONLY_REPLY: Final = "not made, because the turn has reached its limit"
 ASKED: Final = ASK_RECEIPT.partition("{")[0]
@@ -41,7 +43,11 @@ _QUESTION_NOTE: Final = "open question"
 
 
 class Done(Struct, frozen=True):
-    """All calls but valid replies have a result. `replies` maps those to their texts."""
+    """All calls of an answer have a result, except the valid calls of `reply`.
+
+    `replies` has those, with their texts. `failed`: a call has failed or was withheld. `asked`: the
+    answer has put a question to a colleague, or to a person on the item.
+    """
 
     replies: dict[Call, str]
     failed: bool
@@ -223,7 +229,10 @@ def _are_equal(call: Call, other: Call) -> bool:
 
 
 def _check_readable(call: Call, progress: Progress) -> None:
-    """The log holds `{}` in place of such arguments, and the tool must not be called with that."""
+    """Fail the call if its arguments were not a JSON object.
+
+    The log has `{}` in their place, and the tool must not be called with that.
+    """
     if call.id in progress.unreadable:
         raise _CallFailed(f"the arguments of {cut(call.name)} do not fit: they are no JSON object")
 

@@ -74,9 +74,11 @@ def masked_lines(texts: Iterable[str]) -> frozenset[str]:
 
 
 def _seen_in_logged(result: str) -> frozenset[str]:
-    """The lines with stars of a result from the log, if it has the notice of a mask.
+    """Return the masked lines of a tool result that an earlier attempt has logged.
 
-    The log does not tell the result's own stars from a mask."""
+    The log does not tell a mask from stars that the result had anyway. So if the result has the
+    notice of a mask, all its lines with stars count.
+    """
     text, notice, _ = result.partition(f"\n{MASK_NOTICE}")
     values = _texts_in(text) if notice else ()
     return frozenset(line for value in values for line in lines_with_mask(value))

@@ -101,11 +101,14 @@ log = structlog.get_logger(__name__)
 
 
 class _Request(Struct, frozen=True, kw_only=True):
-    """A call whose tool and arguments are known.
+    """A call whose tool and arguments are known. Positions are those of rows in the log.
 
-    `logged` is its entry in the log if a model made it. `told` has the positions of the writes
-    whose outcome the caller had when it chose the call, and `answered` those that this attempt has
-    answered by now. `delivered` is the position of the last result that was logged for a model.
+    - `logged`: the call's entry in the log, if the model loop made it.
+    - `told`: the writes whose outcome the caller had when it chose this call.
+    - `answered`: the writes whose outcome this attempt has returned by now.
+    - `delivered`: the position of the last tool result that was logged for a model.
+    - `max_writes`: the turn's limit of writing calls, or None if this call is exempt.
+    - `context`: the messages that the calling model has read, if they are known.
     """
 
     call: Call
@@ -121,12 +124,20 @@ class _Request(Struct, frozen=True, kw_only=True):
 
     @property
     def by_code(self) -> bool:
-        """Calls of models and MCP clients have an id."""
+        """Whether a user's Python code made the call. Calls of models and MCP clients
+        have an id.
+        """
         return not self.call.id
 
     def was_told(self, write: Write) -> bool:
-        """A success counts once its call has the result, so that each rerun call gets its own.
-        An unknown outcome counts only if the caller could read it before it chose this call."""
+        """Whether the caller knew the outcome of this earlier write when it made this call.
+
+        If it did, an equal call is meant as a new one. If not, the call repeats that write.
+
+        A success counts as known once it has been returned to one call, so that two equal calls of
+        a rerun each get their own earlier result. An unknown outcome counts only if the caller
+        could read it before it chose this call.
+        """
         if write.status == "failed":  # a handler that starts over must be able to try again
             return self.logged is None or write.result_position <= self.delivered
         succeeded = write.status == "succeeded"
@@ -190,7 +201,9 @@ class AgentSession:
         return frozenset(self._told)
 
     def start_over(self) -> None:
-        """A new caller follows, which lacks the results of this attempt, as a rerun does."""
+        """Forget which outcomes the caller has got, because a new caller follows that
+        lacks them.
+        """
         self._told.clear()
 
     def written(self, name: str) -> bool:
@@ -199,7 +212,10 @@ class AgentSession:
         return any(write.tool == name and write.status != "failed" for write in writes)
 
     async def serve_model(self) -> None:
-        """Say that a model reads this log. The company file does not show that of a user's code."""
+        """Prepare the log for a model, if the session did not know that one reads it.
+
+        That happens if a user's code runs a model, which the company file does not show.
+        """
         if self._has_model:
             return
         self._has_model = True
@@ -224,7 +240,9 @@ class AgentSession:
             fold = partial(next_start, for_model=self._has_model)
             if self._store is not None and (context := self._context) and self._agents:
                 with self.log.guarded():
-                    # Code may have asked without a log. The answer then has the mark, if any.
+                    # A user's code may have asked a colleague without opening a log, and then has
+                    # left no origin. Its reply counts as an insider's, unless the reply itself is
+                    # marked.
                     self._origin = await origin_of(self._store, turn, insiders=not self._has_model)
                     name = self._origin.conversation
                     logs = logs_of(self._agents)
@@ -249,7 +267,10 @@ class AgentSession:
             await accepted()
 
     async def _drop_expired(self, now: datetime) -> None:
-        """A program's session has its own copy, and knows the log's messages by their index."""
+        """Remove messages that are past the logs' retention from what the model reads.
+
+        Not for an agent program: it has its own copy, and refers to the log's messages by index.
+        """
         if self._agents is None or not self._has_model or self._runs_program:
             return
         if row := expiry(self.log.state, now, logs_of(self._agents).retention):
@@ -312,9 +333,11 @@ class AgentSession:
         return is_needed and are_trusted(turn.events, company, self.log.state.trusted_text())
 
     def _own_words(self, events: Sequence[TurnEvent]) -> str:
-        """Return what follows the data tags: the node's advice, and then a person's words.
+        """Return the text that a model gets as instruction, after the events that it gets as data.
 
-        Only those of the last event: a later one may have edited or withdrawn an earlier."""
+        That is the node's advice, and then a person's own words. Only the words of the last event
+        count, because a later event may have edited or withdrawn an earlier one.
+        """
         if self._agents is None or not self._agents.company().has_model(self._turn.seat.handle):
             return ""
         words = words_in(events[-1], self._agents.company()) or words_of_verdict(events[-1])
@@ -324,7 +347,11 @@ class AgentSession:
         return "\n\n".join(filter(None, [*dict.fromkeys(map(advice_in, events)), edited, said]))
 
     async def expect(self, cause: str) -> None:
-        """Have the answer on a channel, or the resumed turn with this id, continue this log."""
+        """Store that a later turn must continue this log.
+
+        `cause` is the id of a question's channel, whose reply starts that turn, or the id of a
+        suspended turn.
+        """
         if self._store is not None:
             await self.open(events_text)
             origin = Origin(self._origin.conversation, self.insiders)
@@ -358,7 +385,9 @@ class AgentSession:
         }
 
     async def _note_withheld(self, allowed: Collection[str]) -> None:
-        """For the model's briefing, the turn's record and the log."""
+        """Record which tools an outsider has cost the turn, in the attempt's state and in
+        the log.
+        """
         state = state_of(self._turn)
         tools = [tool for tool, _ in (self._tools or {}).values()]
         if len(tools) == len(allowed):
@@ -391,10 +420,13 @@ class AgentSession:
     ) -> ToolResult | Parked:
         """Make a call if the rules allow it. A refusal or a failure is returned as a result.
 
-        If the call is open in the log, its result is appended. `source` provides a tool that is not
-        offered to models and is exempt from the turn's limit. `whole` leaves a long result uncut.
-        A call that has waited gives the `told` of the moment at which it was chosen. A model
-        whose messages are not the log's gives them as `context`.
+        If the call is open in the log, its result is appended.
+
+        - `source`: provides a tool that is not offered to models and is exempt from the turn's
+          limit.
+        - `whole`: leave a long result uncut.
+        - `told`: for a call that has waited, the value of `self.told` when the call was chosen.
+        - `context`: the messages of a calling model, if they are not the log's.
 
         Raises ToolsUnavailable and TurnStopped, and the errors of the log.
         """
@@ -429,12 +461,19 @@ class AgentSession:
 
     @cached_property
     def _masked_lines(self) -> MaskedLines:
-        """It is made before this attempt logs its first masked result."""
+        """The masked lines that the turn's model has seen, starting with those of earlier attempts.
+
+        It must first be read before this attempt logs a masked result.
+        """
         own = self.log.messages[self.log.turn_index :]
         return MaskedLines(one["content"] for one in own if one["role"] == "tool")
 
     def _is_spoken(self, call: Call, result: ToolResult) -> bool:
-        """Whether others have read the call: a question, a write that they see, or a refusal."""
+        """Whether later turns should remember the call, because others have or may have seen it.
+
+        That is so for a question, for a write that is not private or whose outcome is unknown, and
+        for a call that a person has refused.
+        """
         if result.failed or result.withheld:
             return result.unknown or call.id in self._refused
         tool, _ = (self._tools or {}).get(call.name, (None, None))
@@ -583,7 +622,11 @@ class AgentSession:
         return result
 
     def _new_key(self, tool: Tool) -> str:
-        """An operation id holds the time of its first attempt. Later ones read it from the log."""
+        """Return the idempotency key for a write that is about to be logged as begun.
+
+        The key of a state log's operation includes the current time. So later attempts cannot
+        derive it again, and read it from the log.
+        """
         key = idempotency_key(self.log.id, self.log.last + 1, tool.name)
         return derived_op_id(self._now(), key, step=tool.name) if tool.operation else key
 
@@ -627,7 +670,8 @@ class AgentSession:
         return await self._approval(request)
 
     async def _needs_approval(self, request: _Request) -> bool:
-        # Another turn may have used up the verdict, and a stored request may lack its note.
+        # A call that resumes a request needs its answer even without a note in the log: another
+        # turn may have used up the verdict, and a stored request may lack that note.
         approvals = self._agents.approvals if self._agents else None
         call = replace(request.call, arguments=json.dumps(request.arguments))
         if approvals is not None and await approvals.has_resumed(self._turn, call):
@@ -643,7 +687,8 @@ class AgentSession:
             return None
         if self._agents is None or self._agents.approvals is None:
             return ToolResult("Not called: this node cannot ask for an approval.", failed=True)
-        # The key is the same in a rerun, until a write is begun: an approval releases one call.
+        # The key stays the same in a rerun, until the next write is begun. So one approval releases
+        # one call.
         key = f"{self.log.id}:{max(self.log.start, *self.log.state.writes, 0)}"
         shown: Mapping[str, Any] | ToolResult = request.arguments
         if isinstance(request.source, Previewing):

@@ -47,7 +47,7 @@ WORTH_A_SUMMARY: Final = 0.1
 """A smaller share of the context is not summarised, so that not every round pays for a summary."""
 
 PINNED: Final = 0.25
-"""The share of the context in which what was said stays beside the summary, word for word."""
+"""The share of the context that keeps earlier messages word for word, beside the summary."""
 
 FULL: Final = 0.9
 """A prompt above this share of the context leaves no room for an answer."""
@@ -126,7 +126,11 @@ class Compactor:
         return self._tool_bytes + sum(map(size_of, sent))
 
     def _text_bytes(self) -> int:
-        """Without reasoning and images, which a server may leave out for other reasons."""
+        """The size of the request's texts and tools.
+
+        Reasoning and images are not counted, because a server may drop them although they would
+        fit.
+        """
         texts = (one.get("content") or "" for one in self.request())
         return self._tool_bytes + sum(len(text.encode(errors="replace")) for text in texts)
 
@@ -168,7 +172,10 @@ class Compactor:
         return failure
 
     async def after_refusal(self, error: ModelError, progress: Progress) -> ModelError | None:
-        """Compact if the request's size may be the cause. None means: ask the model again."""
+        """Compact the log after a refused request, if its size may be the cause.
+
+        Returns None if the model should be asked again, and otherwise the error that stands.
+        """
         if error.kind != "too_long":
             if not error.try_smaller or self._tried_smaller:
                 return error
@@ -207,7 +214,10 @@ class Compactor:
         return sum(self._fixed_parts().values()) >= FULL * self._context_bytes
 
     async def _fixed_prompt_fits(self) -> bool:
-        """Ask the server, because the context's size may be unknown or wrong."""
+        """Whether the model accepts a request without any history.
+
+        It sends such a request, because the context's size may be unknown or wrong.
+        """
         if sum(self._fixed_parts().values()) < ALWAYS_FITS_BYTES:
             return True
         briefing = self._briefing
@@ -218,6 +228,7 @@ class Compactor:
         return isinstance(found, ModelReply) or found.kind != "too_long"
 
     def _hold(self, error: ModelError) -> ModelError:
+        """Return the error that holds the seat, because its fixed prompt alone is too long."""
         per_token = min(self._bytes_per_token, SCHEMA_BYTES_PER_TOKEN)
         tokens = {name: int(size / per_token) for name, size in self._fixed_parts().items()}
         return fixed_prompt_error(tokens, error.context_tokens, error)
@@ -225,6 +236,10 @@ class Compactor:
     # -- compaction -------------------------------------------------------------------------
 
     async def _compact(self, kept: int, progress: Progress, context: float) -> ModelError | None:
+        """Shorten all but the last `kept` rounds, for a context of `context` bytes.
+
+        Returns the error if a summary is needed and no model is available.
+        """
         messages = self._log.messages
         cut = cut_before(messages, kept)
         old = messages[:cut]
@@ -275,7 +290,10 @@ class Compactor:
             agents.queue.record_soon(Event.new(body.TYPE, at=now, trace=trace, body=body))
 
     async def _summary(self, messages: Sequence[Json], max_bytes: int) -> str | ModelError:
-        """If the model fails for this text alone, the turn goes on without a summary."""
+        """Have a model summarise the messages. Returns the error of an outage or a wrong set-up.
+
+        If the model fails for this text alone, it returns NO_SUMMARY, and the turn goes on.
+        """
         async with self._turn.phase("compact", auxiliary=True):
             cheap = await self._by_auxiliary_model(messages, max_bytes)
             found = cheap or await self._chain.complete(self._turn, _request(messages, max_bytes))
@@ -290,7 +308,9 @@ class Compactor:
     async def _by_auxiliary_model(
         self, messages: Sequence[Json], max_bytes: int
     ) -> ModelReply | None:
-        """None if the seat has no such model or it fails: the seat's own one then summarises."""
+        """Ask the seat's auxiliary model for the summary. None if it has none, or that
+        model fails.
+        """
         from crewlet.agents.models import ModelChain
 
         if (agents := agents_of(self._turn)) is None:
@@ -322,7 +342,11 @@ def cut_before(messages: Sequence[Json], kept: int) -> int:
 
 
 def _start_of_mail(messages: Sequence[Json], first: int) -> int:
-    """Skip the inputs from `first` on that earlier turns have left, or that the node has read."""
+    """Return the index at which the turn's new messages begin, from `first` on.
+
+    Inputs that earlier turns have left, and descriptions or threads that the node has added, are
+    skipped.
+    """
     marks = map(mark_of, takewhile(lambda one: one["role"] == "user", messages[first:]))
     ends = (n + 1 for n, mark in enumerate(marks, first) if mark.said_at or mark.background)
     return max(ends, default=first)
@@ -343,7 +367,10 @@ async def halve_earlier(conversation: ConversationLog) -> bool:
 
 
 def cut_for_images(messages: Sequence[Json]) -> int:
-    """Return the index before which images must go, or 0. Half stay, so that this is rare."""
+    """Return the index before which images must be removed, or 0 if the request may keep all.
+
+    It cuts down to half the limits, so that the next cut is far away.
+    """
     count = chars = cut = 0
     for index in reversed(range(len(messages))):
         if not (images := images_of(messages[index])):
@@ -367,17 +394,19 @@ def with_short_results(messages: Sequence[Json]) -> list[Json]:
 
 
 def _pinned(messages: Sequence[Json], cut: int, max_bytes: float) -> list[Json]:
-    """Return what stays of the messages before `cut`: what was said, within `max_bytes`, and the
-    latest text on each topic of the situation.
+    """Return the messages from before `cut` that stay beside a summary.
 
-    Answers become inputs, because the loop would take them for those of the running turn."""
+    Those are what was said, within `max_bytes`, and the latest text on each topic of the situation.
+    The model's earlier answers are turned into inputs, because the loop would otherwise take them
+    for answers of the running turn.
+    """
     said = [one for one in as_inputs(said_in(messages[:cut])) if not _is_digest(mark_of(one))]
     topics = [messages[n] for n in sorted(latest_by_topic(messages).values()) if n < cut]
     return [*kept_of(said, int(max_bytes)), *topics]
 
 
 def _is_digest(mark: Mark) -> bool:
-    """An earlier summary or list of writes goes into the next summary."""
+    """Whether the message is an earlier summary or list of writes. The next summary replaces it."""
     return mark.kind == "summary" or (mark.own and mark.renewed)
 
 

@@ -64,9 +64,11 @@ class StoredLog(Protocol):
         """Read the rows from the latest `start`. Raises StoreUnavailable."""
 
     async def attempts(self, ids: Collection[str]) -> list[Numbered]:
-        """The unfinished and the latest turns that have one of these ids of messages or turns.
+        """Return the rows of the turns that have one of these ids of messages or turns.
 
-        The oldest is first. Call it after `read`. Raises StoreUnavailable."""
+        Only the unfinished turns and the latest ones are searched. The oldest is first. Call it
+        after `read`. Raises StoreUnavailable.
+        """
 
     async def append(self, *rows: Row) -> None:
         """Write the next rows. Raises Fenced, or StoreUnavailable if they may not be stored."""
@@ -102,7 +104,11 @@ class FencedValues:
         return None if entry is None else entry.value
 
     async def create(self, key: str, value: bytes, *, free: bool = False) -> None:
-        """With `free`, the key was free a moment ago, so the store need not read it."""
+        """Store a new value, in parts if it is large.
+
+        With `free`, the caller knows that the key was free a moment ago, so the store need not read
+        it.
+        """
         if len(value) > PART_BYTES:
             parts = parts_of(value)
             for part in parts:

@@ -34,7 +34,7 @@ class Position(Struct, frozen=True, kw_only=True):
 
 
 async def entries_at(logs: Transcripts, turn: Position, turn_id: str) -> list[Entry]:
-    """Raises StoreUnavailable."""
+    """Return the turn's entries, or [] if no log has it. Raises StoreUnavailable."""
     async for conversation in _logs(logs, turn):
         if entries := entries_of(await _rows_since(logs, turn, conversation), turn_id, turn.events):
             return entries
@@ -53,7 +53,11 @@ async def _logs(logs: Transcripts, turn: Position) -> AsyncIterator[str]:
 
 
 async def _rows_since(logs: Transcripts, turn: Position, conversation: str) -> Numbered:
-    """The rows from the last start before the turn's on: the turn may have continued that one."""
+    """Return the log's rows for the time of the turn.
+
+    They begin at the last `start` row before the turn began, because the turn may have continued
+    that earlier one.
+    """
     parts: list[Numbered] = []
     async for span in turns_back(logs, turn.seat, conversation):
         started_at = span.starts[-1][1]

@@ -22,13 +22,14 @@ from crewlet.turns.context import conversation_in, log_of_event
 from crewlet.turns.contract.turn import Turn
 
 KEPT: Final = timedelta(days=30)
-"""The least time. A row stays for as long as its run or its question is open."""
+"""The shortest time for which an origin is kept. It stays while its run or question is open."""
 
 
 class Origin(Struct, frozen=True):
-    """The name of a log, and whether only insiders woke the turn that caused a later one.
+    """The name of the log that a later turn continues.
 
-    A stored one has the time of its write."""
+    `insiders`: only insiders woke the turn that caused the later one. `at`: when it was stored.
+    """
 
     conversation: str
     insiders: bool = False
@@ -45,7 +46,10 @@ ORIGINS: Final = StoreTable[Origin](
 
 
 async def save_origin(store: Store, handle: str, cause: str, origin: Origin, at: datetime) -> None:
-    """`cause` is the id of a channel or of a suspended turn. Raises StoreUnavailable."""
+    """Store the origin. `cause` is the id of a question's channel or of a suspended turn.
+
+    Raises StoreUnavailable.
+    """
     await ORIGINS.put(store, _key(handle, cause), structs.replace(origin, at=at))
 
 
@@ -65,12 +69,12 @@ async def origin_of(store: Store, turn: Turn, *, insiders: bool = False) -> Orig
 
 
 async def saved_origin(store: Store, handle: str, cause: str) -> Origin | None:
-    """Raises StoreUnavailable."""
+    """Return the stored origin for this cause, or None. Raises StoreUnavailable."""
     return await ORIGINS.get(store, _key(handle, cause))
 
 
 async def erase_ended_origins(store: Store, open_ids: Collection[str], now: datetime) -> None:
-    """Raises StoreUnavailable."""
+    """Erase the old origins whose causes are not in `open_ids`. Raises StoreUnavailable."""
     digests = set(map(_digest, open_ids))
 
     async def is_open(row: Row[Origin]) -> bool:

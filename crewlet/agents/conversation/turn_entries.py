@@ -37,10 +37,12 @@ CHECK: Final = "check"
 
 
 class Entry(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """One entry of a turn. A `call` has its arguments as `text`, and its `result` the same `call`.
+    """One entry of a turn. Entries that come from one row of the log share its `position`.
 
-    `status` is known if the call writes or has failed. Entries of one row share its `position`.
-    A command with an `exit_code` has failed. An `answer` has the node's line as `work`."""
+    A `call` has its arguments as `text`, and its `result` has the same id in `call`. `status` is
+    known if the call writes or has failed. A command with an `exit_code` has failed. An `answer`
+    has the node's line about the checkout in `work`.
+    """
 
     position: int
     kind: Literal["input", "note", "text", "call", "result", "answer"]
@@ -56,7 +58,11 @@ class Entry(Struct, frozen=True, kw_only=True, omit_defaults=True):
 def entries_of(
     rows: Iterable[tuple[int, Row]], turn_id: str, events: Collection[str]
 ) -> list[Entry]:
-    """The entries of all attempts. A replay has the `events` of the turn that it continues."""
+    """Return the entries of all attempts of a turn.
+
+    Rows count as the turn's if they have its id or one of its `events`. So the replay of a dead
+    letter is shown with the turn that it continues.
+    """
     entries: list[Entry] = []
     own_calls: set[str] = set()
     calls = _Calls()
@@ -80,7 +86,7 @@ def entries_of(
 
 
 def _drop_repetition(entries: list[Entry], answer: str) -> None:
-    """The answer is usually the last text."""
+    """Remove the last text entry if the answer repeats it, as it usually does."""
     last = next((one for one in reversed(entries) if one.tool not in (CHANGES, CHECK)), None)
     if last is not None and (last.kind, last.text) == ("text", answer):
         entries.remove(last)
@@ -182,6 +188,6 @@ class _Calls:
 
 
 def _call(position: int, index: int, tool: str, arguments: str) -> Entry:
-    """Some servers give the calls of every answer the same ids, so a call gets its own."""
+    """Build a call's entry, with an id of its own: some servers reuse their ids in each answer."""
     id = f"{position}.{index}"
     return Entry(position=position, kind="call", text=arguments, tool=tool, call=id)

@@ -1,7 +1,11 @@
-"""What a model needs beside new messages: what their conversation is about, and their true order.
+"""Adds to the log what a model needs beside new messages: their background and their true order.
 
-Strangers may have written a description or a thread, so both are logged as data from outside.
-Only what the log has noted as a person's words (`orders.py`) is read again as such.
+The background is the description of the item or issue, and the earlier posts of its thread.
+Strangers may have written those, so they are logged as data. A text is shown as an instruction only
+if the log has noted that a person wrote it (`orders.py`).
+
+A long conversation loses some of its earlier messages, which leaves a *gap* (`kept.py`). The item's
+texts are then read again.
 """
 
 from __future__ import annotations
@@ -34,7 +38,10 @@ SHORT_POST_CHARS: Final = 200
 MAX_THREAD_CHARS: Final = 16_000
 
 READ_UP_TO: Final = "read_up_to"
-"""The note with `Thread.last` of the latest turns. A direct chat has several threads."""
+"""The key of the note with the ids of the last posts that the latest turns have read.
+
+It has several, because a direct chat has several threads.
+"""
 
 KEPT_MARKS: Final = 50
 
@@ -86,7 +93,8 @@ async def rows_before(
     description = next((one.description for one in turn.events[::-1] if one.description), "")
     thread: Thread | None = Thread()
     missing = ""
-    # A follower gets later comments by themselves, but not a chat's posts of bots, or lost ones.
+    # A seat that follows an item gets each later comment as a message. A chat is read in each turn,
+    # because the posts of bots are not sent, and others may get lost.
     if is_first or turn.events[-1].source in CHATS:
         thread = await _read(turn, threads)
         missing = NOT_READ if thread is None else _not_sent(turn, description)
@@ -107,7 +115,10 @@ async def rows_before(
 async def _rewritten(
     turn: Turn, state: LogState, text: str, threads: Sequence[ReadThread]
 ) -> list[Row]:
-    """It reads the item, because an edit of a closed one or of another seat's may wake no turn."""
+    """Return the rows that tell the model of a person's edit of the item's title or description.
+
+    It reads the item, because the edit of a closed item or of another seat's may wake no turn.
+    """
     item = await _read(turn, threads) if orders.has_task(state.notes) else None
     if item is None or not (notices := _edit_notices(state, item)):
         return []
@@ -116,8 +127,11 @@ async def _rewritten(
 
 
 def _edit_notices(state: LogState, item: Thread) -> list[Row]:
-    """An edited text is data, because others may have written most of it. So without this notice,
-    the text that a person has replaced would stand as the only instruction."""
+    """Return a notice for each edit of the item by a person that the model has not been told of.
+
+    The edited text is shown as data, because others may have written most of it. Without the
+    notice, the old text that the person has replaced would stand as the only instruction.
+    """
     if not orders.has_task(state.notes):
         return []
     hints = [one["content"] for one in state.messages if mark_of(one).kind == "hint"]
@@ -134,6 +148,7 @@ def _noted(state: LogState, told: Mapping[str, str] | None, item: Thread) -> lis
 
 
 def _missing(text: str, *, stays: bool) -> Said:
+    """Return a hint that something is not shown. With `stays`, later turns keep the hint."""
     return Said(message=user_message(text, Mark(kind="hint", stays=stays)))
 
 
@@ -168,6 +183,7 @@ async def _item_again(
 
 
 def _task_again(state: LogState, text: str, item: Thread) -> Iterator[tuple[str, Mark]]:
+    """Yield the item's title and description with their marks, if the log lacks them."""
     known = _plain(f"{orders.told_in(state.messages)} {_refused_text(state)}")
     title = orders.words_of(state.notes, orders.TITLE, item.title)
     if _lacks(known, title):
@@ -178,7 +194,7 @@ def _task_again(state: LogState, text: str, item: Thread) -> Iterator[tuple[str,
 
 
 def _comments_again(state: LogState, posts: Sequence[Post], room: int) -> list[tuple[str, Mark]]:
-    """Neighbours with the same mark share a message."""
+    """Return these posts as texts with their marks. Neighbours with equal marks share one text."""
 
     def mark(part: tuple[str, Post | None]) -> Mark:
         shown, post = part
@@ -192,7 +208,11 @@ def _comments_again(state: LogState, posts: Sequence[Post], room: int) -> list[t
 
 
 def _mark_for(text: str, words: str, by: str, max_chars: int = MAX_THREAD_CHARS) -> Mark:
-    """As on arrival: a text that has more than a person's `words` is data, and they follow it."""
+    """Return the mark for a text that is read again, of which a person wrote `words`.
+
+    As when it first arrived, it is trusted only if it has nothing else. Otherwise it is shown as
+    data, and the person's words are repeated after it.
+    """
     if not words:
         return Mark()
     if words == text.strip():
@@ -201,12 +221,17 @@ def _mark_for(text: str, words: str, by: str, max_chars: int = MAX_THREAD_CHARS)
 
 
 def _lacks(known: str, words: str) -> bool:
+    """Whether there are `words`, and the text `known` does not have their start."""
     return bool(words) and f" {_plain(words)} "[:KNOWN_BY_CHARS] not in f" {known} "
 
 
 def _lacking(posts: Sequence[Post], state: LogState, new: str) -> list[Post]:
-    """A short post may be in the log by chance. After one that is lacking it is shown anyway,
-    because it may take that one back. An instruction is also lacking if the log has it as data."""
+    """Return the posts that must be shown again. `new` is the text of the turn's new events.
+
+    Those are the posts that the log does not have, and a person's instructions that it has only as
+    data. After one of these, each short post is shown too: its text may be in the log by chance,
+    and it may take the earlier post back. A post that the provider has refused is never shown.
+    """
     known = _plain(" ".join([new, *_inputs(state)]))
     told = _plain(orders.told_in(state.messages))
     refused = _refused_text(state)
@@ -223,6 +248,7 @@ def _lacking(posts: Sequence[Post], state: LogState, new: str) -> list[Post]:
 
 
 def _about(state: LogState, text: str, description: str) -> list[str]:
+    """Return the description as a text to add, unless the model has it or it was refused."""
     if not description or _has(state, text, description):
         return []
     was_refused = _plain(description)[:KNOWN_BY_CHARS] in _refused_text(state)
@@ -246,12 +272,17 @@ def _refused_text(state: LogState) -> str:
 
 
 def _plain(text: str) -> str:
-    """Digests indent their texts, and other messages quote them."""
+    """Normalise a text for comparison: digests indent their texts, and other messages
+    quote them.
+    """
     return " ".join(word for word in text.split() if word != ">")
 
 
 def _unread(posts: Sequence[Post], marks: Sequence[str]) -> Sequence[Post]:
-    """The posts after the last marked one. From there on, the log has the seat's own."""
+    """Return the posts after the last one whose id is in `marks`, or all if there is none.
+
+    After such a post, the seat's own are left out, because the log has them already.
+    """
     marked = [index for index, post in enumerate(posts) if post.id in marks]
     if marked:
         posts = [post for post in posts[marked[-1] + 1 :] if not post.is_own]
@@ -259,7 +290,7 @@ def _unread(posts: Sequence[Post], marks: Sequence[str]) -> Sequence[Post]:
 
 
 def rows_after(turn: Turn, state: LogState) -> list[Row]:
-    """Say so if later messages have overtaken all of the turn's events."""
+    """Return a hint for a retried turn, if the seat has answered later messages meanwhile."""
     ids = {event.id for event in turn.events}
     has_failed = False
     for earlier in state.earlier:
@@ -312,8 +343,11 @@ async def _read(turn: Turn, threads: Sequence[ReadThread]) -> Thread | None:
 
 
 def _not_sent(turn: Turn, description: str) -> str:
-    """What the webhooks of an issue or a page lack. The node reads no comments there, because an
-    internal one could end up in a public answer."""
+    """Return a hint on what an outside issue's or page's webhook does not contain, or ''.
+
+    The node does not fetch the comments there, because an internal comment could end up in a public
+    answer.
+    """
     first = turn.events[0]
     has_text = turn.work_item is not None or first.source == "confluence"
     if not has_text or is_native(first.source) or _OPENING.fullmatch(first.event_type):

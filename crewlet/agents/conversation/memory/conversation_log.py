@@ -42,7 +42,8 @@ class ConversationLog:
     seat, and StoreUnavailable in an outage. That error is kept in `failure`, and every later write
     raises it again, because the state in memory may then differ from the stored one.
 
-    `accepted` is called before a row is stored that shows that a model has taken the turn up.
+    `accepted` is called before each write that shows that a model has begun to work on the turn,
+    such as its first answer.
     """
 
     def __init__(
@@ -166,7 +167,10 @@ class ConversationLog:
 
     @contextmanager
     def drafting(self) -> Iterator[None]:
-        """In this block `end` only notes an answer, and a further message withdraws it."""
+        """Keep the turn open during the block, because its answer may still be sent back.
+
+        Meanwhile `end` only notes the answer as a draft, and a further message withdraws that.
+        """
         self._reviews += 1
         try:
             yield
@@ -186,9 +190,13 @@ class ConversationLog:
     ) -> None:
         """Read the log. Unless these events continue its current turn, start a new one.
 
-        `first` returns the first row of a new log. A `start` row is stored with the next row.
-        `has_cancelled` tells whether a turn with these events and this start must not go on.
-        `sent` has the time of each event that is a task with an id.
+        The new `start` row is stored together with the next row.
+
+        - `first`: returns the first row of a new log.
+        - `fold`: builds the row that starts the next turn.
+        - `has_cancelled`: tells whether one of some messages, of a turn with this start, is
+          cancelled.
+        - `sent`: the time of each event that is a task with an id.
         """
         self._store = store
         if store is not None:
@@ -206,14 +214,18 @@ class ConversationLog:
         is_unread = self._for_model and not (state.is_accepted or state.refused)
         others = [id for id in state.event_ids if id not in event_ids]
         if (continues or is_unread) and await self._has_ended(others, has_cancelled):
-            # No model has seen an unread turn, so the same start takes its texts out of the log.
+            # The current turn has a cancelled task. If no model has read that turn, its own start
+            # row is repeated, which takes the task's text out of the conversation.
             await self.stage(state.start if is_unread and state.start else fold(state, now))
         elif not continues:
             await self.stage(fold(state, now))
         return None
 
     async def with_earlier_writes(self, row: Events, sent: Mapping[str, datetime]) -> Events:
-        """Give the row what earlier attempts at its events wrote. `sent` is as in `open`."""
+        """Return the row with the writes that earlier attempts at its events have made.
+
+        `sent` is as in `open`.
+        """
         if self._store is None or not self.state.earlier:
             return row
         with self.guarded():

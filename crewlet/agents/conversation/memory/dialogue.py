@@ -36,9 +36,11 @@ _OPENING_TAG: Final = re.compile(r"<(data-[0-9a-f]{24})>")
 
 
 def said_in(messages: Sequence[Message]) -> list[Message]:
-    """Return the mail, notes and summaries, and the seat's own questions, comments and answers.
+    """Return what was said: inputs, notes, summaries, and the seat's questions, posts and answers.
 
-    What the seat said takes its time and its rank from the message before it."""
+    What the seat said inherits two things from the message before it: its time, and whether it
+    counts as an insider's when `kept` chooses what stays.
+    """
     said: list[Message] = []
     for one in _spoken(messages):
         before = mark_of(said[-1]) if said else Mark()
@@ -78,12 +80,15 @@ def _answer(text: str) -> Message:
 
 
 def remark(text: str) -> Message:
-    """A hint about the message before it, which stays for as long as that one."""
+    """Return a hint about the message before it. It is kept for as long as that message."""
     return user_message(text, Mark(kind="hint", stays=True, own=True))
 
 
 def own_call(call: Call, *, failed: bool) -> Message:
-    """It is fenced, because the model may have copied a stranger's text into it."""
+    """Return a message that reminds the model of one of its earlier tool calls.
+
+    It is shown as data, because the model may have copied a stranger's text into the arguments.
+    """
     arguments = json.dumps(decoded(call.arguments) or {}, ensure_ascii=False)
     verb = "asked for this call, which did not report success:" if failed else "called"
     return user_message(f"You {verb} {call.name} {arguments}", Mark(own=True))
@@ -112,7 +117,10 @@ def is_reaction(message: Message) -> bool:
 
 
 def is_of_insiders(mark: Mark) -> bool:
-    """This decides only what is kept first. It lifts no fence and grants no tool."""
+    """Whether the message counts as the company's own, when `kept` chooses what stays.
+
+    That is all it decides. It makes no text an instruction, and grants no tool.
+    """
     return mark.insiders or mark.trusted or bool(mark.words) or mark.kind in ("note", "summary")
 
 
@@ -123,7 +131,10 @@ def bytes_of(message: Message) -> int:
 
 
 def cut_to(message: Message, max_bytes: float) -> Message:
-    """Leave out the middle of a longer message. A person's repeated words get up to half."""
+    """Shorten a message to about `max_bytes` by leaving out its middle.
+
+    If a person's words are repeated after the message, they get up to half of the room.
+    """
     excess = bytes_of(message) - int(max_bytes)
     if excess <= 0:
         return message
@@ -143,6 +154,7 @@ def _cut(data: bytes, max_bytes: int) -> str:
     start = data[:half].decode(errors="ignore")
     if not _OPENING_TAG.search(text):
         return f"{start}{CUT}{data[-half:].decode(errors='ignore')}"
-    # A note can hold a fence. Its end would lack the opening tag, and its start the closing one.
+    # A note can contain data between tags. Its end is dropped, because that would lack the opening
+    # tag, and a tag that its start opens is closed.
     unclosed = (tag for tag in _OPENING_TAG.findall(start) if f"\n</{tag}>" not in start)
     return start + CUT + next((f"\n</{tag}>" for tag in unclosed), "")

@@ -122,7 +122,10 @@ def whole_since(start: Start) -> datetime:
 
 
 def _parted(state: LogState, start: Start) -> tuple[list[Message], list[Message]]:
-    """The messages of the earlier turns, and those of the last. Compaction has mixed the two."""
+    """Split the messages into those of earlier turns and those of the last turn.
+
+    Their order is not enough to tell, because a compaction mixes the two.
+    """
     older: list[Message] = []
     last: list[Message] = []
     for index, message in enumerate([*state.messages, *state.closing_messages()]):
@@ -140,10 +143,12 @@ def _parted(state: LogState, start: Start) -> tuple[list[Message], list[Message]
 
 
 def _lasting(messages: Iterable[Message]) -> list[Message]:
+    """Leave out the messages that a later turn gets anew."""
     return [one for one in messages if not mark_of(one).renewed]
 
 
 def _stays_whole(state: LogState, start: Start, now: datetime) -> bool:
+    """Whether the earlier turns keep their tool calls and results, for the provider's cache."""
     if not start.previous or state.compacted or now - start.at > CACHED_FOR:
         return False
     since = whole_since(start)
@@ -192,7 +197,11 @@ def _summary(state: LogState, start: Start) -> TurnSummary:
 
 
 def _without_texts(turn: TurnSummary, *, is_expired: bool) -> TurnSummary:
-    """Its ids and digests still prevent a repeated write, and its answer may yet be posted."""
+    """Remove a turn's texts from its summary.
+
+    Its ids and digests stay, to prevent a repeated write. So does the answer of a turn that has not
+    expired, because it may yet be posted.
+    """
     writes = [replace(write, arguments=LEFT_OUT) for write in turn.writes]
     if is_expired:
         writes = [replace(write, result="") for write in writes]

@@ -1,7 +1,8 @@
 """Starts the log of a pull request with that of the issue for which its branch was made.
 
-Each reader of the pull request can have the seat repeat that log. So a conversation with other
-readers, such as a chat or an item, hands over only its checkout.
+Anyone who can comment on the pull request can have the seat repeat that log. So it is handed over
+only between threads of one repository. A conversation with other readers, such as a chat or an item
+of the tracker, hands over only its checkout.
 """
 
 from __future__ import annotations
@@ -24,13 +25,19 @@ from crewlet.sources.native import TRACKER
 from crewlet.turns.contract.turn import Turn, state_of
 
 PROGRAM_SESSION: Final = "program_session"
-"""The only note that is handed over. The others are about their own conversation."""
+"""The key of the note with an agent program's session, the only note that is handed over."""
 
 PROGRAM_HAS_READ: Final = "program_has_read"
-"""What a `CallCheck` has shown to that session. It is cleared when the session may lack it."""
+"""The key of the note on what a `CallCheck` has shown to that session.
+
+The note is cleared when the session may no longer have that text.
+"""
 
 _IN_REPOSITORY: Final = re.compile(r"((?:github|gitea):.+)#[0-9]+")
-"""Not GitLab, where an issue may be confidential."""
+"""Matches an issue or a pull request, and captures its repository.
+
+GitLab is left out, because an issue there may be confidential.
+"""
 
 
 async def first_row(

@@ -48,7 +48,7 @@ class Mark(Struct, frozen=True, kw_only=True, omit_defaults=True):
     kind: Literal["", "note", "hint", "summary"] = ""
     progress: Progress | None = None
     answer: str | None = None
-    """The turn ends with this result, and this is its answer."""
+    """On a tool's result: the turn ends with it, and this is the turn's answer."""
     topic: str = ""
     """The part of the situation that the hint tells, as of `at`."""
     at: datetime | None = None
@@ -58,7 +58,9 @@ class Mark(Struct, frozen=True, kw_only=True, omit_defaults=True):
     leads: bool = False
     """It is sent ahead of the mail that it follows."""
     trusted: bool = False
-    """People or schedules wrote all of it, so it is sent without a fence."""
+    """People or schedules wrote all of it, so it is sent without a *fence*: the tags
+    around data.
+    """
     words: str = ""
     """What follows the fence, such as a person's own words in the message."""
     said_at: datetime | None = None
@@ -70,7 +72,7 @@ class Mark(Struct, frozen=True, kw_only=True, omit_defaults=True):
     spoken: bool = False
     """Others have read this result's call, or this text beside calls."""
     background: bool = False
-    """A description or a thread that the node has read."""
+    """It is a description or a thread that the node has fetched, and no new message."""
     renewed: bool = False
     """A later turn gets it anew, so it is not kept."""
     stays: bool = False
@@ -81,9 +83,9 @@ class Mark(Struct, frozen=True, kw_only=True, omit_defaults=True):
     gap: bool = False
     """The notice that something is cut or left out."""
     room: int = 0
-    """On that notice, the bytes that the conversation has outgrown."""
+    """On the notice of a gap: the size in bytes that the conversation has outgrown."""
     refused: str = ""
-    """The text that this hint stands for."""
+    """The text that the provider has refused, for which this hint stands. It is never sent."""
 
 
 def marked(message: Json, mark: Mark) -> Json:
@@ -91,7 +93,10 @@ def marked(message: Json, mark: Mark) -> Json:
 
 
 def remarked(message: Json, like: Json | None = None, **fields: object) -> Json:
-    """Add the mark of `like` and these fields to a message's mark. An empty one is removed."""
+    """Return the message with the mark of `like` and these fields added to its own mark.
+
+    A field that is given with an empty value is removed.
+    """
     mark = {**message.get(MARK, {}), **(like or {}).get(MARK, {}), **msgspec.to_builtins(fields)}
     stated = {name: value for name, value in mark.items() if value or name not in fields}
     return {**message, MARK: stated}
@@ -117,12 +122,14 @@ def progress_in(messages: Sequence[Json]) -> Progress | None:
 
 
 def request_messages(system: str, messages: Sequence[Json]) -> list[Json]:
-    """Return what is sent to the model. Later messages only add to its end.
+    """Return what is sent to the model. Later messages only add to its end, so it can be cached.
 
-    Some servers refuse an empty answer, and a user message after anything but an answer. So user
-    messages are joined, and an answer is put between a tool result and mail. A hint never joins
-    a result, whose text a stranger could imitate; see `roles.alternating`.
-    An empty answer gets no stand-in, because small models would copy it from then on.
+    Some servers refuse a user message that follows anything but an answer. So neighbouring user
+    messages are joined, and an answer is put between a tool result and a new input. A hint is never
+    joined to a tool result, because a stranger could then imitate it; see `roles.alternating`.
+
+    Some servers also refuse an empty answer, so that is left out. It gets no stand-in text, because
+    small models would copy that from then on.
     """
     sent: list[Json] = [{"role": "system", "content": system}]
     answer = None
@@ -153,11 +160,15 @@ def user_text(message: Json) -> str:
 
 
 def is_mail(message: Json) -> bool:
+    """Whether the message is an input from outside the loop, and no note, hint or summary."""
     return message["role"] == "user" and not mark_of(message).kind
 
 
 def _with_mail_last(messages: Iterable[Json]) -> list[Json]:
-    """A model answers what it has read last, but the situation is logged after the task."""
+    """Move each hint that `leads` in front of the input that it follows.
+
+    A model answers what it has read last, but hints such as the time are logged after the task.
+    """
     ordered: list[Json] = []
     for message in messages:
         if ordered and is_mail(ordered[-1]) and mark_of(message).leads:

@@ -46,8 +46,10 @@ unless a later message calls for it."""
 def kept_of(said: Sequence[Message], room: int, since: datetime | None = None) -> list[Message]:
     """Return what stays of `said` in `room` bytes, with a notice where the first part is missing.
 
-    Nothing from before `since` stays. The rest stays whole until it outgrows the room. From then
-    on `_chosen` decides, so that a stream of alerts does not fill each request to the bound."""
+    Nothing from before `since` stays. The rest stays whole until it outgrows the room. From then on
+    `_chosen` decides, also in later turns in which all would fit again. Otherwise a stream of
+    alerts would fill each request to the bound.
+    """
     marks = list(map(mark_of, said))
     recent = {
         index: said[index]
@@ -117,9 +119,11 @@ def _chosen(said: Mapping[int, Message], size: int) -> dict[int, Message]:
 
 
 def _take_running_turn(room: _Room, running: Sequence[int], marks: Mapping[int, Mark]) -> None:
-    """Before all ranks, in a compaction: the model must still know what it is working on.
+    """Take the running turn's own messages, before all ranks. Only a compaction has such.
 
-    An operator's notes go first. A text that is too long leaves a third for the others."""
+    The model must still know what it is working on. An operator's notes go first. A text that is
+    too long is cut, and leaves a third of the room for the others.
+    """
     for index in sorted(running, key=lambda index: marks[index].kind != "note"):
         if not marks[index].background and not room.take(index):
             room.take(index, room.free * 2 / 3)
@@ -166,13 +170,17 @@ def _lengthen_cuts(room: _Room, wanted: Iterable[int]) -> None:
 
 
 def _cause_of(index: int, heard: Sequence[int]) -> int | None:
+    """Return the index of the input that the answer at `index` responds to, or None."""
     return next((earlier for earlier in heard if earlier < index), None)
 
 
 def _with_notice(
     said: Sequence[Message], chosen: Mapping[int, Message], notice: Message
 ) -> list[Message]:
-    """An answer is left out with its message: servers refuse one that follows no input."""
+    """Return the chosen messages in order, with the notice where the first one is cut or missing.
+
+    If an input is left out, its answers are too, because servers refuse an answer without one.
+    """
     kept: list[Message] = []
     gaps: list[int] = []
     has_cause = False

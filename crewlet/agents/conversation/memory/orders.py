@@ -1,8 +1,10 @@
 """Remembers which texts of an item reached a model as a person's instructions. No I/O.
 
-After a gap, a model reads the item's texts again. The tracker keeps only an author's name, which a
-person shares with their assistant and with an edit on a forge. So the log notes a digest on
-arrival, and only a text that has one is an instruction when it is read again.
+When a long conversation has lost earlier messages, the item's texts are read from the tracker
+again. The tracker cannot say whether a person typed a text: it keeps only an author's name, which
+also stands for that person's assistant and for an edit on a forge. So when a person's text first
+arrives, the log notes its digest. Only a text with a noted digest is an instruction when it is read
+again.
 """
 
 from __future__ import annotations
@@ -41,9 +43,10 @@ def texts_in(events: Iterable[TurnEvent], company: Company) -> dict[str, str]:
 
 
 def with_fields(texts: Mapping[str, str], item: Thread) -> dict[str, str]:
-    """Put the title and the description in the place of the message that had them.
+    """Replace the message about a new item by the item's title and description.
 
-    One that was edited since does not count: even an excerpt may say the opposite."""
+    A field that was edited since is left out: even a part of the original may say the opposite.
+    """
     found = dict(texts)
     if found.pop(TASK, ""):
         if "title" in item.unedited:
@@ -81,7 +84,7 @@ def words_of(notes: Mapping[str, str], id: str, text: str) -> str:
 
 
 def told_in(messages: Iterable[Message]) -> str:
-    """What these messages have as people's words."""
+    """Return all the text that these messages present as a person's words."""
     marked = ((one, mark_of(one)) for one in messages)
     return " ".join(
         one["content"] if mark.trusted or mark.kind == "note" else mark.words

@@ -22,7 +22,7 @@ LATEST: Final = "Earlier turns are left out. The latest ones, oldest first:"
 
 
 async def stored_text(logs: Transcripts, handle: str, conversation: str) -> str:
-    """Raises StoreUnavailable."""
+    """Return what was said in the conversation's turns as one text. Raises StoreUnavailable."""
     texts: list[str] = []
     heading = ALL
     async with aclosing(turns_back(logs, handle, conversation)) as turns:

@@ -12,9 +12,13 @@ from crewlet.agents.conversation.memory.kept import SHORT_BYTES, gap_notice
 from crewlet.agents.conversation.rows import Message, TurnSummary
 
 OF_CONTENT: Final = ("declined", "blocked")
+"""The kinds of refusal that object to a text's content: the provider's, and a guardrail's."""
 
 TOLERATED: Final = 3
-"""A person may well send this many messages in a row that are each refused for their own text."""
+"""How many refusals of content in a row cast no doubt on older turns.
+
+A person may well send this many messages that are each refused for their own text.
+"""
 
 WITHHELD: Final = """\
 Messages are left out here, because the model's provider or a guardrail refused a request with \
@@ -22,11 +26,19 @@ them. If you need them, ask for other words."""
 
 KEPT_TEXTS: Final = 5
 KEPT_CHARS: Final = 20_000
-"""The marks of the latest notices hold the refused texts, so that no thread brings them back."""
+"""How many refused texts are remembered, and how many characters of each.
+
+They are kept in the marks of the notices, so that a thread that is read again cannot bring them
+back.
+"""
 
 
 def without_refused(turn: Sequence[Message], kind: str) -> list[Message]:
-    """Leave out or cut what the provider had not accepted in an earlier round of this turn."""
+    """Return a turn's messages without those that may have caused a refusal of this `kind`.
+
+    What the provider had accepted in an earlier round stays, unless a guardrail has `blocked` the
+    turn. The rest is replaced by a notice if its content was refused, and is cut otherwise.
+    """
     if not kind:
         return list(turn)
     rounds = [index + 1 for index, one in enumerate(turn) if one["role"] != "user"]
@@ -43,11 +55,12 @@ def may_be_old_text(turns: Sequence[TurnSummary]) -> bool:
 
 
 def suspect_turns(turns: Sequence[TurnSummary]) -> int:
-    """How many of the latest turns are left out, because refusals have followed each other.
+    """Return how many of the latest turns are left out, because refusals have followed each other.
 
-    From the second on, those turns are. From the fourth refusal of content on, the cause is likely
-    in an older text, so 1, 4 and then 16 turns before them go too. An unexplained refusal may
-    be the server's fault, and never costs a turn that was answered."""
+    After two or more refusals in a row, the refused turns are left out. From the fourth refusal of
+    content on, the cause is likely in an older text, so 1, 4 and then 16 turns before them go too.
+    An unexplained refusal may be the server's fault, and never costs a turn that was answered.
+    """
     kinds = (turn.refused for turn in reversed(turns))
     in_a_row = list(takewhile(lambda kind: kind not in ("", "too_long"), kinds))
     if len(in_a_row) < 2:

@@ -19,7 +19,10 @@ from crewlet.events.phases import Round
 
 ROUNDS: Final = 10
 SHARE: Final = 0.25
-"""In ROUNDS rounds, or fewer if a turn cannot have that many, the history may use this share."""
+"""The share of a turn's limits that the history may use, if it is sent in ROUNDS rounds.
+
+For a seat whose turns have fewer rounds, that number is used.
+"""
 
 
 async def affordable_bytes(company: Company, handle: str) -> int:
@@ -46,7 +49,9 @@ async def affordable_bytes(company: Company, handle: str) -> int:
 
 
 def room_for(affordable: int, latest: Iterable[TurnSummary]) -> int:
-    """However small the limit, there is room for as much as the summaries of these turns have."""
+    """Return the bytes for earlier turns: `affordable`, but at least the size of these
+    summaries.
+    """
     texts = (text for turn in latest for text in (turn.received, turn.answer or ""))
     least = sum(FRAME_BYTES + len(text.encode(errors="replace")) for text in texts)
     return min(max(affordable, least), MAX_BYTES)

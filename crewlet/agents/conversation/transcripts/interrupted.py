@@ -43,7 +43,7 @@ class Copies:
         """What the last `read` found, so that a turn's fold need not read again."""
 
     async def read(self) -> list[Span]:
-        """The oldest turn first."""
+        """Return the copies, the oldest turn first."""
         keys = await self._store.names(INTERRUPTED, f"{self._key}.")
         keys = [key for key in keys if key.endswith(_ROWS)]
         values = [await self._values.read(key, span_decoder.decode) for key in keys]
@@ -52,7 +52,10 @@ class Copies:
         return self._known
 
     async def follow(self, turn: Span) -> None:
-        """Call this before a turn is folded. It replaces the copies of its earlier attempts."""
+        """Update the copies before a turn is folded.
+
+        It copies the turn if that has not ended, and erases the copies of its earlier attempts.
+        """
         earlier = await self.read() if self._known is None else self._known
         if not turn.ended:
             self._known = [*earlier, turn]
@@ -76,6 +79,7 @@ def _order(turn: Span) -> tuple[datetime, int]:
 
 
 def _goes_on_in(copy: Span, turn: Span) -> bool:
+    """Whether `turn` continues the copied turn: the same rows, the same id, or all its messages."""
     if (copy.log_id, copy.first) == (turn.log_id, turn.first):
         return True
     before, after = _events(copy), _events(turn)

@@ -18,10 +18,16 @@ from crewlet.agents.conversation.transcripts.transcript import SHORT
 from crewlet.broker.coordination.archive import TRANSCRIPTS, newest_first
 
 SEARCHED: Final = 20
-"""A page of logs ends after this many turns for each of its rows: one log can have them all."""
+"""A page of logs ends after this many turns were read for each row that it may have.
+
+Otherwise one log with very many turns would make the search endless.
+"""
 
 RECENT: Final = "r"
-"""Starts a cursor that counts the logs which are not folded. Any other cursor is a place."""
+"""The prefix of a cursor into the logs with open rows, which are listed first.
+
+Any other cursor is a position in the bucket of the folded turns.
+"""
 
 
 class LogRow(Struct, frozen=True):

@@ -1,4 +1,8 @@
-"""One conversation's log: reading, fenced writing and folding."""
+"""Reads, writes and folds one conversation's log.
+
+New rows are stored as *open* rows, under the seat's lease. To *fold* them is to pack each turn into
+one compressed *segment*. This package's docstring has the keys.
+"""
 
 from __future__ import annotations
 
@@ -33,8 +37,11 @@ ERASE_AFTER_S: Final = 60.0
 a leader that was deposed seconds ago; it then still finds the rows."""
 
 FRESH_S: Final = ERASE_AFTER_S / 2
-"""A read must end within this time. For as long after it, a write needs no read of its key: the
-broker refuses a second write of a key for at least a minute."""
+"""The time within which a read of the log must end.
+
+For as long after the read began, a write need not check that its key is free: the broker refuses a
+second write of a key for at least a minute.
+"""
 
 SHORT: Final = 10
 
@@ -56,7 +63,11 @@ class Erasure(Struct, frozen=True):
 
 
 def key_of(handle: str, conversation: str) -> str:
-    """The digest has two tokens, so that a log can be found by the digest in a branch's name."""
+    """Return the store key of a log.
+
+    The digest is split in two, so that a log can be found by its first part, which is in the name
+    of the conversation's branch.
+    """
     digest = digest_of(conversation.encode(errors="replace"))
     return f"{handle}.{digest[:SHORT]}.{digest[SHORT:]}"
 
@@ -114,11 +125,14 @@ class Transcript:
         return [row for turn in latest for row in turn.between(turn.starts[0][0]).decoded()]
 
     async def attempts(self, ids: Collection[str]) -> list[Numbered]:
-        """An unfinished turn gets its copy before its fold, so none is missed."""
+        """See `StoredLog.attempts`. An unfinished turn is copied before its fold, so none is
+        missed.
+        """
         turns = [*await self._copies.read(), *turns_of(self._known)]
         return [turn.decoded() for turn in turns if not ids_in(turn).isdisjoint(ids)]
 
     async def _load(self) -> None:
+        """Read the last segment and the open rows after it, and set `last` and `log_id`."""
         self._fresh_until = self._keeping.clock.monotonic() + FRESH_S
         self._folded = folded = await self._segments.last()
         known = await self._rows_before_open()
@@ -156,9 +170,11 @@ class Transcript:
             self.log_id = self._known.log_id
 
     def _has_expired(self, known: Span | None, ended_at: datetime | None) -> bool:
-        """Open rows have no TTL, and stay if the node stops before it has erased them.
+        """Whether a log that has only open rows is past its retention.
 
-        A message that comes again still finds its turn, so that it repeats no write."""
+        Open rows have no TTL, and stay if the node stops before it has erased them. The log does
+        not count as expired for a message of its last turn, so that a redelivery repeats no write.
+        """
         keeping = self._keeping
         if ended_at is None or keeping.clock.now() < ended_at + max(keeping.retention, LEAST_AGE):
             return False
@@ -216,7 +232,11 @@ class Transcript:
         return [] if entry is None else [Erasure(OPEN_TURNS, f"{self.key}.", entry.revision)]
 
     async def refold(self, through: int = 0) -> list[Erasure]:
-        """Read the log and fold it. `through` is a revision of an open row, read before."""
+        """Read the log and fold it. Return the erasures of its open rows.
+
+        `through` is the revision of an open row that the caller has read. If the fold finds no open
+        row, the rows up to that one are erased.
+        """
         await self._load()
         erasures = await self.fold()
         if through and not erasures:

@@ -126,7 +126,10 @@ async def _turns(log: OldLog, like: Span, first: int) -> AsyncIterator[Span]:
 
 
 async def _move(keeping: Keeping, entry: Entry) -> None:
-    """The head goes last, so that the next run finds a log whose move was cut off."""
+    """Move one log, whose head is this entry.
+
+    The head is erased last, so that the next run finds a log whose move was interrupted.
+    """
     store = keeping.store
     handle = entry.key.partition(".")[0]
     try:
