@@ -69,5 +69,8 @@ class Limits(Struct, frozen=True, kw_only=True):
 
 
 def _near(used: float, per_round: float, limit: float) -> bool:
-    """Large rounds would jump over the threshold, so two more of them must also fit."""
+    """Whether a limit is nearly spent: above LAST_ANSWER_AT, or too close for two more rounds.
+
+    The second test is needed because a large round would jump over the threshold.
+    """
     return limit > 0 and (used >= LAST_ANSWER_AT * limit or used + 2 * per_round > limit)

@@ -57,9 +57,11 @@ def decide_write(
     max_writes: int | None = MAX_WRITES,
     tools: Iterable[Tool] = (),
 ) -> Decision:
-    """Decide a call. `was_told` says whether the caller knew a write's outcome when it called.
+    """Decide whether a writing call is made. `digest` identifies its tool and arguments.
 
-    Those of `tools` that are private and have a limit of their own are outside of `max_writes`.
+    `was_told` says whether the caller knew an earlier write's outcome when it made this call. Calls
+    of those `tools` that are private and have a limit of their own do not count towards
+    `max_writes`.
     """
     equal = sorted((one for one in writes if one.digest == digest), key=lambda one: one.position)
     # A caller that has a result and calls again wants a new call, as in: test, edit, test.

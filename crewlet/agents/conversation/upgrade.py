@@ -49,7 +49,11 @@ async def _move_origin(store: Archive, now: datetime, key: str) -> None:
 
 
 async def _copy_unfinished(store: Archive, key: str) -> None:
-    """Go back for as long as a turn's first row lists an earlier turn without an answer."""
+    """Copy a log's unfinished turns, so that they do not expire with their segments.
+
+    It goes back from the last turn, for as long as a turn's first row lists an earlier turn that
+    has no answer.
+    """
     segments = Segments(store, key)
     later: set[str] = set()
     try:

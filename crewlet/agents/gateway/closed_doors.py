@@ -19,10 +19,10 @@ from crewlet.agents.job import Job
 from crewlet.agents.workspaces.sandbox.confinement import always_there
 
 MAX_PATHS: Final = 3
-"""Named for one output."""
+"""The most paths, and the most ports, that are explained for one output."""
 
 SEARCHED_CHARS: Final = 16_000
-"""Of the end of an output, where its errors are."""
+"""How much of the end of an output is searched for errors."""
 
 _MISSING: Final = re.compile(
     r"no such file|ENOENT|not found|cannot (find|open)|does not exist|operation not permitted",
@@ -36,13 +36,17 @@ _PATH: Final = re.compile(r"(?<![\w./:~-])/[\w.@+-]+(?:/[\w.@+-]+)+")
 
 
 def refusals_at(gateway: object) -> Refusals | None:
-    """None for the gateway of a seat without a sandbox."""
+    """Return what the gateway has refused, or None if its seat has no closed sandbox."""
     proxy = getattr(gateway, "proxy", None)
     return proxy.refusals if isinstance(proxy, Tunnels) else None
 
 
 def explained(job: Job, output: str, hidden: Iterable[Path] = ()) -> str:
-    """Return a line for each refused host that is news, and for what `output` has missed."""
+    """Return a line for each host, path or port that a command may have failed to reach.
+
+    Hosts are those that the gateway has refused since the last call. Paths and ports are taken from
+    the errors in the command's `output`.
+    """
     if (refusals := refusals_at(job.gateway)) is None:
         return ""
     note_missing_paths(job, refusals, output, hidden)
@@ -52,7 +56,10 @@ def explained(job: Job, output: str, hidden: Iterable[Path] = ()) -> str:
 
 
 def _refused_ports(job: Job, output: str) -> list[int]:
-    """The gateway never sees a connection to the sandbox's own loopback."""
+    """Return the local ports that the output says were refused, and that the file does not list.
+
+    Only the output tells, because the gateway never sees a connection to the sandbox's loopback.
+    """
     lines = filter(_REFUSED.search, output[-SEARCHED_CHARS:].splitlines())
     own = (line for line in lines if not line.startswith("crewlet: "))
     if not (ports := {int(port) for line in own for port in _LOCAL_PORT.findall(line)}):
@@ -64,9 +71,11 @@ def _refused_ports(job: Job, output: str) -> list[int]:
 def note_missing_paths(
     job: Job, refusals: Refusals, output: str, hidden: Iterable[Path] = ()
 ) -> None:
-    """The kernel reports no refusal of a file, so the errors in the output stand for it.
+    """Add to `refusals` the paths outside the sandbox that the output reports as missing.
 
-    `hidden` paths, like the data of nodes, are those that no key opens."""
+    The kernel does not report that a sandbox has hidden a file, so only these errors tell. `hidden`
+    paths and the data of nodes are left out, because no key opens them.
+    """
     if not (paths := list(dict.fromkeys(_missing_in(output[-SEARCHED_CHARS:])))):
         return
     if job.agents is None or job.agents.workspaces is None:

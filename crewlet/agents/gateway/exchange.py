@@ -57,7 +57,10 @@ class Client:
 
 
 class Exchange:
-    """`path` is still percent-encoded. The gateway removes its route's prefix from it."""
+    """One request and its answer.
+
+    `path` is still percent-encoded. The gateway removes its route's prefix from it.
+    """
 
     def __init__(self, client: Client, request: h11.Request) -> None:
         self.client = client
@@ -97,7 +100,9 @@ class Exchange:
     async def answer(
         self, status: int, body: bytes, kind: bytes = b"text/plain", more: Headers = ()
     ) -> None:
-        """Read the request to its end first, because most clients see no answer before that."""
+        """Send a whole answer. The request is read to its end first, or most clients
+        would miss it.
+        """
         await self.skip_body()
         length = (b"content-length", b"%d" % len(body))
         await self.begin(status, [(b"content-type", kind), length, *more])

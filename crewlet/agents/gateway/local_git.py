@@ -81,7 +81,10 @@ class LocalGitRoute(GitRoute):
         return asked
 
     def _command(self, program: str, *, lists_refs: bool) -> list[str]:
-        """In its first protocol, which it speaks here, git sends only what a shown ref reaches."""
+        """Return the git command that serves a request.
+
+        Git speaks its first protocol here, in which it sends only objects that a shown ref reaches.
+        """
         settings = [f"transfer.hideRefs={one}" for one in self._hidden]
         settings += [f"uploadpack.allow{kind}SHA1InWant=false" for kind in _WANTS]
         git, *rest = receive_pack() if program == "git-receive-pack" else ["git", "upload-pack"]
@@ -136,7 +139,7 @@ def _greeting(program: str) -> bytes:
 
 
 async def _fetch_request(exchange: Exchange) -> bytes:
-    """Git compresses a long one."""
+    """Read the body of a fetch, and decompress it: git compresses a long one."""
     body = await exchange.whole_body(MAX_FETCH_BYTES)
     if not exchange.header(b"content-encoding"):
         return body

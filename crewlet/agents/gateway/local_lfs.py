@@ -85,7 +85,7 @@ class LocalFiles:
         await exchange.answer(200, b"")
 
     def _keep(self, file: Path) -> None:
-        """The push that follows flushes it."""
+        """Move an uploaded file into place. The push that follows flushes it to the disk."""
         path = self._path(file.name)
         path.parent.mkdir(parents=True, exist_ok=True)
         file.replace(path)

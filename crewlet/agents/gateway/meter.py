@@ -26,10 +26,13 @@ from crewlet.turns.contract.phases import Phase
 from crewlet.turns.contract.turn import Turn, state_of
 
 MAX_MODELS: Final = 32
-"""Of one start. Any command in the sandbox can name a model, and each name costs a lookup."""
+"""The most models that one start of a program may use.
+
+Any command in the sandbox can name a model, and each name costs a lookup.
+"""
 
 MAX_REQUESTS: Final = 50_000
-"""Of one start. Each is kept as a round, and no budget stops those that fail."""
+"""The most requests of one start. Each is kept as a round, and no budget stops those that fail."""
 
 log = structlog.get_logger(__name__)
 
@@ -39,10 +42,10 @@ class RunStopped(Exception):
 
 
 class Allowance:
-    """`max_cost_usd`, for all starts of one run.
+    """Tracks what a run has spent of its `max_cost_usd`, over all starts of its program.
 
-    `on_change` gets what the run has spent with the input of the requests under way, for a node
-    that adopts it after a kill.
+    `on_change` gets the amount spent so far, plus the cost of the input of the requests under way.
+    It is saved for a node that adopts the run after a kill.
     """
 
     def __init__(self, max_usd: float, on_change: Callable[[float], None]) -> None:
@@ -61,10 +64,11 @@ class Allowance:
         return round(self.spent_usd + sum(most for most, _ in self._under_way), 9)
 
     async def take(self, most_usd: float, input_usd: float = 0.0) -> bool:
-        """Wait while the requests under way might use up the rest. False if there is no rest.
+        """Admit a request that costs at most `most_usd`. Return False if the allowance is used up.
 
-        The request's own cost is not checked, or a small allowance would admit none. So one request
-        can pass the allowance, but sub-agents cannot pass it together.
+        It waits while the requests under way might use up the rest. The request's own cost is not
+        checked, or a small allowance would admit none. So one request can exceed the allowance, but
+        parallel sub-agents cannot exceed it together.
         """
         while self.left_usd and self.most_usd >= self.max_usd:
             self._settled.clear()
@@ -75,6 +79,9 @@ class Allowance:
         return bool(self.left_usd)
 
     def charge(self, usd: float, *, taken: float | None = None) -> None:
+        """Add a cost. If it ends a request, `taken` is the `most_usd` with which that was
+        admitted.
+        """
         if taken is not None:
             self._under_way.remove(next(one for one in self._under_way if one[0] == taken))
         self.spent_usd = round(self.spent_usd + usd, 9)
@@ -86,10 +93,13 @@ class Allowance:
 
 
 class Meter:
-    """After one refusal it admits nothing more, and `stopped` is done.
+    """Admits and counts the model requests of one run of a program.
 
-    `refusal` is then the budget's error, or None for any other cause. `on_round` is called
-    with each round. `is_detached`: it keeps them for the node that adopts the run.
+    After one refusal it admits nothing more, and the future `stopped` has the reason. `refusal` is
+    then the budget's error, or None for any other cause.
+
+    `on_round` is called with each round. With `is_detached`, that callback saves the rounds for a
+    node that adopts the run.
     """
 
     def __init__(
@@ -157,7 +167,7 @@ class Meter:
         raise RunStopped(self.stopped.result())
 
     def record(self, made: Round, parts: Parts | None) -> None:
-        """`parts` are those of the round's request."""
+        """Count a finished request. `parts` describes what it has sent, if that is known."""
         self.rounds.append(made)
         self._on_round(made)
         self.phase.append_round(made, charged=True)
@@ -166,7 +176,10 @@ class Meter:
             self.inputs.append(made.input_tokens)
 
     def stop_as_unsafe(self, words: str) -> None:
-        """Take the provider's safety stop. A program would retry, and would not print the code."""
+        """Stop the run, because the provider has stopped the conversation as unsafe.
+
+        The gateway must do that: a program would retry, and would not print the error's code.
+        """
         state_of(self._turn).safety_stop = words
         self._stop(words)
 
@@ -257,7 +270,11 @@ class Meter:
             await self.budgets.settle(self._held[0], tokens=rest.tokens, usd=rest.cost_usd or 0.0)
 
     def _uncounted(self, reported: Round) -> Round:
-        """The gateway's counts win, because a program's report leaves out what its commands ask."""
+        """Return the part of the program's own report that the gateway has not counted.
+
+        The gateway's counts win, because the report leaves out the requests of the program's
+        commands. It only fills in the cost of rounds that have no price.
+        """
         if not reported.tokens:
             return Round()
         if not self.rounds:

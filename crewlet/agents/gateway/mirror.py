@@ -40,9 +40,10 @@ async def relay(exchange: Exchange, mirrors: Sequence[Mirror]) -> None:
 
 
 def login_for(method: str, target: str, mirrors: Sequence[Mirror]) -> str:
-    """Return '' unless this is a download below a mirror's path.
+    """Return the mirror's login for a download below its path, and '' for any other request.
 
-    The same password often publishes packages, and opens the rest of the server."""
+    The same password often also publishes packages, and opens the rest of the server.
+    """
     path = unquote(target.partition("?")[0])
     for mirror in sorted(mirrors, key=lambda one: -len(one.url)):
         # A Python index keeps its files beside `simple`.

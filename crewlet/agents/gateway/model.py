@@ -51,11 +51,14 @@ _ENCODED: Final = (b"content-length", b"content-encoding")
 
 
 class Provider(Struct, frozen=True, kw_only=True):
-    """Without secrets, the program's own credentials pass. `allows` judges a model's name.
+    """The provider to which a program's model requests go.
 
-    `bearer` is a token that goes beside the key or, for a subscription, in its place. Without
-    `may_browse`, the provider may reach no other host for the program, and a request may have only
-    the API's known fields and `other_fields`."""
+    - `key`: the API key. Without it, the program's own credentials are passed on.
+    - `bearer`: a token that is sent beside the key or, for a subscription, in its place.
+    - `allows`: whether the program may use the model with this name.
+    - `may_browse`: whether the provider may reach other hosts for the program. If not, a request
+      may have only the API's known fields and `other_fields`.
+    """
 
     api: Api
     url: str
@@ -181,7 +184,10 @@ class ModelRoute:
     async def _metered(
         self, chunks: AsyncIterator[bytes], payment: Payment, reader: UsageReader
     ) -> AsyncIterator[bytes]:
-        """Settle before the last event goes out, so that the next request finds the room."""
+        """Pass the answer on, and count its usage.
+
+        The payment ends before the last event goes out, so that the next request finds the room.
+        """
         async for chunk in chunks:
             try:
                 reader.feed(chunk)
@@ -196,7 +202,9 @@ class ModelRoute:
         await payment.end(reader.ending())
 
     async def _error(self, response: httpx2.Response) -> AsyncIterator[bytes]:
-        """Some providers repeat a key that they refuse."""
+        """Yield the body of an error without secrets: some providers repeat a key that
+        they refuse.
+        """
         text = b""
         async for chunk in response.aiter_bytes():
             if len(text := text + chunk) > MAX_ERROR_BYTES:

@@ -16,11 +16,14 @@ import psutil
 from actors import syscalls
 
 ON_MACOS: Final = range(19_200, 19_456)
-"""A profile cannot change, so it must know the ports of the gateways that open after it."""
+"""The ports that gateways use on macOS.
+
+A sandbox's profile cannot change, so it must know the ports of the gateways that open after it.
+"""
 
 
 def gateway_listener(backlog: int) -> socket.socket:
-    """Raises OSError."""
+    """Return a socket that listens on a free port of the loopback. Raises OSError."""
     if not syscalls.MACOS:
         return socket.create_server(("127.0.0.1", 0), backlog=backlog)
     for port in secrets.SystemRandom().sample(ON_MACOS, len(ON_MACOS)):

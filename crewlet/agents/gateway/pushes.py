@@ -27,7 +27,10 @@ class Push(Struct, frozen=True):
 
 
 def read_push(start: bytes) -> Push | None:
-    """Return None if more bytes are needed. Raises ValueError for all but plain commands."""
+    """Parse the commands at the start of a push. Return None if more bytes are needed.
+
+    Raises ValueError for anything but plain commands, such as a signed push.
+    """
     refs: list[str] = []
     capabilities: set[bytes] = set()
     at = 0

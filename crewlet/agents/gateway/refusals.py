@@ -12,11 +12,15 @@ from crewlet.common.redaction import redacted
 from crewlet.company.hosts import entry_for
 
 MAX_RECORDED: Final = 20
-"""Different refusals a turn."""
+"""The most different refusals that are recorded for a turn."""
 
 
 class Refusals:
-    """Calls `record(kind, target, fix)` once for each. Methods return the text for the process."""
+    """Collects what a turn's sandbox has refused.
+
+    It calls `record(kind, target, fix)` once for each refusal. Most methods return the text that
+    the refused process gets.
+    """
 
     def __init__(self, record: Callable[[str, str, str], None]) -> None:
         self._record = record
@@ -39,14 +43,20 @@ class Refusals:
         return self._kept(self._refused("host", entry_for(host, port), fix))
 
     def path(self, path: str, *, exists: bool) -> None:
-        """Only the person learns whether it exists."""
+        """Note a path outside the sandbox.
+
+        It is recorded for a person only if it exists. The agent's text does not reveal that.
+        """
         fix = f'add "{path}" to `workspace.read`'
         if exists:
             self._refused("path", path, fix)
         self._kept(f"{path} is outside the sandbox; if the node has it, an operator can {fix}")
 
     def local_port(self, port: int) -> None:
-        """It is no event, because the command may have meant a server of its own."""
+        """Tell the agent how a local port is opened.
+
+        No event is recorded, because the command may have meant a server of its own.
+        """
         fix = f'add "localhost:{port}" to `workspace.network`'
         self._kept(f"the sandbox has its own port {port}; for the node's, an operator can {fix}")
 
@@ -66,7 +76,10 @@ class Refusals:
         return self._refused("host", f"the provider's access to the web (`{way}`)", fix)
 
     def _kept(self, text: str) -> str:
-        """Of a refused tunnel, most clients show only the status."""
+        """Save the text for `take_unread`, and return it.
+
+        The agent may not see it otherwise: for a refused tunnel, most clients show only the status.
+        """
         if len(self._unread) < MAX_RECORDED:
             self._unread[text] = None
         return text

@@ -50,7 +50,10 @@ class suppress:
 
 
 def connect(path: str) -> socket.socket:
-    """An address has at most 107 bytes, so the folder is named by a descriptor."""
+    """Connect to the gateway's Unix socket.
+
+    An address has at most 107 bytes, so the socket's folder is named by a file descriptor.
+    """
     folder, name = os.path.split(path)
     descriptor = os.open(folder, os.O_PATH)
     try:
@@ -79,7 +82,11 @@ def _head_from(source: socket.socket) -> tuple[bytes, bytes]:
 
 
 def _tunnel(inner: socket.socket, path: str, target: str) -> socket.socket:
-    """A client that knows no proxy sees only a closed connection, so the reason is printed."""
+    """Open a tunnel to `target` through the gateway, for a client that knows no proxy.
+
+    If the host cannot be reached, that client sees only a closed connection, so the reason is
+    printed.
+    """
     outer = connect(path)
     outer.sendall(f"CONNECT {target} HTTP/1.1\r\nHost: {target}\r\n\r\n".encode())
     head, rest = _head_from(outer)
@@ -93,7 +100,10 @@ def _tunnel(inner: socket.socket, path: str, target: str) -> socket.socket:
 
 
 def _own_address(host: str) -> str:
-    """Return '' unless this is a name of the local host. Listed servers begin at 127.1.0.0."""
+    """Return the loopback address if `host` names the sandbox itself, else ''.
+
+    The servers that the company file lists have addresses from 127.1.0.0 on, and do not count.
+    """
     if host in (*_ANY_ADDRESS, os.uname().nodename.lower()) or host.endswith(".localhost"):
         return "127.0.0.1"
     if host.startswith("127.") and host.replace(".", "").isdigit():
@@ -106,7 +116,10 @@ def _own_address(host: str) -> str:
 
 
 def _own_server(inner: socket.socket, head: bytes) -> socket.socket | None:
-    """Be the proxy for a server in the sandbox. Clients differ in what `no_proxy` can name."""
+    """Connect to a server inside the sandbox if the proxy request is for one, else return None.
+
+    `no_proxy` is not enough for that, because clients differ in what it can name.
+    """
     with suppress(OSError, ValueError, OverflowError):
         first, *lines = head.split(b"\r\n")
         method, target, version = first.decode("latin-1").split(" ")
@@ -139,7 +152,10 @@ def _by_request(inner: socket.socket, path: str) -> socket.socket:
 
 
 def join(inner: socket.socket, path: str, target: str) -> None:
-    """Without a `target`, the client speaks to a proxy. The sockets close with their last user."""
+    """Copy a connection both ways to the gateway. Without a `target`, it is a proxy request.
+
+    The sockets are closed when the last thread that uses them has ended.
+    """
     with suppress(OSError, RuntimeError):
         inner.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         outer = _tunnel(inner, path, target) if target else _by_request(inner, path)
@@ -167,7 +183,7 @@ def serve(listener: socket.socket, path: str, target: str) -> None:
 
 
 def variables_from(path: str, name: str) -> dict[str, str]:
-    """Ask the gateway, and end the container when it closes the connection."""
+    """Get the program's variables from the gateway. If that connection closes, exit at once."""
     import json
 
     outer = connect(path)
@@ -185,7 +201,10 @@ def variables_from(path: str, name: str) -> dict[str, str]:
 
 
 def _tmpfs_kib() -> int:
-    """What the sandbox's own folders in memory hold. A mount of a part of one is the node's."""
+    """Return the size of the files in the sandbox's own tmpfs folders.
+
+    A mount of only a part of a tmpfs belongs to the node, and is not counted.
+    """
     kib = {}
     with open("/proc/self/mountinfo", "rb") as mounts:
         for line in mounts:
@@ -272,14 +291,20 @@ def wait(child: int, memory_mb: int, processes: int) -> int:
 
 
 def java_proxy(port: int) -> str:
-    """Java ignores the usual variables, and Maven since 3.9 must be told to follow Java."""
+    """Return the Java options that set the proxy.
+
+    Java ignores the usual variables, and Maven since 3.9 must be told to follow Java.
+    """
     options = [f" -D{s}.proxyHost=127.0.0.1 -D{s}.proxyPort={port}" for s in ("http", "https")]
     transports = ("connector.http", "transport.apache")  # the second since Maven 3.10
     return "".join([*options, *(f" -Daether.{t}.useSystemProperties=true" for t in transports)])
 
 
 def request_for(argv: list[str]) -> bytes:
-    """Raises ValueError. The number comes first, so that no half of a command ever runs."""
+    """Encode a command for the stdin of a waiting relay. Raises ValueError.
+
+    The number of words comes first, so that a command that was cut off never runs.
+    """
     if any("\0" in word for word in argv):
         raise ValueError("embedded null byte")
     return b"".join(os.fsencode(word) + b"\0" for word in (str(len(argv)), *argv))

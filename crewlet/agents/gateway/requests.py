@@ -39,7 +39,10 @@ _DATA_FIELD: Final = re.compile(r"\w*(schema|metadata)|parameters|args|arguments
 
 
 def read_request(body: bytes) -> Json:
-    """Raises ValueError, also for a repeated key, which the provider might read otherwise."""
+    """Decode the JSON object of a request. Raises ValueError.
+
+    A repeated key is an error too, because the provider might read the other value.
+    """
 
     def unique(pairs: list[tuple[str, Any]]) -> Json:
         if len(found := dict(pairs)) != len(pairs):
@@ -125,7 +128,7 @@ class UsageReader:
 
 
 def most_output(api: Api, request: Json) -> int:
-    """Return 0 if the request has no limit."""
+    """Return the request's limit on output tokens, or 0 if it has none."""
     return count_at(request, *api.limit)
 
 

@@ -36,11 +36,14 @@ log = structlog.get_logger(__name__)
 
 
 class Gateway:
-    """Serves `routes` below `url`, and `proxy` on the socket alone.
+    """Serves `routes` below `url`, and `proxy` on the Unix socket alone.
 
-    A process with the node's network connects to `port`. In a closed network the relay listens on
-    the same port, so both use one URL. Its secret part keeps other local processes out. The
-    sandbox of macOS has no network of its own, so there the port is the proxy too.
+    A process that shares the node's network connects to `port`. In a closed network the relay
+    listens on the same port, so both use one URL. The secret part of that URL keeps other local
+    processes out. The sandbox of macOS has no network of its own, so there the port is the proxy
+    too.
+
+    `fence` is called before each request, and raises Refusal if the turn may no longer act.
     """
 
     def __init__(
@@ -68,10 +71,12 @@ class Gateway:
 
     @asynccontextmanager
     async def listening(self, behind_runner: Path | None = None) -> AsyncIterator[None]:
-        """A program's runner has the socket and the port, and connects to `behind_runner`.
+        """Accept connections during the block.
 
-        Each of its connections takes one request. The runner holds a new connection until the next
-        node listens, but a request is lost if it is sent on an idle one just as this node goes.
+        With `behind_runner`, an agent program's runner has the gateway's socket and port, and
+        passes connections on to this path. Each connection then takes only one request. The runner
+        holds a new connection until the next node listens, but a request on an idle connection
+        would be lost if it is sent just as this node stops.
         """
         self._keep_alive = behind_runner is None
         async with self.resources, AsyncExitStack() as outer:
@@ -160,7 +165,10 @@ class Gateway:
         return self.routes.get(name) if known else None
 
     async def _start(self, exchange: Exchange) -> None:
-        """The connection stays open: the relay ends its container when the gateway has gone."""
+        """Send a container's relay its variables, and keep the connection open.
+
+        The relay ends its container when that connection closes.
+        """
         if (start := self.starts.pop(exchange.target, None)) is not None:
             exchange.client.writer.write(start + b"\n")
             await exchange.client.reader.read(1)
@@ -168,7 +176,10 @@ class Gateway:
 
 @asynccontextmanager
 async def open_gateway(fence: Callable[[], Awaitable[None]]) -> AsyncIterator[Gateway]:
-    """`fence` raises Refusal unless the turn may still act. Raises OSError."""
+    """Serve a new gateway during the block. Raises OSError.
+
+    `fence` raises Refusal unless the turn may still act.
+    """
     with TemporaryDirectory(prefix="crewlet-gateway-", ignore_cleanup_errors=True) as folder:
         gateway = Gateway(Path(folder), fence)
         async with gateway.listening():

@@ -46,7 +46,7 @@ def fix_of_last_refusal(turn: Turn) -> str:
 
 @asynccontextmanager
 async def gateway_for(turn: Turn, spec: WorkspaceSpec) -> AsyncIterator[Gateway]:
-    """Blocks may be nested. Raises SeatBlocked."""
+    """Yield the turn's gateway, which the outermost such block opens. Raises SeatBlocked."""
     if (gateway := gateway_of(turn)) is not None:
         yield gateway
         return
@@ -59,7 +59,11 @@ async def gateway_for(turn: Turn, spec: WorkspaceSpec) -> AsyncIterator[Gateway]
 async def new_gateway(
     job: Job, spec: WorkspaceSpec, *, follows_keys: bool = False
 ) -> AsyncIterator[Gateway]:
-    """With `follows_keys`, it forwards nothing once `network` has changed. Raises SeatBlocked."""
+    """Open a gateway for the job. Raises SeatBlocked.
+
+    With `follows_keys`, it forwards nothing once `workspace.network` has changed in the company
+    file.
+    """
 
     async def admit() -> None:
         if follows_keys and job.spec.hosts != spec.hosts:

@@ -47,7 +47,10 @@ class Upstream:
         headers: Mapping[bytes, bytes],
         body: bytes | AsyncIterable[bytes] | None,
     ) -> AsyncIterator[httpx2.Response]:
-        """Follows no redirect, which could take a secret elsewhere. Raises Refusal."""
+        """Send a request and yield its response. Raises Refusal.
+
+        It follows no redirect, which could take a secret elsewhere.
+        """
         timeout = {"timeout": httpx2.Timeout(None, connect=CONNECT_S).as_dict()}
         try:
             request = httpx2.Request(method, url, headers=headers, content=body, extensions=timeout)

@@ -159,7 +159,10 @@ class Command:
                 _log(turn, "handler_stderr_cut", lines=child.stderr.dropped)
 
     def not_started(self, error: Exception) -> Outcome:
-        """Only an error that the turn's content caused uses up an attempt."""
+        """Return the outcome for a command that could not start.
+
+        Only an error that the turn's content caused uses up an attempt.
+        """
         reason = reason_of(f"cannot start {self.words[0]}: {raised(error).reason}")
         if wrong := self.misconfigured():
             return wrong
@@ -329,7 +332,10 @@ def _in_workspace(turn: Turn, launch: Launch, private: Path) -> Launch:
 
 
 def _own_folder(turn: Turn) -> Path | None:
-    """The sandbox hides the company's folder, so a seat without a checkout keeps its files here."""
+    """Return the working folder of a sandboxed command without a checkout; None without a node.
+
+    It cannot run in the company's folder, because the sandbox hides that.
+    """
     if (agents := agents_of(turn)) is None or agents.data is None:
         return None
     folder = agents.data.resolve() / OWN_FOLDERS / turn.seat.handle

@@ -60,7 +60,7 @@ class _Line(Struct, forbid_unknown_fields=True):
 
 @asynccontextmanager
 async def reporting_phases(turn: Turn, file: OutcomeFile) -> AsyncIterator[None]:
-    """Run a command in the block, then report its phases: it has paid for them however it ended."""
+    """Run a command in the block, and then report its phases, also if it has failed."""
     started_at = now_of(turn)
     try:
         yield

@@ -101,8 +101,11 @@ class ReflectFunction:
         return None
 
     async def _in_thread(self, event: Event, threads: list[asyncio.Future[Any]]) -> object:
-        """A plain function that makes a task, like `lambda event: asyncio.gather(...)`, works only
-        on the node's loop. Its first call shows that."""
+        """Call the function in a thread. If it turns out to need the node's loop, call it there.
+
+        A plain function that makes a task, like `lambda event: asyncio.gather(...)`, works only on
+        that loop. Its first call shows that.
+        """
         function = self._borrower.with_loop(self._on_lent_loop)
         threads.append(thread := run_in_thread(function, event, f"reflect {event.id}"))
         try:
@@ -124,8 +127,11 @@ class ReflectFunction:
             log.warning("reflect_on_loop", function=self.name, reason=_ON_LOOP, fix=fix)
 
     def _on_lent_loop(self, event: Event) -> object:
-        """In the thread. The work of a future without a task, as from `run_in_executor`, has begun,
-        so this call is finished here and not repeated."""
+        """Call the function. This runs in the thread, which has a borrowed event loop.
+
+        If the function returns a future without a task, as `run_in_executor` does, that work has
+        already begun. So it is finished here, and is not repeated on the node's loop.
+        """
         result = self._function(event)
         if not asyncio.isfuture(result):
             return result

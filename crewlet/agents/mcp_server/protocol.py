@@ -52,7 +52,7 @@ async def server_of(served: ServedTools) -> Server[Any]:
 
 
 def result_of(result: ToolResult) -> types.CallToolResult:
-    """The first block is the tool's own text, so that a script can parse it."""
+    """Convert a result for MCP. Its first block is the tool's own text, for a script to parse."""
     texts = [result.text, *remarks_on(result)]
     content: list[types.ContentBlock] = [types.TextContent(type="text", text=one) for one in texts]
     content += (

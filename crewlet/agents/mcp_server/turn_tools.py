@@ -38,7 +38,7 @@ _Failure = Fenced | StoreUnavailable | ToolsUnavailable | TurnStopped
 
 
 class _Waiting(Call, frozen=True):
-    """`told` is `AgentSession.told` from the attempt that parked the call."""
+    """A call that waits for a person. `told` is `AgentSession.told` of the attempt that made it."""
 
     told: frozenset[int] = frozenset()
 
@@ -51,7 +51,11 @@ class DecidedCall(Struct, frozen=True):
 
 
 class TurnTools:
-    """Remembers what the calls mean for the turn's outcome, because the process cannot know."""
+    """Serves a turn's tools to its command or agent program.
+
+    It remembers what the calls mean for the turn's outcome, such as that a person was asked,
+    because the process cannot report that.
+    """
 
     def __init__(self, turn: Turn, longest_name: int = LONGEST_NAME) -> None:
         self._turn = turn
@@ -115,7 +119,10 @@ class TurnTools:
         return [DecidedCall(one, await self._make(one, one.told)) for one in decided]
 
     def outcome(self) -> Suspend | None:
-        """Return Suspend if a person was asked. Raises what a call could only report as text."""
+        """Return Suspend if a person was asked, else None.
+
+        If a call has met an outage or a stop, which the process got only as text, this raises it.
+        """
         if self._failure is not None:
             raise self._failure
         return None if self._parked is None else Suspend(self._parked.run_id)
@@ -137,7 +144,10 @@ class TurnTools:
         return msgspec.json.decode(note or "{}", type=dict[str, _Waiting])
 
     async def _keep(self, run_id: str, call: _Waiting) -> None:
-        """Settled calls stay in the note, because a rerun needs them, until newer ones come."""
+        """Add a waiting call to the log's note.
+
+        Answered calls stay there too, because a rerun needs them, until newer ones push them out.
+        """
         others = [one for one in (await self._waiting()).items() if one[0] != run_id]
         kept = dict([*others, (run_id, call)][-KEPT_CALLS:])
         log = (await agent_session(self._turn)).log

@@ -93,7 +93,10 @@ def _least_thinking(model: str, version: tuple[int, int]) -> Json:
 
 
 def _converted(messages: Sequence[Json]) -> Iterator[tuple[str, list[Json]]]:
-    """Other models' call ids are replaced if they repeat or have characters such as `:`."""
+    """Yield the role and the content blocks of each message, without the system text.
+
+    Call ids that other models have made are replaced if they repeat or have characters such as `:`.
+    """
     ids: dict[str, str] = {}
     for position, one in enumerate(messages):
         if one["role"] == "tool":

@@ -36,10 +36,10 @@ def benched(before: Benched | None, error: ModelError, now: float) -> Benched:
 
 
 def chain_error(errors: list[tuple[str, ModelError]]) -> ModelError:
-    """Join the errors of all models, by name.
+    """Join the errors of all models of a chain into one. `errors` has each model's name.
 
-    The first model that is set up rightly decides: the message is rejected if that model rejects
-    it, and otherwise waits for that model to recover.
+    The kind comes from the first model whose set-up is right. If that model has rejected the
+    request, so does the chain. Otherwise the message waits for a model to recover.
     """
     if len(errors) == 1:
         return errors[0][1]

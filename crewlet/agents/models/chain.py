@@ -1,4 +1,7 @@
-"""A list of models in which each stands in for the one before it."""
+"""`ModelChain` asks a list of models in order, until one of them answers.
+
+A model that has failed is skipped (*benched*) for a while; `bench` decides how long.
+"""
 
 from __future__ import annotations
 
@@ -60,7 +63,7 @@ class ModelChain:
 
     @property
     def may_have_cut_prompt(self) -> bool:
-        """Whether the model that answered last is on a server that may do so without an error."""
+        """Whether the model that answered last is on a server that may cut a prompt silently."""
         return self._answered.may_cut_prompts
 
     def learn_context(self, tokens: int) -> None:
@@ -162,7 +165,11 @@ class ModelChain:
     def _may_be_too_long(
         self, turn: Turn, model: Model, error: ModelError, size: RequestSize
     ) -> bool:
-        """True once in a turn, for a refused conversation larger than any the model has taken."""
+        """Whether the refused request should be tried again with a shorter conversation.
+
+        That is so once in a turn, if the conversation is larger than any that the model has
+        accepted.
+        """
         if error.cause != "conversation" or (turn.turn_id, model) in self._shortened:
             return False
         has_history = size.message_bytes and size.message_bytes + size.user_bytes > SMALL_BYTES

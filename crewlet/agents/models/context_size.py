@@ -14,9 +14,10 @@ OTHER_S: Final = 3600.0
 
 
 class ContextSize:
-    """`stated` comes from the company file and `published` from genai-prices.
+    """The context size of one model, from up to three sources.
 
-    The server's word replaces the published size, and can only lower the stated one.
+    `stated` comes from the company file, and `published` from the package genai-prices. A size that
+    the server reports replaces the published one, and can only lower the stated one.
     """
 
     def __init__(self, stated: int | None) -> None:
@@ -36,7 +37,10 @@ class ContextSize:
         return now >= self._until and (self._may_ask or bool(self._served))
 
     def answered(self) -> None:
-        """Note that the server works. One that has never stated a size is not asked otherwise."""
+        """Note that the server has answered a request, so that it may be asked for the size again.
+
+        Otherwise a server that has never reported a size is not asked a second time.
+        """
         self._may_ask = not self._stated
 
     def listed(self, tokens: int | None, now: float) -> None:

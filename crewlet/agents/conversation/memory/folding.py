@@ -168,7 +168,10 @@ def _is_current(messages: Sequence[Message], since: datetime) -> bool:
 def _summaries(
     state: LogState, start: Start, now: datetime, since: datetime
 ) -> tuple[TurnSummary, ...]:
-    """Expired and refused turns lose their texts, so that no later row keeps a copy."""
+    """Return the summaries of the recent turns, with that of the last one.
+
+    Expired and refused turns lose their texts, so that no later row keeps a copy.
+    """
     recent = [one for one in state.earlier if now - one.at < KEPT_FOR]
     turns = [*recent, _summary(state, start)][-KEPT_TURNS:]
     refused = refusals.suspect_turns(turns) or int(state.refused in refusals.OF_CONTENT)

@@ -25,11 +25,12 @@ from crewlet.agents.conversation.memory.history import Mark, mark_of, user_messa
 from crewlet.agents.conversation.rows import Message
 
 MAX_BYTES: Final = 64_000
+"""The most bytes of earlier turns that a request has, whatever the seat can afford."""
 SHORT_BYTES: Final = 1200
 """A long message first gets this much, so that one document displaces no short correction."""
 
 LEAST_BYTES: Final = 400
-"""A shorter cut would be little more than its fence."""
+"""No message is cut below this. It would be little more than the tags that mark it as data."""
 
 CONVERSATION: Final = "conversation"
 """The name under which `read_more` serves all that is still stored."""

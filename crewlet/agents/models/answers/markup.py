@@ -31,10 +31,12 @@ _CALL_HEAD: Final = 100
 
 
 def calls_in(text: str, names: Collection[str]) -> list[Json]:
-    """The calls with which a text starts, if all are of the tools `names`; else an empty list.
+    """Return the tool calls with which a text starts, if all are of the tools `names`; else [].
 
-    Lines after them are dropped: the model wrote those without knowing the results. But a call in
-    a sentence, or in a code block with text after it, may be an example, and is not made."""
+    Lines after them are dropped, because the model wrote those without knowing the results. A call
+    inside a sentence, or in a code block with text after it, may be an example, and is not
+    returned.
+    """
     calls: list[Json] = []
     after = text
     while (found := _leading_json(_unframed(after))) is not None:
