@@ -16,7 +16,11 @@ Otherwise people see only what you write with a tool."""
 
 
 def posts_answer(company: Company, turn: Turn) -> bool:
-    """Without the key `answers`, an `agent` or `program` posts if an item has addressed it."""
+    """Whether the node posts the turn's answer where its message came from.
+
+    The key `answers` decides. Without it, the answer of an `agent` or a `program` is posted if an
+    item of the tracker has addressed the seat.
+    """
     handle = turn.seat.handle
     if company.posts_answers(handle):
         return True
@@ -28,7 +32,8 @@ def posts_answer(company: Company, turn: Turn) -> bool:
 def posts_result(company: Company, turn: Turn) -> bool:
     """Whether an answer that `posts_answer` leaves out is posted if it is the item's result.
 
-    A colleague's comment addresses no seat, and still leads to a new commit."""
+    For example, a colleague's comment addresses no seat, but may still lead to a new commit.
+    """
     if turn.seat.handle in company.posting.recording or posts_answer(company, turn):
         return False
     return conversation_in(turn).startswith(f"{TRACKER}:") and is_agent_or_program(company, turn)
@@ -42,7 +47,10 @@ def is_agent_or_program(company: Company, turn: Turn) -> bool:
 
 
 def _for_an_item(turn: Turn) -> bool:
-    """The end of a run and a colleague's answer continue the turn that caused them."""
+    """Whether the turn is in an item's conversation, and an event there is meant for the seat.
+
+    The end of a run and a colleague's answer count, because they continue the seat's own turn.
+    """
     return conversation_in(turn).startswith(f"{TRACKER}:") and any(
         event.addressed or event.type != types.EXTERNAL_NOTIFICATION for event in turn.events
     )

@@ -30,8 +30,12 @@ REFUSED: Final = "refused: "
 
 
 class Questions:
-    """A ToolSource for one turn. `asked` has the receipt of each question to a colleague, which
-    `suffix` follows in the result. Once a person was asked, `parked` or `on_item` is set."""
+    """The `ToolSource` of `a2a_ask` and `ask_person` for one turn.
+
+    `asked` has the receipt of each question to a colleague. In the tool's result, `suffix` follows
+    that receipt. Once a person was asked, `on_item` is set if the question is on the turn's item,
+    and otherwise `parked`.
+    """
 
     def __init__(self, suffix: str = "") -> None:
         self.parked: Parked | None = None

@@ -20,8 +20,11 @@ from crewlet.turns.hooks import Call
 from crewlet.turns.runs.programs import ProgramRuns
 
 Review: TypeAlias = Callable[[Turn, ConversationLog], Awaitable[str]]
-"""Returns what the agent must still do, or '' to accept its answer. It limits its own retries, in a
-note that it stages: that note is stored together with the text."""
+"""Returns what the agent must still do, or '' to accept its answer.
+
+A review must limit how often it objects. It counts that in a note of the log which it only stages,
+so that the count is stored together with the objection.
+"""
 
 
 async def reviewed(

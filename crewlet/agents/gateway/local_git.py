@@ -29,7 +29,7 @@ MAX_FETCH_BYTES: Final = 16 * 1024 * 1024
 
 
 class LocalGitRoute(GitRoute):
-    """Shows the branches and tags, as a server does, and no stash or other ref of the owner.
+    """Serves a local repository's branches and tags, and hides its stash and other refs.
 
     Without `may_push` it takes no push. `pushes` has the patterns of `workspace.push`, whose refs
     are shown too. The repository's own hooks run, as for any push.

@@ -54,7 +54,7 @@ KILL_GRACE_S: Final = 5.0
 """Seconds after SIGKILL until a process that is stuck in the kernel is reported as overdue."""
 
 OWN_FOLDERS: Final = "commands"
-"""In the data folder."""
+"""The name of the folder, in the data folder, where sandboxed commands without a checkout run."""
 
 LOGGED_TAIL: Final = 30
 """Lines of stderr in the warning about a failed command."""

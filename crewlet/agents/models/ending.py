@@ -29,11 +29,12 @@ _BEFORE_SENDING: Final = ("ConnectError", "ConnectTimeout", "PoolTimeout", "Prox
 class Ending(Struct, frozen=True, kw_only=True):
     """What is known when a request is over.
 
-    `usage` and `cost_usd` are what the provider stated, and `output_bytes` is the text that
-    arrived. `is_cut`: the provider may have worked on it, but no whole answer came. A request with
-    an `error_kind` that was not cut was refused, or never sent.
-
-    `model` is the one that the answer names. `side_work` is billed beside `usage`, by its model.
+    - `usage`, `cost_usd`: what the provider stated.
+    - `output_bytes`: the size of the text that arrived.
+    - `is_cut`: the provider may have worked on the request, but no whole answer came. A request
+      with an `error_kind` that was not cut was refused, or never sent.
+    - `model`: the model that the answer names.
+    - `side_work`: further steps that the provider bills beside `usage`, each with its model.
     """
 
     usage: Usage = Usage()
@@ -50,7 +51,11 @@ class Ending(Struct, frozen=True, kw_only=True):
         return self.is_cut or not (self.error_kind or self.usage.input_tokens)
 
     def counted(self, sent_tokens: int) -> Usage:
-        """The input as stated, or else `sent_tokens`, and the output that arrived."""
+        """Return the usage to charge.
+
+        An estimate has the stated input, or else `sent_tokens`, and at least the output that
+        arrived.
+        """
         if not self.is_estimated:
             return self.usage
         return structs.replace(

@@ -52,7 +52,10 @@ _BY_STATUS: Final = {
 
 
 class _Rule(Struct, frozen=True):
-    """`always`: the rule also holds under a status that otherwise means an outage."""
+    """Classifies an error whose text matches `pattern`.
+
+    With `always`, the rule also holds under a status that otherwise means an outage.
+    """
 
     kind: ErrorKind
     fix: str

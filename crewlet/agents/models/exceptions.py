@@ -60,7 +60,11 @@ def classified(
 
 
 def safety_stop_in(error: BaseException) -> ModelError | None:
-    """Frameworks keep only the printed form of an error that has come with status 200."""
+    """Return the provider's safety stop if the exception reports one, else None.
+
+    It searches the exception's text too, because agent frameworks keep only the printed form of an
+    error that has come with status 200.
+    """
     for cause in _causes(error):
         code, _, message = str(cause).partition(": ")
         if code == SAFETY_STOP:
@@ -73,7 +77,10 @@ def safety_stop_in(error: BaseException) -> ModelError | None:
 
 
 def has_stop_body(error: BaseException) -> bool:
-    """Whether a vendor's library has decoded a safety stop. No text can pass for that."""
+    """Whether the exception has the decoded body of a safety stop.
+
+    Unlike with `safety_stop_in`, an error that only quotes the code does not count.
+    """
     bodies = (getattr(cause, "body", None) for cause in _causes(error))
     return any(isinstance(body, dict) and body.get("code") == SAFETY_STOP for body in bodies)
 

@@ -16,9 +16,12 @@ from crewlet.agents.models.reply import Json
 ORIGIN: Final = "reasoning_origin"
 """The key of an assistant message that says where its reasoning is valid. It is never sent.
 
-It is `VENDOR`, or `VENDOR/SEAL`, or `VENDOR/SEAL/anew`. The seal is a digest of the model, and for
-Claude of the request. `anew` means that all earlier reasoning had been refused. Version 0.2 knows
-only the first form, and drops the reasoning of the others, which it could not pass back.
+Its value is `VENDOR`, or `VENDOR/SEAL`, or `VENDOR/SEAL/anew`. The *seal* is a digest of the
+model's name, and for Claude also of the tools and of the messages before the answer. `anew` means
+that the vendor had refused all earlier reasoning.
+
+Version 0.2 knows only the first form, and drops the reasoning of the others, which it could not
+pass back.
 """
 
 IMAGE_TOKENS: Final = 1600
@@ -67,9 +70,10 @@ def size_of(value: Json) -> int:
 
 
 class Reader(Struct, frozen=True):
-    """A model as the reader of earlier reasoning, which is signed or encrypted for one vendor.
+    """Decides which earlier reasoning one model may be sent.
 
-    `binds`: it refuses reasoning if the tools or a message before it have changed, as Claude does.
+    Reasoning is signed or encrypted for one vendor. With `binds`, the model also refuses it if the
+    tools or a message before it have changed, as Claude does.
     """
 
     vendor: str

@@ -19,7 +19,7 @@ def is_openrouter(url: str) -> bool:
 
 
 def with_cache_marks(fields: Json) -> Json:
-    """As at Anthropic, marks end the tools, the system text and the messages."""
+    """Return the request with cache marks at the end of the tools, system text and messages."""
     if "claude" not in fields["model"].lower():
         return fields
     if "messages" not in fields:  # the Responses API takes the mark only at its top level

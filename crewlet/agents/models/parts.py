@@ -18,15 +18,18 @@ MOST_IMAGE_TOKENS: Final = 12_000
 
 _CONVERSATION: Final = ("messages", "input", "contents")
 _CONTENT: Final = ("content", "output", "parts", "source", "inlineData", "functionResponse")
-"""The ways to a file. In other places, such as a call's arguments, base64 is billed as text."""
+"""The fields in which a message can have a file.
+
+In other places, such as a call's arguments, base64 is billed as text.
+"""
 
 _PAGE: Final = re.compile(rb"/Type\s*/Page\b")
 
 
 class Parts:
-    """The sizes of a request's fields, messages and tools, by their hashes.
+    """Measures each field, message and tool of a request, and identifies each by its hash.
 
-    `standing_bytes` are those that each request of the seat has: its instructions and tools.
+    `standing_bytes` is the size of what each request of the seat has: its instructions and tools.
     """
 
     def __init__(self, request: Json) -> None:
@@ -61,10 +64,10 @@ class Parts:
         return self._approx_bytes // BYTES_PER_TOKEN
 
     def most_tokens(self, earlier: tuple[Parts, int] | None) -> int:
-        """An upper bound: a token is at least one byte long.
+        """Return an upper bound of the input tokens, given that a token is at least one byte long.
 
-        `earlier` is a request to the same model and the provider's count of it, which covers the
-        parts that both have.
+        `earlier` is a request to the same model, with the provider's count of its tokens. That
+        count gives a tighter bound for the parts that both requests have.
         """
         most = _bytes(self._sizes)
         if earlier is not None:
@@ -103,7 +106,10 @@ def _files(part: object) -> Iterator[tuple[str, str]]:
 
 
 def _pictures(kind: str, data: str) -> int:
-    """A page of a PDF counts as a picture. 0: only the file's size bounds its tokens."""
+    """Return as how many pictures a file counts: an image as one, a PDF as one for each page.
+
+    It is 0 if that is not known. The file's size then bounds its tokens.
+    """
     if kind != "application/pdf":
         return int(kind.startswith("image/"))
     try:

@@ -18,9 +18,9 @@ _VARYING: Final = re.compile(r"[\w-]*\d[\w-]*")
 
 
 class RepeatedRefusals:
-    """The same refusal for two conversations, with no success between them, is an outage.
+    """Treats the same refusal for two conversations, with no success between, as an outage.
 
-    If the messages were at fault after all, crewlet.turns.outages.poison lets other mail show that.
+    If the messages were at fault after all, crewlet.turns.outages.poison finds that out.
     """
 
     def __init__(self) -> None:

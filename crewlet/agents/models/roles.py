@@ -15,7 +15,10 @@ REFUSES_ORDER: Final = re.compile(r"after role|roles? must alternate|message.ord
 
 
 def alternating(messages: Sequence[Json]) -> list[Json]:
-    """Put an answer between a result and a user message. It is no default: small models copy it."""
+    """Put an answer between each tool result and a user message that follows it.
+
+    This is done only for servers that need it, because small models copy that answer.
+    """
     sent: list[Json] = []
     for one in messages:
         if one["role"] == "user" and sent and sent[-1]["role"] == "tool":

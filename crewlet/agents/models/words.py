@@ -37,10 +37,11 @@ class Audience:
 
 
 class Words(Listener):
-    """Listens to one answer. Its first word replaces the draft.
+    """Writes the words of one streamed answer into the draft. Its first word replaces the draft.
 
-    `names` are the tools that the model loop offers. `untagged` has the models that have
-    closed a thinking block without opening it; this adds to it."""
+    `names` are the tools that the model loop offers. `untagged` is a shared set of the models that
+    have closed a thinking block without opening it; this listener adds to it.
+    """
 
     def __init__(
         self,

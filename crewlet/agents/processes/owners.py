@@ -1,4 +1,7 @@
-"""Knows which turn started a process. A variable would not do: a process can change its own."""
+"""Knows which turn started a process, by its ancestors and its session.
+
+An environment variable would not do, because a process can change its own.
+"""
 
 from __future__ import annotations
 

@@ -14,8 +14,11 @@ from crewlet.agents.processes.stderr import Lines
 
 
 class Ended(Struct, frozen=True, kw_only=True):
-    """`code` is None if the process was stopped. `dropped` bytes of its output are missing, between
-    `stdout` and `tail`. `stderr` has the last lines, and `messages` the first ones too."""
+    """How a process has ended. `code` is None if it was stopped.
+
+    Its output is `stdout`, then `dropped` bytes that were not kept, then `tail`. `stderr` has the
+    last lines of standard error, and `messages` the first ones too.
+    """
 
     code: int | None
     stdout: bytes

@@ -105,7 +105,10 @@ def _head(path: Path) -> bytes | None:
 
 
 def _check_script(program: str, head: bytes, folder: Path) -> None:
-    """The shell would run a file without an interpreter as a shell script."""
+    """Raise OSError if the program is a script without a working `#!` line.
+
+    The wrapper's shell would otherwise run such a file as a shell script.
+    """
     if b"\0" in head and not head.startswith(b"#!"):
         return
     named = re.match(rb"#![ \t]*([^ \t\n\0]+)", head)

@@ -38,7 +38,9 @@ def missing() -> Misconfigured | None:
 
 
 def preset_for(spec: ProgramSpec) -> Preset:
-    """Without `api`, the agent reaches its models by itself."""
+    """Return the preset for an ACP agent. Without `api`, it reaches its models without
+    the gateway.
+    """
     vendor, key_variable = _VENDORS.get(spec.api, (None, ""))
     url_variable = vendor.url_variable if vendor else ""
     return Preset(
@@ -61,7 +63,10 @@ def _invocation(url_variable: str, job: Job) -> Invocation:
 
 
 def _client(job: Job, agent: Sequence[str], text: str) -> tuple[list[str], str]:
-    """The client runs outside the sandbox, with the program's home. So it is given its path."""
+    """Return the command line and the input of `acp_client.py`.
+
+    It is given the node's `sys.path`, because it runs with the program's home folder.
+    """
     task = {
         "path": [entry for entry in sys.path if entry.startswith("/")],
         "agent": agent,

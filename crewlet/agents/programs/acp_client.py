@@ -41,13 +41,20 @@ def emit(**line: object) -> None:
 
 
 def is_the_seats(call: Any) -> bool:
-    """The protocol does not name a call's server, but a title begins with the tool's name."""
+    """Whether the call is of one of the seat's tools, and not of the agent's own.
+
+    The protocol does not name a call's server, but the call's title begins with the tool's name.
+    """
     named = _TITLE.match(call.title or "")
     return call.kind in (None, "other") and named is not None and named[1] in TASK.get("tools", ())
 
 
 def is_allowed(call: Any, access: str, folder: Path) -> bool:
-    """Only a sandbox makes every tool safe. Without one, files of the checkout are allowed."""
+    """Whether the agent may make this call.
+
+    In a sandbox (`shell`), every tool is allowed. Otherwise only the seat's tools are, and with
+    `edit` also those that act on files of the checkout.
+    """
     if access == "shell" or is_the_seats(call):
         return True
     paths = [(folder / one.path).resolve() for one in call.locations or ()]

@@ -1,7 +1,7 @@
-"""Stays with a running agent program, such as Claude Code, until it ends.
+"""Serves a running agent program, such as Claude Code, and follows its output until it ends.
 
-It serves the program's gateway and tools, and follows its output. A later node can take over a
-program that has outlived its own.
+The node then *attends* the program: it serves its gateway and tools. A later node can take over a
+program that has outlived the node that started it.
 """
 
 from __future__ import annotations
@@ -61,7 +61,11 @@ log = structlog.get_logger(__name__)
 
 
 class Attendance:
-    """It is also the program's `ServedTools`: the turn's, with its notes and its transcript."""
+    """Attends one start of a program.
+
+    It is also the program's `ServedTools`. It passes each call to the turn's tools, writes it into
+    the transcript, and adds people's unread notes to the result.
+    """
 
     def __init__(
         self,
@@ -117,7 +121,7 @@ class Attendance:
         return self._requests_at_hook == state_of(self._turn).program_requests
 
     def save(self, **fields: object) -> None:
-        """Raises OSError."""
+        """Change fields of `start`, and store it for a later node. Raises OSError."""
         self.start = structs.replace(self.start, **fields)
         self._run.folder.save(self.start)
 
@@ -130,7 +134,10 @@ class Attendance:
 
     @asynccontextmanager
     async def serving(self, model: ModelRoute | None) -> AsyncIterator[None]:
-        """Afterwards no request is under way, and the meter has counted all. Raises OSError."""
+        """Serve the program's gateway and MCP socket during the block. Raises OSError.
+
+        Afterwards no request is under way, and the meter has counted them all.
+        """
         from crewlet.agents.mcp_server.http_route import McpRoute  # after `load_protocol`
 
         gateway = self.gateway
@@ -204,7 +211,7 @@ class Attendance:
             await self._show()
 
     async def _show(self, *rows: Output) -> None:
-        """The output so far comes first, so that the transcript keeps the order of the entries."""
+        """Write the program's output so far into the transcript, and then these rows."""
         try:
             await self.output.catch_up(*rows)
         except Fenced, StoreUnavailable:

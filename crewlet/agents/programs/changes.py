@@ -25,7 +25,10 @@ async def head_of(turn: Turn) -> str:
 
 
 async def record_changes(turn: Turn, run: TurnRun, transcript: ConversationLog) -> None:
-    """Call it when the program has ended. A checkout that git cannot read has no changes."""
+    """Write the program's commits and changed files into the transcript. Call it after its end.
+
+    If git cannot read the checkout, nothing is written.
+    """
     if (checkout := _checkout(turn)) is None or not run.shows_entries:
         return
     try:

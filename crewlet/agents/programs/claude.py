@@ -26,7 +26,10 @@ from crewlet.company.sections.program import ProgramSpec
 
 _TOOLS: Final = "Bash,Edit,Glob,Grep,Read,Write"
 _SERVERS: Final = ".claude/crewlet-mcp.json"
-"""A file, because other users can read arguments, and the gateway's URL has a secret."""
+"""The file with the MCP settings.
+
+They are not an argument, because other users can read those, and the gateway's URL has a secret.
+"""
 
 _SYSTEM: Final = ".claude/crewlet-system.txt"
 _HOOKS: Final = ".claude/crewlet-hooks.json"
@@ -79,7 +82,10 @@ def _invocation(job: Job) -> Invocation:
 
 
 def _takes_system(spec: ProgramSpec) -> bool:
-    """Claude Code appends only one text, and the seat's `args` may have one."""
+    """Whether the node may append to the system text.
+
+    Claude Code appends only one text, and the seat's `args` may already give one.
+    """
     return not any(arg.startswith("--append-system-prompt") for arg in spec.args)
 
 
@@ -103,7 +109,10 @@ def _blocks(content: object) -> list[Json]:
 
 
 def _lacks_tools(stdout: str) -> bool:
-    """Claude Code waits 30 s for an MCP server, and cannot be told to require one."""
+    """Whether Claude Code has started without the seat's MCP server.
+
+    It waits only 30 s for a server, and cannot be told to require one.
+    """
     init = next((line for line in json_lines(stdout) if line.get("subtype") == "init"), {})
     servers = _blocks(init.get("mcp_servers"))
     return any(one.get("name") == "crewlet" and one.get("status") != "connected" for one in servers)

@@ -50,7 +50,10 @@ _NO_CREDIT: Final = re.compile(r"quota exceeded\. check your plan", re.I)
 
 
 def outcome_for_error(name: str, preset: Preset, report: Report) -> Outcome:
-    """Classify the error like that of a model endpoint. Only this turn's own cost an attempt."""
+    """Classify the error like that of a model endpoint.
+
+    Only an error that this turn's content may have caused uses up an attempt.
+    """
     reason = f"{name}: {' '.join(report.error.split())}"
     if report.at_limit:
         if report.limited_by_budget:  # the next try finds the budget full, and says until when
@@ -93,9 +96,9 @@ def at_max_cost(reason: str) -> Outcome:
 
 
 def outcome_for_end(cause: str, name: str, timeout_s: float, *, attended: bool) -> Outcome:
-    """The outcome for a `RunFolder.cause`.
+    """Return the outcome for a program that did not end by itself. `cause` is `RunFolder.cause`.
 
-    What happened while no node attended the run costs no attempt, except its deadline.
+    If the run was lost while no node attended it, that uses up no attempt.
     """
     match cause:
         case runner.DEADLINE:

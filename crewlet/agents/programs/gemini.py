@@ -129,7 +129,10 @@ def _report(stdout: str, stderr: str) -> Report | None:
 
 
 def _keeps_failed_run(report: Report) -> bool:
-    """It keeps a run that the vendor's error has ended, and removes one that was cancelled."""
+    """Whether Gemini CLI's session still has a failed run.
+
+    It keeps a run that the vendor's error has ended, and removes one that was cancelled.
+    """
     return bool(report.status) and not (report.at_limit or report.gave_up)
 
 

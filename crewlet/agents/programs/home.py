@@ -25,15 +25,16 @@ STANDING: Final = (
 without a checkout."""
 
 _OWN: Final = (".codex/skills/.system", ".codex/memories_*.sqlite*", ".claude/plugins/store")
-"""The programs make these at each start. They are removed too, but a warning would hide others."""
+"""Files that the programs make themselves at each start. They are removed without a warning."""
 
 log = structlog.get_logger(__name__)
 
 
 def clear_home(home: Path, written: Collection[str] = ()) -> None:
-    """Raises OSError. The first time, files are moved aside: a person may have put them there.
+    """Remove the files that match STANDING from a program's home. Raises OSError.
 
-    `written` are the files that the node writes for each run.
+    The first time, they are moved aside instead, because a person may have put them there.
+    `written` are the files that the node itself writes for each run.
     """
     aside = home.with_name(f"{home.name}.aside")
     done = aside / ".done"
@@ -59,7 +60,10 @@ def clear_home(home: Path, written: Collection[str] = ()) -> None:
 
 
 def _matches(folder: Path, parts: list[str]) -> Iterator[Path]:
-    """A link on the way is itself a match: following it would delete files outside the home."""
+    """Yield the paths below `folder` that match the parts of a glob pattern, ignoring case.
+
+    A link on the way is itself a match, because following it would delete files outside the home.
+    """
     for path in folder.iterdir():
         if fnmatchcase(path.name.lower(), parts[0]):
             if len(parts) == 1 or path.is_symlink():

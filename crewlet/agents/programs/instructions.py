@@ -21,7 +21,7 @@ from crewlet.turns.contract.workspace import Workspace
 
 MAX_CHARS: Final = 40_000
 MAX_FILES: Final = 20
-"""Of the files that are looked up, with those that `@path` names."""
+"""The most instruction files that are read, including those that `@path` names."""
 
 MAX_NAMES: Final = 50
 
@@ -115,7 +115,9 @@ async def base_paths(workspaces: Workspaces, workspace: Workspace) -> list[str]:
 
 
 def listed(names: Sequence[str]) -> str:
-    """An unusual name is quoted, so that it cannot pass for a sentence of the node."""
+    """Join file names for a prompt. An unusual one is quoted, so it cannot pass for an
+    instruction.
+    """
     shown = [one if re.fullmatch(r"[\w./@+-]+", one) else _quoted(one) for one in names[:MAX_NAMES]]
     more = f" and {len(names) - MAX_NAMES} more" if len(names) > MAX_NAMES else ""
     return ", ".join(shown) + more

@@ -22,7 +22,7 @@ from crewlet.common.redaction import redacted_for_storage
 
 MAX_CHARS: Final = 4000
 MAX_ROWS: Final = 5000
-"""Of one turn. A restarted node reads them all."""
+"""The most transcript rows of one turn. A restarted node has to read them all."""
 
 MAX_LINE_BYTES: Final = 16 * 1024 * 1024
 """A longer line is skipped. The result is looked for in as much of the output's end."""
@@ -128,7 +128,11 @@ class Follower:
             yield self._numbered(Output(kind="text", text=text))
 
     def _is_new(self, row: Output) -> bool:
-        """Programs repeat a call with its result, and a call that was left out has none."""
+        """Track the open calls, and return whether the row belongs in the transcript.
+
+        A call does not if it is repeated, as programs do together with its result. A result does
+        not if its call was left out.
+        """
         if row.kind == "text":
             return bool(row.text)
         was_open = row.call in self._open

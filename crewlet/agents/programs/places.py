@@ -42,7 +42,10 @@ def has_runner(root: Path, handle: str) -> bool:
 
 
 def _is_one_of_several(turn: Turn) -> bool:
-    """An adopted run keeps its folders, even if `max_concurrent` has changed since its start."""
+    """Whether the turn needs folders of its own, because its seat runs several turns at once.
+
+    An adopted run keeps its folders, even if `max_concurrent` has changed since its start.
+    """
     if (run := adopted_by(turn)) is not None and run.process is not None:
         return bool(run.process.place)
     agents = agents_of(turn)

@@ -16,7 +16,7 @@ from crewlet.agents.models.reply import Json, Usage, decoded
 from crewlet.company.sections.program import ProgramSpec
 
 NOT_SENT: Final = "it ended without sending its next request, which would exceed the context"
-"""Gemini CLI reports success then, and prints no warning."""
+"""The error for a run of Gemini CLI that ends this way. It reports success, with no warning."""
 
 
 class Job(Struct, frozen=True, kw_only=True):
@@ -57,9 +57,10 @@ class Invocation(Struct, frozen=True, kw_only=True):
 class Report(Struct, frozen=True, kw_only=True):
     """What a program printed. It failed if `error` is set; `status` is the HTTP status, or 0.
 
-    `at_limit` means that it was stopped at its allowance, and `limited_by_budget` that this was
-    the rest of a budget. `gave_up`: the program has ended the model's work, as for a loop.
-    `ends_at_result`: no text follows the last result of a tool.
+    - `at_limit`: it was stopped at the most that it may spend.
+    - `limited_by_budget`: that amount was the rest of a budget, and less than `max_cost_usd`.
+    - `gave_up`: the program itself has ended the model's work, as when it detects a loop.
+    - `ends_at_result`: no text follows the last result of a tool.
     """
 
     answer: str = ""

@@ -1,4 +1,9 @@
-"""One turn of an agent program: its session, its prompt and its outcome."""
+"""Runs one turn of an agent program: chooses its session, builds its prompt, reads its outcome.
+
+The program may be started several times, each time in a *stage*: `work` for the turn's messages,
+`tell` for an operator's notes, `remind` if it has written nothing where people wait, and `probe` to
+find out whether a failure is the fault of the set-up.
+"""
 
 from __future__ import annotations
 
@@ -142,13 +147,17 @@ class ProgramTurn:
         return outcome
 
     async def _is_unseen(self, session: AgentSession) -> bool:
-        """Whether the people who addressed the seat have seen nothing."""
+        """Whether people wait for the seat on an outside site, and it has written nothing there."""
         briefing = await self._briefing(session)
         acted = self._tools.asked_colleague or briefing.wrote_outside(session)
         return briefing.expects_write and not acted
 
     async def _work(self, session: AgentSession, phase: Phase, adopted: Start | None) -> Result:
-        """Run the program. A failure is the message's only if its session and set-up are sound."""
+        """Run the program on the turn's messages.
+
+        After a failure without a known cause, a resumed session is replaced by a new one, and then
+        a probe tests the set-up. The message is blamed only if both are sound.
+        """
         launcher = self._launcher
         decided = None
         if adopted is None:
@@ -236,7 +245,10 @@ class ProgramTurn:
         return {prompt.ROLE: role, prompt.INSTRUCTIONS: instructions, **situation}
 
     def _lasting(self, standing: Mapping[str, str]) -> dict[str, str]:
-        """The texts that go into the system text. The others may quote strangers."""
+        """Return the role and the repository's instructions, if the program takes a system text.
+
+        The other standing texts stay out of it, because they may quote strangers.
+        """
         if not self._launcher.preset.takes_system(self._launcher.spec):
             return {}
         return {topic: standing[topic] for topic in (prompt.ROLE, prompt.INSTRUCTIONS)}
@@ -283,7 +295,9 @@ class ProgramTurn:
     async def _tell(
         self, session: AgentSession, phase: Phase, stage: Stage, running: _Running
     ) -> tuple[Outcome, ProgramSession | None]:
-        """The stage's notes count as delivered only once the program has answered them."""
+        """Run a follow-up stage. Its notes count as delivered only once the program has
+        answered.
+        """
         if (queue := self._notes()) is None:
             return await self._follow_up(session, stage, running)
         round = len(phase.rounds)
@@ -296,7 +310,10 @@ class ProgramTurn:
     async def _follow_up(
         self, session: AgentSession, stage: Stage, running: _Running
     ) -> tuple[Outcome, ProgramSession | None]:
-        """The work is done, so a failure here must not run the turn again."""
+        """Return the outcome after a follow-up stage, and its session if the stage has succeeded.
+
+        If it fails, the earlier answer stands: the work is done, and the turn must not run again.
+        """
         first = Ack(stage.answer)
         try:
             result = await self._saved(session, await running())
@@ -329,7 +346,7 @@ class ProgramTurn:
 
 
 async def _keep_out_refused(session: AgentSession, result: Result) -> None:
-    """A text that the vendor has refused would fail the conversation's later turns too."""
+    """Keep a text that the vendor has refused out of later turns, which it would fail too."""
     if not isinstance(result, Reported) or not (refusal := refusal_in(result.report)):
         return
     # After a call, the filter has already accepted the mail. What it has declined is unknown.

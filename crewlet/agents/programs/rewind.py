@@ -1,4 +1,4 @@
-"""Takes a try that got no answer out of a session's files.
+"""Removes a prompt that got no answer from the files of a program's session.
 
 Programs append a prompt to their session before they send it, and keep it if it is refused. Cutting
 the files back to their earlier ends needs no knowledge of their formats.
@@ -25,7 +25,10 @@ log = structlog.get_logger(__name__)
 
 
 def ends_of(home: Path, pattern: str) -> Ends | None:
-    """None if the files cannot be read or stored. What a program has left must not stop a start."""
+    """Return where the session's files end, or None if that cannot be read or stored.
+
+    It raises no error, because files that a program has left must not prevent the next start.
+    """
     try:
         sizes = _files(home, pattern)
         if len(sizes) > MAX_FILES or not all(map(str.isprintable, sizes)):
@@ -60,7 +63,7 @@ def rewind(home: Path, pattern: str, ends: Ends) -> None:
 
 
 def _files(home: Path, pattern: str) -> dict[str, int]:
-    """Their sizes. The program may have left links, which could lead out of its home."""
+    """Return the size of each matching file. Links are skipped: they could lead out of the home."""
     home = home.resolve()
     plain = (path for path in home.glob(pattern) if path.is_file() and path.resolve() == path)
     return {str(path.relative_to(home)): path.stat().st_size for path in plain}

@@ -51,7 +51,10 @@ MAX_RESENT_BYTES = 4 * 1024**2
 """A request up to this size is sent again if the node dies before it has begun to answer."""
 
 MAX_HELD_BYTES = 33 * 1024**2
-"""More than the longest model request, so that the end of a held one's client is always seen."""
+"""How much of a request is read while no node listens.
+
+It is more than the longest model request, so that the runner always notices if the client closes.
+"""
 
 MAX_CONNECTIONS = 128
 CHUNK_BYTES = 64 * 1024
@@ -60,7 +63,9 @@ FIRST_NODE_S = 30.0
 TERM_GRACE_S = 2.0
 PIPE_GRACE_S = 0.5
 SPACE_GRACE_S = 5.0
-"""So long output waits on a full disk, while the node finds and ends the command that filled it."""
+"""How long a write waits on a full disk, while the node finds and ends the command that
+filled it.
+"""
 
 _GUARD = "trap '' TERM; read -r _; kill -s KILL 0"
 """Leads the program's process group, and kills it if the runner dies."""
@@ -113,7 +118,7 @@ def serve(listener: socket.socket, work: Callable[[socket.socket], None]) -> Non
 
 
 class Passage:
-    """One connection of the program, which waits while no node listens."""
+    """Passes one connection of the program on to the node, and holds it while no node listens."""
 
     def __init__(self, client: socket.socket, starts: dict[str, str]) -> None:
         self._client = client
@@ -149,7 +154,12 @@ class Passage:
                 pass
 
     def _hold(self) -> tuple[socket.socket, object] | None:
-        """None if the client has closed. It may have sent its request again, to be paid twice."""
+        """Wait until a node listens, and return `_connected`'s result. None if the client closes
+        first.
+
+        Such a client may have sent its request again, so passing this one on could pay for it
+        twice.
+        """
         while (found := _connected()) is None:
             pause()
             while len(self._unanswered) < MAX_HELD_BYTES and _ready([self._client], [], 0)[0]:

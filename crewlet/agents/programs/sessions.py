@@ -23,8 +23,11 @@ NOTE: Final = PROGRAM_SESSION
 MAX_ID: Final = 500
 
 Progress: TypeAlias = Literal["unanswered", "answered", "working", "finished"]
-"""How far a start came. An `answered` request may have been side work, such as a summary. A model
-that is `working` has called a tool, so it has read the prompt."""
+"""How far one start of a program came.
+
+With `answered`, a model request has succeeded, but it may have been side work, such as a summary.
+With `working`, the model has called a tool, so it has read the prompt.
+"""
 
 
 def progress_of(report: Report | None, rounds: Sequence[Round], *, has_called: bool) -> Progress:
@@ -37,13 +40,23 @@ def progress_of(report: Report | None, rounds: Sequence[Round], *, has_called: b
 
 
 class ProgramSession(Struct, frozen=True, kw_only=True):
-    """`usage` and `cost_usd` are the totals that the program last reported for the session.
+    """What the node knows of a program's session. It is stored in a note of the conversation log.
 
-    `read` is the position of the log's turn and its number of messages at the last prompt read,
-    and `told` the digest of each standing text that the session had by then. `log` is that log's
-    id. `input_tokens` is the size of the last request. `agent_id` is an ACP agent's name for it.
-    `unfinished`: the work on that prompt has failed. `refused`: the last prompt got no answer, and
-    could not be taken back. `lasting` is the part of `told` that a summary does not drop.
+    What the session has read:
+
+    - `log`: the id of the conversation log that it follows.
+    - `read`: for the last prompt that it has read, the position of the turn in that log and the
+      number of messages.
+    - `told`: by topic, the digest of each standing text, such as the role, that it had by then.
+    - `lasting`: the part of `told` that the program's own summaries do not drop.
+    - `unfinished`: the work on that prompt has failed.
+    - `refused`: the last prompt got no answer, and could not be taken back.
+
+    The rest:
+
+    - `usage`, `cost_usd`: the totals that the program last reported for the session.
+    - `input_tokens`: the size of its last request.
+    - `agent_id`: an ACP agent's own name for the session.
     """
 
     id: str
@@ -67,7 +80,10 @@ class ProgramSession(Struct, frozen=True, kw_only=True):
         return structs.replace(self, id=id) if _is_id(id) else self
 
     def after(self, report: Report, own: Report, preset: Preset | None = None) -> ProgramSession:
-        """`own` is the run's share. It is added if the program reported no totals."""
+        """Return the session with the totals of this report.
+
+        `own` is this run's share, which is added instead if the program has reported no totals.
+        """
         added = total_usage((self.usage, own.usage))
         is_acp = preset is not None and preset.transcript is None
         return structs.replace(
@@ -78,7 +94,11 @@ class ProgramSession(Struct, frozen=True, kw_only=True):
         )
 
     def after_requests(self, inputs: Sequence[int]) -> ProgramSession:
-        """A smaller request means that the program has summarised what it was told."""
+        """Note the input tokens of a start's requests, in order.
+
+        If one is smaller than the one before, the program has summarised its history. The standing
+        texts may be gone then, so they are no longer `told`.
+        """
         sizes = [self.input_tokens, *inputs]
         told = self.told if sizes == sorted(sizes) else {}
         return structs.replace(self, told=told, input_tokens=sizes[-1])
@@ -93,7 +113,10 @@ class ProgramSession(Struct, frozen=True, kw_only=True):
         return structs.replace(self, told={}, unfinished=False, refused=False)
 
     def own_share(self, report: Report, preset: Preset) -> Report:
-        """Subtract earlier runs. A total that has shrunk was restarted, and counts whole."""
+        """Return the report with only this run's usage and cost, without those of earlier runs.
+
+        If a total has shrunk, the program has restarted its count, and all of it is this run's.
+        """
         usage = report.usage
         cost = report.cost_usd
         if preset.session_usage and usage.input_tokens >= self.usage.input_tokens:
@@ -106,7 +129,9 @@ class ProgramSession(Struct, frozen=True, kw_only=True):
         await log.set_note(NOTE, msgspec.json.encode(self).decode())
 
     def taken_over_by(self, log: ConversationLog) -> ProgramSession:
-        """A session that came from another conversation has read nothing of this log's turn."""
+        """Bind the session to this log. One from another conversation has read nothing of
+        its turn.
+        """
         read = self.read if self.read is None or self.log in ("", log.id) else (0, 0)
         return structs.replace(self, log=log.id, read=read)
 

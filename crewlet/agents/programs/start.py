@@ -39,11 +39,15 @@ class Stage(Struct, frozen=True, kw_only=True):
 
 
 class Start(Struct, frozen=True, kw_only=True):
-    """`port` and `secret` make the gateway's URL. `limited`: a budget had less than its allowance.
+    """One start of a program.
 
-    `parked` is the run in which it has asked a person, and `asked` are the colleagues it has asked.
-    `ends` are those of the session's files before the start, if it can be taken back.
-    `run_ends_s` is `TurnRun.ends_s`.
+    - `port`, `secret`: the parts of the gateway's URL.
+    - `offline`: its sandbox is closed.
+    - `limited`: a budget had less room than the run's allowance.
+    - `parked`: the id of the long run in which it has asked a person.
+    - `asked`: the colleagues that it has asked.
+    - `ends`: where the session's files ended before the start, if its prompt can be taken back.
+    - `run_ends_s`: `TurnRun.ends_s`.
     """
 
     protocol: int
@@ -62,9 +66,10 @@ class Start(Struct, frozen=True, kw_only=True):
 
 
 class RoundsFile:
-    """The rounds of a start. A `null` line follows those that a phase's event has published.
+    """A file with the model requests (rounds) of a start, for a node that adopts the program.
 
-    A number is the most that the whole run may have spent by then.
+    Each line is a round, `null` or a number. The rounds above a `null` have been published in a
+    phase's event. A number is the most that the whole run may have spent by then.
     """
 
     def __init__(self, folder: Path) -> None:

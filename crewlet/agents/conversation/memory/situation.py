@@ -30,7 +30,8 @@ def news(
 ) -> list[Json]:
     """Return a message for each topic whose text in `messages` is missing or out of date.
 
-    `resumed`: calls that had waited, such as an approved push, ran after `situation` was read.
+    `resumed` says that calls which had waited, such as an approved push, ran after `situation` was
+    read. The model is then told that their results are newer.
     """
     told = latest_by_topic(messages)
     found = []

@@ -170,7 +170,7 @@ def read_completion(found: Json, settings: Collection[str] = ()) -> Completion |
 
 
 def _answer(items: Sequence[_Item]) -> str:
-    """Commentary on the way to the answer counts only if there is nothing else."""
+    """Return the answer's text. Messages marked as commentary count only if there is no other."""
     said = [item for item in items if item.type == "message"]
     texts = (
         "".join(part.text or "" for part in item.content or () if part.type == "output_text")
@@ -193,7 +193,7 @@ def _passed_back(output: Sequence[Json], items: Sequence[_Item]) -> list[Json] |
 
 
 def _finish_reason(found: Json) -> str:
-    """A response that is `incomplete` is never whole, whatever its details say."""
+    """Return why the response has ended. One that is `incomplete` never counts as whole."""
     status = str(found.get("status") or "")
     if status.lower() != "incomplete":
         return status

@@ -120,7 +120,10 @@ def request(
 
 
 def _converted(messages: Sequence[Json], signs_calls: bool) -> Iterator[Json]:
-    """Only a user message takes images, so one follows the results that have any."""
+    """Yield the messages as they are sent.
+
+    A tool's result cannot have images in this API, so they follow the results in a user message.
+    """
     parts: list[Json] = []
     for one, following in zip(messages, [*messages[1:], {}], strict=False):
         sent = without(one, REASONING_ITEMS, IMAGES)
@@ -208,7 +211,10 @@ class _Assembly:
             self._add_detail(detail)
 
     def _add_call(self, piece: Json) -> None:
-        """Some servers give every call the index 0 or none, so a new id also starts a call."""
+        """Add a streamed piece of a tool call.
+
+        Some servers give every call the index 0 or none, so a new id also starts a new call.
+        """
         call = self._by_index.get(piece.get("index"))
         is_named = bool((piece.get("function") or {}).get("name"))
         if call is None or (is_named and piece.get("id") not in (None, "", call.get("id"))):
@@ -266,7 +272,10 @@ def read_completion(found: Json, settings: Collection[str] = ()) -> Completion |
 
 
 def _stated(choice: Any) -> Any:
-    """Servers write an unused field as null, false, 0 or {}. Empty reasoning has to go back."""
+    """Drop a choice's empty fields: servers write an unused one as null, false, 0 or {}.
+
+    An empty `reasoning_content` stays, because it has to be passed back.
+    """
     if not isinstance(choice, dict):
         return choice
     kept = {key: one for key, one in choice.items() if one or key == "reasoning_content"}
@@ -360,7 +369,10 @@ def _text(content: str | list[Any] | None) -> str:
 
 
 def _passed_back(call: Call, made: ToolCall) -> Json:
-    """Invalid arguments are replaced, because some servers parse them in the next request."""
+    """Return a call as the next request repeats it.
+
+    Invalid arguments are replaced by `{}`, because some servers parse them in that request.
+    """
     arguments = call.arguments if isinstance(decoded(call.arguments), dict) else "{}"
     function = {"name": call.name, "arguments": arguments}
     extra = {} if made.extra_content is None else {"extra_content": made.extra_content}
@@ -368,7 +380,10 @@ def _passed_back(call: Call, made: ToolCall) -> Json:
 
 
 def _failure(completion: Completion) -> ModelError | None:
-    """None if the answer is whole, or is cut and may be asked for in fewer words."""
+    """Return the error if the answer is unusable.
+
+    None if it is whole, or was cut at its length limit and may be asked for in fewer words.
+    """
     choice = completion.choices[0]
     usage = completion.usage
     finish = finish_of(choice.finish_reason)
