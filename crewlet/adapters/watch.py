@@ -34,21 +34,26 @@ _OPTIONS: Final = "stream_options"
 
 
 class Watch:
-    """What the requests of one run have shown beyond what its framework reports.
+    """Collects facts about one run's model requests that the framework does not report.
 
-    `reason` is the finish reason of the latest answer."""
+    `reason` is the finish reason of the latest answer.
+    """
 
     def __init__(self) -> None:
         self.reason = ""
         self._uncounted_bytes = 0
 
     def add(self, reason: str, arrival: Arrival) -> None:
+        """Note an answer's finish reason, and its size if the server has sent no token counts."""
         self.reason = reason
         if not arrival.usage.input_tokens:
             self._uncounted_bytes += arrival.whole("").output_bytes
 
     def take_uncounted_bytes(self) -> int:
-        """The output, with its reasoning, that has come without usage since the last call."""
+        """Return the bytes of output without token counts since the last call, with reasoning.
+
+        The caller estimates their cost, so that a budget still holds.
+        """
         taken, self._uncounted_bytes = self._uncounted_bytes, 0
         return taken
 
@@ -58,8 +63,10 @@ _current: Final[ContextVar[Watch | None]] = ContextVar("watch", default=None)
 
 @contextmanager
 def watching(watch: Watch | None) -> Iterator[None]:
-    """Report the requests of the block and of its tasks to `watch`. A broken answer raises
-    NoAnswer from the package's call, so that no framework acts on it."""
+    """Report to `watch` the model requests of the block, and of the asyncio tasks that it starts.
+
+    A broken answer raises NoAnswer from the `openai` call, so that no framework acts on it.
+    """
     token = _current.set(watch)
     try:
         yield
@@ -96,6 +103,12 @@ def _with_usage(options: Any) -> Any:
 
 
 def _asking(request: Callable[..., Any], refusal: type[Exception]) -> Callable[..., Any]:
+    """Wrap the client's `request`, so that a streamed answer includes its token counts.
+
+    `refusal` is the error for an HTTP status. If the server refuses the option, the request is sent
+    again without it.
+    """
+
     @wraps(request)
     def ask(client: Any, cast_to: Any, options: Any, **more: Any) -> Any:
         if (asked := _with_usage(options)) is not None:
@@ -131,10 +144,12 @@ def _unless_option_is_refused(refusal: type[Exception]) -> Iterator[None]:
 
 
 def _reading(process: Callable[..., Any]) -> Callable[..., Any]:
+    """Wrap the client's `_process_response`, so that an `_Answer` sees each watched response."""
+
     @wraps(process)
     def read(client: Any, *, options: Any, response: Any, **more: Any) -> Any:
         watch, api, body = _current.get(), _APIS.get(options.url), options.json_data
-        # A request for the background is answered before its model has begun.
+        # A request with `background` returns before the model has begun, so it has no answer yet.
         if watch and api and isinstance(body, dict) and not body.get("background"):
             _Answer(api, watch).follow(response, is_stream=bool(body.get("stream")))
         return process(client, options=options, response=response, **more)
@@ -143,9 +158,9 @@ def _reading(process: Callable[..., Any]) -> Callable[..., Any]:
 
 
 class _Answer:
-    """Reads along with one response of status 200, and raises if its answer broke off.
+    """Reads a response of status 200 along with the framework, and raises if its answer broke off.
 
-    The framework itself reports a response that is only an error.
+    A response that has only an error is left alone, because the framework reports that itself.
     """
 
     def __init__(self, api: ModuleType, watch: Watch) -> None:
@@ -157,6 +172,7 @@ class _Answer:
         self._is_judged = False
 
     def follow(self, response: Any, *, is_stream: bool) -> None:
+        """Judge a plain response now, or hook into a stream to judge it at its end."""
         if is_stream:
             response.iter_bytes = partial(self._chunks, response.iter_bytes)
             response.aiter_bytes = partial(self._chunks_async, response.aiter_bytes)
@@ -181,7 +197,8 @@ class _Answer:
         for event in self._events.feed(chunk):
             self._arrival.add(event)
             self._assembly.add(event)
-            # The package reads nothing after `[DONE]`. A chat's usage follows its finish reason.
+            # Judge at the last event, because `openai` stops reading there. For a chat completion
+            # that is `[DONE]` and not the finish reason, which comes before the token counts.
             is_last = self._api is responses and self._assembly.is_complete
             if is_last or event.get("type") == "done":
                 self._judge_stream()

@@ -26,7 +26,7 @@ from crewlet.events.bodies.tasks import task_id_of
 
 
 class Place(Struct, frozen=True):
-    """Where a dead letter stands among all that were ever stored."""
+    """A dead letter's position in the stream of dead letters, and the time when it was stored."""
 
     position: int
     at: datetime
@@ -63,12 +63,15 @@ class LetterHead(Struct, frozen=True):
 
     @property
     def handle(self) -> str:
-        """Empty for a shared mailbox."""
+        """The seat whose mailbox had the message, or '' if that was no seat's mailbox."""
         return topics.handle_of(self.mailbox.topic) or ""
 
 
 class Counts(Struct, frozen=True):
-    """`by_seat` has '' for shared mailboxes. `since` is the time of the oldest dead letter."""
+    """How many dead letters each seat has, with the key '' for mailboxes of no seat.
+
+    `since` is the time of the oldest.
+    """
 
     by_seat: Mapping[str, int] = {}
     since: datetime | None = None
@@ -90,7 +93,7 @@ class ReadsLetters(Protocol):
 
 
 async def last_letter(broker: CompanyBroker) -> Place | None:
-    """Return a place that covers each stored dead letter; None if there is none."""
+    """Return a place that no stored dead letter comes after, or None if there is none."""
     if isinstance(broker, ReadsLetters):
         return await broker.last_letter()
     return next(map(place_of, await broker.dead_letters(1)), None)
@@ -99,7 +102,7 @@ async def last_letter(broker: CompanyBroker) -> Place | None:
 async def letters_after(
     broker: CompanyBroker, place: Place | None = None
 ) -> AsyncGenerator[DeadLetter]:
-    """Yield the dead letters that `place` does not cover, the oldest first."""
+    """Yield the dead letters after `place`, or all of them without one, the oldest first."""
     if isinstance(broker, ReadsLetters):
         async for letter in broker.letters_after(place):
             yield letter

@@ -18,45 +18,63 @@ from crewlet.turns.runs.state_machine import Run
 
 
 class Consents(ABC):
-    """Records acts for a merge. Methods raise StoreUnavailable, and with a caller also Refused."""
+    """Records acts that a later merge depends on.
+
+    Methods raise StoreUnavailable. Those that judge a caller or a yes also raise Refused.
+    """
 
     @abstractmethod
     async def before_filing(self, turn: Turn) -> None:
-        """Store where the items that this turn files come from."""
+        """Store the turn's item or conversation as the origin of the items that it files."""
 
     @abstractmethod
     async def before_asking(self, turn_id: str, channel_id: str) -> None:
-        """Store where the work that this question asks for comes from."""
+        """Store the turn's item or conversation as the origin of a question to a colleague."""
 
     @abstractmethod
     async def touch_turn(self, turn_id: str, operation: str, by: str, event_id: str = "") -> None:
-        """Store a person's act on a running turn. The event will have its text."""
+        """Store that the person `by` has acted on a running turn, such as with a note or a stop.
+
+        The act's text is not stored. If it has one, it is in the event `event_id`.
+        """
 
     @abstractmethod
     async def touch_run(self, run: Run, operation: str, by: str) -> None:
-        """Store a person's act on a run."""
+        """Store that the person `by` has acted on a long run, such as by stopping it."""
 
     @abstractmethod
     def signer(self, caller: Caller) -> Giver | None:
-        """Return the caller if they may be an approver."""
+        """Return who the caller is, or None for one who can approve nothing, such as an agent."""
 
     @abstractmethod
     async def giver(self, caller: Caller, *, handle: str = "", key: str = "") -> Giver:
-        """Return the caller if their `automerge` can cover work of that seat or item."""
+        """Return who gives an `automerge` for the seat `handle` or the item `key`.
+
+        Raises Refused if the caller's `automerge` could merge none of that work.
+        """
 
     @abstractmethod
     async def automerge_item(self, key: str, giver: Giver, position: int = 0) -> None:
-        """Set `automerge` on an item, together with its change at `position`."""
+        """Set `automerge` on an item.
+
+        `position` is the place in the tracker's log of the change that it came with, such as a
+        comment. With 0, it follows the item's last change.
+        """
 
     @abstractmethod
     async def current_request(self, handle: str, run_id: str, *, is_yes: bool) -> str:
         """Return the id of the request that an answer to `run_id` goes to.
 
-        A yes is refused if there are words that its request does not quote."""
+        A new objection replaces a request to merge. A no to the old request goes to the new one,
+        and a yes to it is refused.
+        """
 
     @abstractmethod
     async def before_verdict(self, run: Run, verdict: Verdict) -> None:
-        """Store a no to a merge, so that it also counts for the work that descends from it."""
+        """If the answer refuses a merge, store that in the run's item or conversation.
+
+        The refusal then also holds other work that descends from there.
+        """
 
     @abstractmethod
     async def automerge_run(self, run: Run, giver: Giver) -> None:
@@ -64,5 +82,5 @@ class Consents(ABC):
 
 
 def consents_among(provided: Iterable[object]) -> Consents:
-    """Return the one that a feature provides."""
+    """Return the `Consents` among the objects that the node's features provide."""
     return next(one for one in provided if isinstance(one, Consents))

@@ -1,6 +1,7 @@
 """Lists the chat vendors, Slack and Mattermost, with the ways in which they differ.
 
-Other code asks a vendor's record, and names no vendor. So a new one is not missed in some place.
+Other code looks these facts up here and never tests for a vendor's name. So a new vendor cannot be
+forgotten in one of those places.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ class ChatVendor(Struct, frozen=True, kw_only=True):
     new_messages: tuple[str, ...]
     """The event types of a message that its sender has just written. The first is the usual one."""
     post_chars: int
-    """The length of a post."""
+    """The most characters in one post."""
     mentions_by_name: bool = False
     """A text mentions people by their names, though its event lists their ids."""
     hides_replies: bool = False

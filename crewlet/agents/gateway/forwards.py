@@ -1,8 +1,11 @@
 """Lets programs that know no proxy, such as a database client, connect out of the sandbox.
 
 Each server that the company file lists gets a loopback address in the sandbox, and a line in its
-/etc/hosts. The relay, a helper inside the sandbox, listens there. It asks the node's gateway for a
-tunnel like any other client, so the gateway alone decides what is reached.
+/etc/hosts. With `db.example.com:5432` listed, that name may resolve to 127.1.0.3 there.
+
+The relay, a helper inside the sandbox, listens on that address and port. For each connection it
+asks the node's gateway for a tunnel like any other client, so the gateway alone decides what is
+reached.
 """
 
 from __future__ import annotations
@@ -25,7 +28,7 @@ FIRST_PORT: Final = 1024
 
 _OWN: Final = IPv4Address("127.0.0.1")
 _FOR_NAMES: Final = IPv4Address("127.1.0.1")
-"""The relay takes only addresses below this one for the sandbox's own."""
+"""Listed names get addresses from here up. The relay treats lower ones as the sandbox itself."""
 
 
 class Forward(Struct, frozen=True):
@@ -44,9 +47,10 @@ class Forward(Struct, frozen=True):
 
 
 def forwards_of(entries: Iterable[str]) -> list[Forward]:
-    """Return a forward for each listed host and port.
+    """Return a forward for each listed host and port from FIRST_PORT up.
 
-    A pattern of names, or an address outside loopback, gets none and needs the proxy.
+    A pattern such as `*.example.com`, or an IP address outside loopback, gets none. A program can
+    reach those only through the proxy.
     """
     names = {LOCALHOST: _OWN, os.uname().nodename.lower(): _OWN}
     found: dict[tuple[str, int], Forward] = {}
@@ -69,9 +73,11 @@ def _on_loopback(network: IPv4Network | IPv6Network) -> Iterator[str]:
 
 
 def hosts_file(forwards: Iterable[Forward], folder: Path) -> Path:
-    """Write the sandbox's /etc/hosts. Raises OSError.
+    """Write the sandbox's /etc/hosts into `folder`, and return its path. Raises OSError.
 
-    The machine's own name may have an address that the sandbox lacks, as in a container."""
+    The machine's own name is mapped to 127.0.0.1, because its real address, as in a container, may
+    not exist in the sandbox. The machine's own /etc/hosts follows the new lines.
+    """
     lines = [f"{_OWN} {LOCALHOST} {os.uname().nodename}\n"]
     lines += (f"{one.address} {one.host}\n" for one in forwards if not one.is_to_loopback)
     text = os.fsencode("".join(dict.fromkeys(lines)))

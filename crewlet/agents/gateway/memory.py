@@ -20,12 +20,16 @@ ROUNDED_TO_MB: Final = 512
 def half_of_the_memory_mb(root: Path = Path("/")) -> int:
     """Return half of the memory of the machine or of the node's cgroup, whichever is smaller."""
     total: int = psutil.virtual_memory().total
-    half_mb = min([total, *_limits_of_cgroups(root)]) // 2**21
+    half_mb = min([total, *_limits_of_cgroups(root)]) // 2 // 2**20
     return half_mb if half_mb < ROUNDED_TO_MB else round(half_mb / ROUNDED_TO_MB) * ROUNDED_TO_MB
 
 
 def _limits_of_cgroups(root: Path) -> Iterator[int]:
-    """The limit of each group above the node's counts too. A container shows its own at the top."""
+    """Yield the memory limit in bytes of the node's cgroup and of each one above it.
+
+    It reads both cgroup v1 (the controller `memory`) and v2 (no controller). The root counts too,
+    because that is where a container sees its own limit.
+    """
     lines = []
     with suppress(OSError):
         lines = (root / "proc/self/cgroup").read_text().splitlines()

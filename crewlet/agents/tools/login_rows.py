@@ -13,4 +13,4 @@ from crewlet.broker.coordination.table import TEXT, StoreTable
 LOGINS: Final = StoreTable(
     TOOL_LOGINS, "{key}", TEXT, until="for good", erasure="no_text", backup="never"
 )
-"""They stay out of a backup, which leaves the machine: a new login is cheap."""
+"""The tokens are never backed up: a backup leaves the machine, and logging in again is easy."""

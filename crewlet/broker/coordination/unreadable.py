@@ -19,7 +19,7 @@ from crewlet.errors import StoreUnavailable
 DECODE_ERRORS: Final = (msgspec.MsgspecError, ValueError, RecursionError)
 
 MOST: Final = 100
-"""The rows that a node remembers. Further ones are only logged."""
+"""How many unreadable rows a node remembers. Further ones are only logged."""
 
 _found: Final = WeakKeyDictionary[Store, dict[str, tuple[Bucket, Entry]]]()
 
@@ -44,7 +44,7 @@ def report(store: Store, bucket: Bucket, entry: Entry, error: Exception) -> Unre
 
 
 async def still_unreadable(store: Store) -> tuple[str, ...]:
-    """The reported rows that have the same value as then, each as `BUCKET/KEY`."""
+    """Return the reported rows that have not changed since, each as `BUCKET/KEY`."""
     found = _found.get(store, {})
     with suppress(StoreUnavailable):
         for name, (bucket, entry) in list(found.items()):

@@ -24,7 +24,7 @@ SIZE: Final = "Nats-Msg-Size"
 PAGE: Final = 1_000
 
 UNUSED_NS: Final = 10 * 1_000_000_000
-"""After this long, the server deletes the consumer of a read that was cut."""
+"""If a read is interrupted, the server deletes its idle consumer after this long."""
 
 
 class HeaderReader:
@@ -35,7 +35,10 @@ class HeaderReader:
         self._reading = asyncio.Lock()
 
     async def read(self, stream: str, pattern: str, start: int) -> list[Stored]:
-        """Return the matches from `start` on, oldest first. Raises as `Api` does."""
+        """Return the messages whose subject fits `pattern`, from the sequence number `start` on.
+
+        The oldest is first, and their bodies are empty. Raises as `Api` does.
+        """
         name = f"headers_{secrets.token_hex(8)}"
         request = {"stream_name": stream, "config": _consumer(name, pattern, start)}
         async with self._reading:
@@ -73,6 +76,7 @@ async def _collect(arrived: asyncio.Queue[NatsMessage], stream: str) -> list[Sto
             if message.headers.get("Status") in ("404", "408"):  # no further message is stored
                 return page
             receipt = receipts.read(message.reply)
+            # `turn` counts the consumer's deliveries from 1. A gap means that a message was lost.
             if receipt is None or (receipt.turn - 1) % PAGE != len(page):
                 break
             at = receipts.stored_at(message.reply)

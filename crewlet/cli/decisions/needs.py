@@ -20,11 +20,12 @@ Row: TypeAlias = Mapping[str, Any]
 
 
 def needs(data: Path, person: str | None = None) -> list[dict[str, Any]]:
-    """Return the rows of the inbox, and print a note for what they lack."""
+    """Return the rows of the inbox. If a part could not be read, print a note about it."""
     try:
         (report,) = map(json.loads, ask(data, "report", {"person": person or "", "history": False}))
     except Failed as failed:
-        # A turn that may not read the tracker is refused it.
+        # If an agent's turn runs this command, the node may refuse it the report. Smaller calls
+        # then give what the turn may see.
         if failed.code != REFUSED:
             raise
         return [*map(json.loads, ask(data, "todo")), *item_rows(data, person)]
@@ -39,5 +40,5 @@ def needs(data: Path, person: str | None = None) -> list[dict[str, Any]]:
 
 
 def reviews(data: Path, of: str = "") -> list[Row]:
-    """Return the work that waits for a yes: of an item, of a request, or of all requests."""
+    """Return the branches that wait for a yes. `of` is an item's key, a request's id, or ''."""
     return [json.loads(row) for row in ask(data, "workspace.review", {"of": of})]

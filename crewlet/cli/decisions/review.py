@@ -43,13 +43,14 @@ _CHOICES: Final = {
     "lesson": {YES: "accept", NO: "reject"},
     "failed": {YES: "try again"},
 }
-"""By kind. No key ends a row of another kind."""
+"""The keys that decide each kind of row. Rows of other kinds are only listed."""
 
 _MAY_HAVE_WORK: Final = ("review", "stalled", "assigned", "unassigned")
+"""The kinds of row whose item may have a branch that a yes would merge."""
 
 
 class Case(Struct, frozen=True):
-    """A row of the inbox, with the `review` of its work if a yes would merge some."""
+    """One row of the inbox. If a yes would merge a branch, `review` describes that branch."""
 
     row: Row
     review: Row | None = None
@@ -91,7 +92,9 @@ def review(person: str | None, data: Path, out: Output) -> None:
 
 
 def _cases(data: Path, person: str | None) -> list[Case]:
-    requests = {one["request"]: one for one in reviews(data)}  # the node refuses this to a turn
+    """Return all that waits for the person, or for anyone, with what is needed to show it."""
+    # If an agent's turn runs this command, the node refuses this call, and the command ends here.
+    requests = {one["request"]: one for one in reviews(data)}
     cases = []
     for row in needs(data, person):
         if person and row["people"] and person not in row["people"]:
@@ -103,7 +106,7 @@ def _cases(data: Path, person: str | None) -> list[Case]:
 
 
 def _case_of(row: Row, data: Path) -> Case:
-    """Add what a row of an item lacks: its work, its whole question, or its agent's summary."""
+    """Fetch what the inbox omits for an item: its branch, whole question or agent's summary."""
     if (row["kind"] in _MAY_HAVE_WORK or row["commit"]) and (found := reviews(data, row["id"])):
         return Case(row, found[0])
     if row["kind"] == "asked":
@@ -130,6 +133,7 @@ def _print(facts: text.Facts) -> None:
 
 
 def _commands(case: Case, data: Path) -> text.Facts:
+    """Yield the commands that decide the case, for output that is not a terminal."""
     choices = _choices(case)
     if ANSWER in choices:
         yield "answer", [command_for(data, "answer", case.id, "TEXT")]
@@ -170,7 +174,8 @@ def _take_up(
 ) -> Literal["decided", "skipped", "gone", "quit"]:
     """Show one row, and ask for keys until the person has decided, skipped it or quit.
 
-    After a refusal by the node, the row is shown anew, and a typed text is kept.
+    If the node refuses the decision, the row is read and shown again, and a text that the person
+    has typed is offered again. The result is "gone" if the row no longer waits.
     """
     draft = ""
     while (case := _current(listed, data, person)) is not None:
@@ -197,7 +202,10 @@ def _take_up(
 
 
 def _current(case: Case, data: Path, person: str | None) -> Case | None:
-    """Read a row again, because a new commit or new words may have replaced its request."""
+    """Read the case again, or return None if it no longer waits.
+
+    Since the list was made, a new commit or an objection may have replaced its request.
+    """
     if (old := case.review) is None:
         rows = (row for row in needs(data, person) if row["id"] == case.id)
         return next((_case_of(row, data) for row in rows if row["kind"] == case.kind), None)
@@ -206,7 +214,10 @@ def _current(case: Case, data: Path, person: str | None) -> Case | None:
 
 
 def _act_on(key: str, case: Case, draft: str, data: Path) -> str | None:
-    """Return the answer that the key gives. None goes back to the keys."""
+    """Return the answer that the key gives, asking for a text if it needs one.
+
+    None means that there is no answer yet, as after showing the diff.
+    """
     if key == DIFF:
         _show_diff(case, data)
         return None
@@ -224,7 +235,10 @@ def _act_on(key: str, case: Case, draft: str, data: Path) -> str | None:
 
 
 def _wants_automerge(case: Case, said: str, data: Path) -> bool:
-    """Offer `automerge` after a typed text, which would make the node ask again."""
+    """Ask whether to set `automerge` with an answer or with work that is sent back.
+
+    Without it, the person's text counts as an objection, and the node asks before the merge.
+    """
     is_answer = case.kind in ("question", "asked")
     if not (is_answer or (case.kind in ("merge", "review") and said != "yes")):
         return False
@@ -234,12 +248,13 @@ def _wants_automerge(case: Case, said: str, data: Path) -> bool:
 
 
 def _settle(case: Case, said: str, data: Path, *, automerge: bool) -> list[Row]:
+    """Send the answer `said` to the node, and return the rows to print."""
     is_item = case.kind == "review" or (case.review is not None and not case.review["request"])
     if is_item and said != "yes":
         return say_no(case.id, said.removeprefix("no: "), data, automerge=automerge)
     if case.review:
         return decide_merge(case.review, said, data, automerge=automerge)
-    if is_item:  # work that has passed meanwhile was not shown
+    if is_item:  # `accept` merges nothing: work that has passed meanwhile was never shown
         return accept(case.id, data)
     return settle(case.row, said, data, automerge=automerge)
 

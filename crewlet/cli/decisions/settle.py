@@ -1,10 +1,12 @@
 """Carries out `crewlet approve`, `refuse` and `answer`: finds what an id means, and acts.
 
 An id may name a request, a lesson, a dead letter or an item, and each takes another call to the
-node. An item's key is the hard case: it may stand for a request to merge, a question, passed work
-that no request asks about, or only an item in review.
+node. An item's key is the hard case: it may stand for a request to merge, a question, a branch that
+has passed its check but has no open request, or only an item in review.
 
-Functions return the rows to print, or raise Failed.
+Three kinds of JSON object occur here. A `row` is an entry of the person's inbox, `work` describes
+one branch (`workspace.branches`), and a `review` is what `crewlet review` shows of a branch. `data`
+is the node's data folder. The public functions return the rows to print, or raise Failed.
 """
 
 from __future__ import annotations
@@ -34,12 +36,15 @@ _DECIDED: Final = ("approval", "loop", "lesson", "review", "question", "asked")
 
 
 def say_yes(id: str, data: Path) -> list[Row]:
-    """Approve what the id names. Held work goes before the question that holds it."""
+    """Approve what the id names.
+
+    If an item has a held branch, the yes is for that branch, and not for a question that holds it.
+    """
     return _decide_work(id, "yes", data, state="held") or decide(id, "yes", data)
 
 
 def decide_merge(review: Row, text: str, data: Path, *, automerge: bool = False) -> list[Row]:
-    """Answer for the very commit that `review` shows."""
+    """Approve or refuse the branch that `review` shows. A yes is only for the commit shown."""
     if review["request"]:
         said = {"handle": review["seat"], "run_id": review["request"], "text": text}
         return _act(data, "run.answer", said | _flag(automerge))
@@ -56,7 +61,8 @@ def _act(data: Path, verb: str, args: Mapping[str, object]) -> list[Row]:
 def say_no(id: str, reason: str, data: Path, *, automerge: bool = False) -> list[Row]:
     """Refuse what the id names, with a reason or without.
 
-    On an item the no is stored first, so that it also counts for later work and for its parts.
+    For an item, the no is first stored on the item, so that it also holds later work and the item's
+    parts. Then it answers whatever waits there. If nothing does, the reason becomes a comment.
     """
     text = f"no: {reason}" if reason else "no"
     if not ITEM_KEY.fullmatch(id):
@@ -86,7 +92,11 @@ def _may_merge(key: str, data: Path) -> bool:
 
 
 def _awaits_verdict(row: Row, reason: str, data: Path) -> bool:
-    """Whether the no also answers a question, a review, or for work that is pushed."""
+    """Whether something on the item waits for this no, besides the item itself.
+
+    That is a question or a request, a pushed branch, or an item in review that the `reason` sends
+    back.
+    """
     if row["kind"] in _DECIDED and row["kind"] != "review":
         return True
     item = StateCall(data, True, {}).read("work.show", {"key": row["id"], "comments": 1})
@@ -95,7 +105,10 @@ def _awaits_verdict(row: Row, reason: str, data: Path) -> bool:
 
 
 def decide(id: str, text: str, data: Path, *, automerge: bool = False) -> list[Row]:
-    """Say yes or no."""
+    """Give the verdict `text` (`yes`, `no` or `no: REASON`) on what the id names.
+
+    For a question in a terminal, it first confirms that the person means this as the answer.
+    """
     row = row_of(id, data)
     if text == "yes" and row.get("commit"):
         yes = {"handle": row["handle"], "of": row["id"], "commit": row["commit"], "text": text}
@@ -133,13 +146,15 @@ def row_of(id: str, data: Path) -> Row:
         return found[0]
     if handle := _seat_of_renewed(id, data):  # the node passes a no on, and explains a yes
         return {"kind": "approval", "id": id, "handle": handle}
-    # An item's merge may stand for it in the list, and work outlasts its request.
+    # An item can be missing from the inbox, which may list its request to merge instead. And a
+    # branch can still take a verdict after its request has ended.
     if ITEM_KEY.fullmatch(id) or _unasked_work(id, data):
         return {"kind": "review", "id": id}
     raise _no_request(id)
 
 
 def _seat_of_renewed(id: str, data: Path) -> str:
+    """If `id` is a request to merge that a newer one has replaced, return its seat, else ''."""
     with suppress(Failed):
         branches = branches_of(data, id) if id.startswith("approval-") else []
         return next((str(one["seat"]) for one in branches if one["request"]), "")
@@ -210,7 +225,7 @@ def _is_yes(text: str) -> bool:
 
 
 def _choice(row: Row, text: str) -> str:
-    """A reason may follow the option, after a colon."""
+    """Return the row's option that `text` names, as "OPTION" or "OPTION: reason", or ''."""
     from crewlet.features.work.tracker.writes.comments import option_in
 
     options = row.get("options") or ()
@@ -222,7 +237,10 @@ def _done(target: str, said: str) -> list[Row]:
 
 
 def _unasked_work(id: str, data: Path) -> list[Row]:
-    """Return the open work of an item, or of an earlier request, for which no request waits."""
+    """Return the unmerged branches that have no waiting request.
+
+    `id` is an item's key, or the id of an earlier request to merge.
+    """
     if not ITEM_KEY.fullmatch(id) and not id.startswith("approval-"):
         return []
     with suppress(Failed):  # the caller's next step says why
@@ -235,23 +253,32 @@ def _unasked_work(id: str, data: Path) -> list[Row]:
 
 
 def _may_land(work: Row) -> bool:
+    """Whether the branch is open and has changes, and its seat merges its work."""
     is_open = work["state"] not in ("", "merged", "withdrawn")
     return bool(is_open and work["merges"] and work["files"])
 
 
 def _is_on_forge(work: Row) -> bool:
-    """Such work takes a yes, which counts once the forge allows the merge."""
+    """Whether the checked branch is left to its pull request.
+
+    It can take a yes now, which counts once the forge allows the merge.
+    """
     return bool(work["state"] == "submitted" and work["check"])
 
 
 def _is_set_aside(work: Row) -> bool:
+    """Whether the branch was withdrawn or is back with its agent, so that no merge is planned."""
     return work["state"] in ("withdrawn", "pushed")
 
 
 def _decide_work(
     id: str, text: str, data: Path, state: str = "", *, automerge: bool = False
 ) -> list[Row]:
-    """Empty if `id` names no such work in this state. A yes is for one branch, a no for all."""
+    """Give the verdict on branches that have no waiting request. Return [] if there are none.
+
+    With `state`, only branches in that state count. A yes goes to one branch, preferably one that
+    is not set aside. A no goes to all, and then also to those with a request.
+    """
     found = [one for one in _unasked_work(id, data) if state in ("", one["state"])]
     if text == "yes":
         ready = [one for one in found if one["mergeable"] or one["approved"] or _is_on_forge(one)]
@@ -263,7 +290,10 @@ def _decide_work(
 
 
 def _stop_merge(id: str, data: Path) -> bool:
-    """Also refuse work that would be merged whatever the answer to its item's question is."""
+    """Refuse the item's branches that could still merge by themselves. Return if there were any.
+
+    A person who says no to a question on an item does not expect its work to be merged.
+    """
     states = ("failed", "approved", "submitted")
     found = [one for one in _unasked_work(id, data) if one["state"] in states]
     for work in found:
@@ -276,7 +306,7 @@ def _decision(id: str, work: Row, text: str) -> Row:
 
 
 def _review(key: str, text: str, data: Path, *, automerge: bool = False) -> list[Row]:
-    """Decide on an item's work. Without any, accept the item or send it back."""
+    """Give the verdict on an item's branches. If it has none, accept the item or send it back."""
     if decided := _decide_work(key, text, data, automerge=automerge):
         return decided
     if key.startswith("approval-"):  # an earlier request, whose work has gone back to its agent
@@ -322,9 +352,12 @@ def _in_review(key: str, data: Path) -> Row:
 
 
 def _approve_by_key(key: str, data: Path) -> list[Row]:
-    """Say yes to the item's only request. Unlike its id, a key proves nothing about what was seen.
+    """Say yes to the item's only request to merge.
 
-    So another person's words, which the request quotes, stop it."""
+    Each new objection gives a request a new id, so a yes by id shows that the person could see them
+    all. A yes by the item's key does not. So if another person has objected, this fails, and prints
+    their words and the id to use.
+    """
     waiting = [row["id"] for row in map(json.loads, ask(data, "todo")) if _is_about(row, key)]
     found = [one for one in reviews(data, key) if one["request"]]
     ids = list(dict.fromkeys([*(one["request"] for one in found), *waiting]))

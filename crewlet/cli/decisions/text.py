@@ -21,6 +21,7 @@ FILES_SHOWN: Final = 20
 BAR: Final = "| "
 
 Facts: TypeAlias = Iterator[tuple[str, list[str]]]
+"""Pairs of a label and its lines. A label without any text is not printed."""
 
 
 def heading(row: Row, review: Row | None) -> str:
@@ -32,6 +33,7 @@ def heading(row: Row, review: Row | None) -> str:
 
 
 def lines_of(facts: Facts, columns: int) -> Iterator[str]:
+    """Lay the facts out in two columns, wrapped to the terminal's width."""
     width = max(columns - LABEL_WIDTH, 20)
     for label, values in facts:
         wrapped = (part for one in values if one for part in _wrapped(one, width))
@@ -49,6 +51,7 @@ def _quoted(text: str) -> list[str]:
 
 
 def words_lines(words: Iterable[Row]) -> Iterator[str]:
+    """Yield who wrote each objection, where and when, and then its quoted text."""
     for one in words:
         when = f"{datetime.fromisoformat(one['at']).astimezone():%a %H:%M}"
         yield visible(f"{one['by']} {one['where']}, {when}")
@@ -56,7 +59,11 @@ def words_lines(words: Iterable[Row]) -> Iterator[str]:
 
 
 def of_merge(review: Row) -> Facts:
-    """The node's facts follow the summary, so that a long one cannot push them off the screen."""
+    """Yield the facts about a merge.
+
+    The agent's summary comes before the node's own facts, so that a long one cannot push them off
+    the screen.
+    """
     yield "merge", [f"{review['commit'][:7]} of {review['seat']} into {review['base']}"]
     yield "summary", _quoted(review["summary"])
     yield "files", file_lines(review, FILES_SHOWN)
@@ -69,6 +76,7 @@ def of_merge(review: Row) -> Facts:
 
 
 def of_row(row: Row) -> Facts:
+    """Yield the facts about an inbox row that is no merge."""
     seat = row["handle"] or "the node"
     match row["kind"]:
         case "question" | "asked":

@@ -33,6 +33,7 @@ _SETTLED: Final = (Column("target"), Column("changed", usual=("yes",)), Column("
 
 
 def _with_subject(row: Row) -> Row:
+    """Add the table's column `about`: one line on what the row asks for."""
     if action := action_of(row["tool"], row.get("arguments", "")):
         return {**row, "about": action}
     if row["kind"] == "review" and row.get("fix"):
@@ -62,7 +63,7 @@ def todo(person: str | None, data: Path, out: Output) -> None:
     rows = needs(data, person)
     out.rows(map(encode, map(_with_subject, rows) if out.format == "table" else rows), _COLUMNS)
     quotes = _quotes(data) if any(row["tool"] == MERGE for row in rows) else {}
-    # Below the table, which would cut them.
+    # Long details are printed below the table, whose cells would cut them.
     for row in rows if out.format == "table" else ():
         if row.get("tasks"):
             sink.write_text(f"\n{visible(row['command'])}\n  {visible(row['text'])}\n")
@@ -110,7 +111,10 @@ def approve(ids: Sequence[str], data: Path, out: Output) -> int:
 
 
 def _approved(id: str, data: Path) -> list[Row]:
-    """A failure is a row with an `error`. It is also printed whole, which a table would not do."""
+    """Approve one of several ids. If that fails, return a row with an `error`.
+
+    The error also goes to stderr in full, because the table has no room for it.
+    """
     try:
         return [{"id": id, **row} for row in say_yes(id, data)]
     except NoNode, NotServed:

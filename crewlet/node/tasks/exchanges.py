@@ -1,7 +1,8 @@
-"""Pairs each task of a chat with its answer or state, for `history`. No I/O.
+"""Pairs each task of a chat with its answer or state, for `crewlet history`. No I/O.
 
-An exchange is one such pair. Each recorded event about a task, such as the start of a turn or a
-dead letter, becomes a `Mark`. The first mark that ends the task decides, or else the latest one.
+An *exchange* is one such pair. Each recorded event about a task, such as the start of a turn or a
+dead letter, becomes a `Mark`. The first mark that ends the task for good gives its state. If there
+is none, the latest mark does.
 """
 
 from __future__ import annotations
@@ -32,11 +33,14 @@ _STATES: Final[dict[str, TaskState]] = {
     SUSPENDED: "running",
     _STARTED: "running",
 }
-"""After any other outcome, the task waits in the inbox for its next attempt."""
+"""A task's state after each outcome. After any other, it waits for its next attempt."""
 
 
 class Mark(Struct, frozen=True, kw_only=True):
-    """What one event says of a task. A `final` one ends it for good, as a dead letter does not."""
+    """What one event says about a task.
+
+    A `final` mark ends the task for good. A dead letter is not final, because it can be replayed.
+    """
 
     at: datetime
     outcome: str
@@ -52,7 +56,11 @@ class Exchanges:
     """The tasks of one page. Events may be added in any order, and more than once."""
 
     def __init__(self, tasks: Sequence[Event]) -> None:
-        """`tasks` are the newest first. Of the copies that a repeated send has left, one stays."""
+        """`tasks` are the events that sent the tasks, the newest first.
+
+        Events with one id that are less than SAME_TASK apart come from a repeated send, and only
+        the newest is kept. Further apart, they are different tasks that have reused the id.
+        """
         self._by_id: dict[str, list[Event]] = {}
         self.tasks: list[Event] = []
         for task in tasks:
@@ -63,14 +71,16 @@ class Exchanges:
         self._marks: dict[tuple[str, datetime], Mark] = {}
 
     def add(self, event: Event) -> None:
+        """Apply a recorded event to each task of the page that it is about."""
         for id, mark in _marks_in(event):
-            # An id can be used again, a week after its task has ended.
+            # An id can be reused a week after its task has ended. The event belongs to the newest
+            # task with this id that was not sent long after the event.
             begun = (one for one in self._by_id.get(id, ()) if one.timestamp < mark.at + SAME_TASK)
             if (task := next(begun, None)) is not None:
                 self.mark(task, mark)
 
     def mark(self, task: Event, mark: Mark) -> None:
-        """The first final mark stands. Until then, the latest one does."""
+        """Keep this mark if it is the task's earliest final one, or else its latest."""
         known = self.mark_of(task)
         if known is None:
             wins = True
@@ -114,12 +124,12 @@ class Exchanges:
 
 
 def _order(mark: Mark) -> tuple[datetime, bool, bool]:
-    """Within one tick of a clock, a start comes before its end, and that before the dead letter."""
+    """Sort by time. At equal times, a turn's start comes first and a dead letter last."""
     return mark.at, mark.outcome != _STARTED, mark.outcome == DEAD
 
 
 def _marks_in(event: Event) -> Iterator[tuple[str, Mark]]:
-    """Yield each task that the event is about."""
+    """Yield the event id of each task that the event is about, with a mark for it."""
     ids = (*event.value("triggers", tuple[str, ...], ()), *event.value("continues", list[str], []))
     turn = Mark(at=event.timestamp, outcome=_STARTED, turn_id=event.value("turn_id", str, ""))
     match event.type:
@@ -133,7 +143,11 @@ def _marks_in(event: Event) -> Iterator[tuple[str, Mark]]:
 
 
 def _ends_in(event: Event, ids: Sequence[str], turn: Mark) -> dict[str, Mark]:
-    """A caller of a seat that has asked colleagues gets the inquiry's result, not the turn's."""
+    """Return the mark for each task that the end of a turn affects, by the task's event id.
+
+    If the seat has asked colleagues about a task, the event also has the state of that *inquiry*.
+    It replaces the turn's own result, which may be only "I have asked".
+    """
     answer = event.value("answer", str, "")
     own = InquiryState(
         callers=tuple(ids),

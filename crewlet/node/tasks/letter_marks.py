@@ -26,7 +26,7 @@ from crewlet.node.tasks.rows import TaskRows
 ANNOUNCED: Final = StoreTable(
     CONFIG, "dead_letters.announced", Place, until="it is replaced", erasure="no_text"
 )
-"""The last dead letter that was announced. Its task and those of all before it are marked."""
+"""The last dead letter that the fleet has announced. The tasks up to it are already marked."""
 
 
 class LetterMarks:
@@ -39,9 +39,11 @@ class LetterMarks:
         self._marking = asyncio.Lock()
 
     async def catch_up(self) -> Place | None:
-        """Mark the tasks of all dead letters that are stored by now, and return the last place.
+        """Mark the tasks of all dead letters that are stored by now. Raises StoreUnavailable.
 
-        It takes one request if none is new. Raises StoreUnavailable."""
+        Return the place of the last dead letter, or None if there is none. If none is new, this
+        takes a single call to the broker.
+        """
         try:
             last = await last_letter(self._broker)
             if last is not None and not self._has_marked(last):
@@ -60,9 +62,9 @@ class LetterMarks:
         return self._marked is not None and self._marked.covers(place)
 
     async def _mark_until(self, last: Place) -> None:
-        if self._has_marked(last):  # by the caller before
+        if self._has_marked(last):  # another caller did it while this one waited for the lock
             return
-        with suppress(UnreadableRow):  # the row only spares work
+        with suppress(UnreadableRow):  # without the row, it only marks some tasks again
             announced = await ANNOUNCED.get(self._broker.store)
             if announced is not None and not self._has_marked(announced):
                 self._marked = announced
@@ -70,7 +72,7 @@ class LetterMarks:
             while batch := await take(letters, AT_ONCE):
                 await asyncio.gather(*map(self.mark, batch))
                 self._marked = place_of(batch[-1])
-        if not self._has_marked(last):  # the newest was dropped
+        if not self._has_marked(last):  # that dead letter was deleted meanwhile
             self._marked = last
 
 

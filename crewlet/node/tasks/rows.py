@@ -34,13 +34,14 @@ from crewlet.turns.runs.events import triggers_of
 class TaskRow(Struct, frozen=True, omit_defaults=True):
     """One task of the seat `handle`. `id` is the id that its sender gave.
 
-    - `at` is when it was sent, released or replayed, and `position` its place in the inbox.
+    - `at` is when it was sent, released from its delay, or replayed.
+    - `position` is its place in the seat's inbox.
     - `due_at` is set while it is delayed.
-    - `dead_letter` is the summary of its dead letter, until a person has `replayed` that. A task is
-      never both `cancelled` and a dead letter.
+    - `dead_letter` summarises its failure while it is a dead letter. If a person retries it, that
+      is cleared and `replayed` is set. A task is never both `cancelled` and a dead letter.
     - `letter` and `letter_at` are the id and the time of its latest dead letter.
-    - `failed_at`, the time of that letter's event, and `was_due_at` keep its place in a listing
-      that it has left.
+    - `failed_at` is the time of the event in that letter, and `was_due_at` its former `due_at`.
+      They keep its place in the listing of failed or delayed tasks after it has left that listing.
     """
 
     handle: str
@@ -57,7 +58,7 @@ class TaskRow(Struct, frozen=True, omit_defaults=True):
     letter_at: datetime | None = None
 
     def knows(self, letter: DeadLetter) -> bool:
-        """Whether it was marked for this dead letter or a later one, and perhaps replayed since."""
+        """Whether the row has already recorded this dead letter or a later one."""
         if self.letter_at is None:
             return self.letter == letter.id and bool(self.dead_letter or self.replayed)
         return Place(int(self.letter), self.letter_at).covers(place_of(letter))
@@ -111,6 +112,8 @@ class TaskRows:
         )
 
     async def mark_moved(self, handle: str, event_id: str, due_at: datetime) -> None:
+        """Record a delayed task's new due time. A task that is no longer delayed is left alone."""
+
         def move(row: TaskRow) -> TaskRow | None:
             return structs.replace(row, due_at=due_at) if row.due_at else None
 
@@ -128,23 +131,30 @@ class TaskRows:
     async def mark_dead(
         self, handle: str, message: Event, letter: DeadLetter, summary: str
     ) -> None:
-        """Mark the message's tasks as failed. A late call does not undo the letter's replay."""
+        """Mark the message's tasks as failed.
+
+        If a row already knows this dead letter, it stays as it is: a person may have retried it.
+        """
 
         def fail(row: TaskRow) -> TaskRow | None:
             if row.knows(letter):
                 return None
-            return structs.replace(_of(row, message, letter), dead_letter=summary, replayed=False)
+            return structs.replace(
+                _with_letter(row, message, letter), dead_letter=summary, replayed=False
+            )
 
         await self._change(handle, message, fail)
 
     async def mark_replayed(self, handle: str, message: Event, letter: DeadLetter) -> None:
-        """Mark the message's tasks as retried. A late call does not undo a later failure."""
+        """Mark the message's tasks as retried, unless they have a later dead letter by now."""
         now = self._clock.now()
 
         def put_back(row: TaskRow) -> TaskRow | None:
             if row.knows(letter) and row.letter != letter.id:
                 return None
-            return structs.replace(_of(row, message, letter), dead_letter="", replayed=True, at=now)
+            return structs.replace(
+                _with_letter(row, message, letter), dead_letter="", replayed=True, at=now
+            )
 
         await self._index(handle, await self._change(handle, message, put_back), 0)
 
@@ -160,7 +170,11 @@ class TaskRows:
                 await RETRIED.put(self._store, f"{handle}.{event_id}", retried, check=False)
 
     async def waiting_on(self, handle: str, message: Event) -> tuple[str, ...]:
-        """The ids of the tasks that this message is or resumes, or whose answer waits for it."""
+        """Return the event ids of the tasks that depend on this message.
+
+        Those are the message itself or the tasks that it resumes, and, if it is a colleague's
+        reply, the tasks whose answer waits for that reply.
+        """
         triggers = triggers_of([message])
         inquiries = await InquiryStore(self._store).of(handle, triggers)
         callers = (id for one in inquiries if one.result is None for id in one.callers)
@@ -183,8 +197,11 @@ class TaskRows:
         return (await ROWS.change(self._store, event_id, change, new, touch=True)).value
 
 
-def _of(row: TaskRow, message: Event, letter: DeadLetter) -> TaskRow:
-    """A task can fail before its sender has written the row, which then lacks the id."""
+def _with_letter(row: TaskRow, message: Event, letter: DeadLetter) -> TaskRow:
+    """Record the dead letter in the row.
+
+    The task's id is filled in too, because a task can fail before its sender has written the row.
+    """
     return structs.replace(
         row,
         id=row.id or task_id_of(message),

@@ -1,7 +1,7 @@
 """Lists the stored results of a task's `turn.step` calls, and erases them after the task.
 
-A task's id can be used again after a week. So steps are stored under the id and the time of the
-send, and those of an earlier task with the same id are neither listed nor kept.
+A task's id can be used again after a week. So steps are stored under both the id and the time when
+the task was sent. The steps of an earlier task with the same id are neither listed nor kept.
 """
 
 from __future__ import annotations
@@ -22,7 +22,11 @@ from crewlet.turns.durable.rows import SAME_TASK, STEPS, StepRow, TaskSteps, tas
 
 
 def is_row_of(row: TaskRow | None, task: TaskRef) -> bool:
-    """False if the row is that of a later task with the same id. A retry renews a row's time."""
+    """Whether `row` belongs to this task, and not to a later task that has reused its id.
+
+    A row that is newer than the task by SAME_TASK or more is a later task's. A retried task is the
+    exception, because the retry has renewed its row's time.
+    """
     return row is not None and (row.replayed or row.at is None or row.at - task.at < SAME_TASK)
 
 
@@ -51,11 +55,16 @@ class EndedSteps:
         self._last_read: tuple[str, TaskRow | None] = ("", None)
 
     async def erase(self) -> None:
+        """Erase the steps that are older than KEPT, and whose task has ended and has no row."""
         rule = Rule(STEPS, KEPT, lambda step: step.at, self._is_needed)
         await erase_ended(self._store, rule, self._now)
 
     async def erase_of(self, handle: str, event_id: str) -> None:
-        """Erase the steps of a long task, which a sweep has moved behind younger ones."""
+        """Erase the unneeded steps of one task that has lasted long.
+
+        `erase` may miss them: it stops at the first young row, and an earlier sweep has moved these
+        behind young rows while the task still needed them.
+        """
         for row in await STEPS.readable(self._store, task_prefix(handle, event_id)):
             if row.value.at + KEPT <= self._now and not await self._is_needed(row):
                 await STEPS.discard(self._store, row.key, row.revision)

@@ -28,7 +28,7 @@ from crewlet.turns.pending import PendingTurn
 
 TRIES: Final = 30
 AGAIN_S: Final = 1.0
-"""The pause between the TRIES to store a value. One that is not stored repeats its effect."""
+"""The pause between two tries to store a value. If none succeeds, a retry repeats the step."""
 
 
 class StepContext(Protocol):
@@ -68,6 +68,10 @@ class AttemptSteps(Steps):
         self._has_ended = False
 
     async def begin(self, name: str, event: str) -> Begun:
+        """Return the step's stored value if it has one, or else register the step as running.
+
+        Raises if no step may begin any more, such as after a failure to store another.
+        """
         task = self._claim(name, event)
         stored = self._stored.get(task) or await self._read(task)
         key = step_key(self._handle, task, stored.since, name)
@@ -85,7 +89,10 @@ class AttemptSteps(Steps):
         return Begun(task, name, key)
 
     async def finish(self, step: Begun, value: bytes) -> bytes:
-        """Store the value, also after the turn has ended, if this node still has the seat."""
+        """Store the step's value, and return the value that is stored.
+
+        This also works after the turn has ended, as long as this node has the seat.
+        """
         row = StepRow(
             task=step.task,
             at=self._clock.now(),
@@ -103,12 +110,14 @@ class AttemptSteps(Steps):
         self._leave(step)
 
     async def end(self, within_s: float) -> Outcome | None:
-        """Return the outcome that replaces the handler's, if any. Raises Fenced.
+        """End the attempt. Return an outcome that replaces the handler's, or None to keep that.
 
-        The handler may have caught a step's failure, and answered as if the effect had failed.
+        It is replaced if a step could not be read or stored. The handler may have caught that
+        error, and answered as if the step's effect had not happened. Raises Fenced.
 
-        It first waits for running steps. If one step of a `gather` raises, the others go on, and
-        the next attempt must not start them a second time."""
+        It first waits up to `within_s` for running steps. If one step of a `gather` raises, the
+        others go on, and the next attempt must not start them a second time.
+        """
         with suppress(TimeoutError):
             async with asyncio.timeout(within_s):
                 while self._running:
@@ -144,7 +153,8 @@ class AttemptSteps(Steps):
     def _leave(self, step: Begun) -> None:
         del self._running[step.key]
         self._one_ended.set()
-        if not self._context.over:  # a resumed turn has the same id
+        # After the turn's end, the report could reach a resumed turn, which has the same id.
+        if not self._context.over:
             self._context.report(step.key, "")
 
     async def _read(self, task: str) -> TaskSteps:

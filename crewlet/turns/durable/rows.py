@@ -8,7 +8,8 @@ Each write is fenced: the store refuses it if this node has lost the seat meanwh
 | `NAME.PART`                     | a part of a large value, written before its step     |
 | `begun`                         | the task's keys are in use, and no step has finished |
 
-TASK, NAME and PART are digests. SINCE tells apart the tasks that have had one id.
+TASK, NAME and PART are digests. SINCE is the time when the task was sent. A sender may reuse a
+task's id after a week, and SINCE keeps the new task from finding the old one's steps.
 """
 
 from __future__ import annotations
@@ -48,10 +49,13 @@ MAX_STEPS: Final = 10_000
 """The most steps of one task."""
 
 MAX_ROWS: Final = 100_000
-"""The most keys that one request lists. MAX_STEPS values of 1 MiB have 70,000."""
+"""The most keys that one request lists. MAX_STEPS values of 1 MiB each need 70,000 keys."""
 
 SAME_TASK: Final = timedelta(days=6)
-"""An id is free again seven days after its task. A day allows for the nodes' clocks."""
+"""Two sends with one id are the same task if they are less than this apart.
+
+An id is free again seven days after its task. The missing day allows for the nodes' clocks.
+"""
 
 AT_ONCE: Final = 32
 """How many rows a listing reads at a time."""
@@ -63,9 +67,11 @@ _MICROSECOND: Final = timedelta(microseconds=1)
 
 
 class StepRow(Struct, frozen=True, omit_defaults=True):
-    """`task` is the id of the task's event, and `at` the time of the write.
+    """A finished step, a part of a large value, or the row `begun`.
 
-    A step has a `name`. Its JSON is in `value`, or else in the `data` of its `parts`."""
+    `task` is the id of the task's event, and `at` the time of the write. Only a step has a `name`.
+    Its JSON is in `value`. If that is too large, `parts` names the rows whose `data` has it.
+    """
 
     task: str
     at: datetime
@@ -87,12 +93,15 @@ STEPS: Final = StoreTable(
 
 
 def since_of(task: TaskRef) -> int:
-    """The microsecond of a task's send. Only an id that a sender chose can be used again."""
+    """Return the SINCE of the task's keys: when it was sent, in microseconds since 1970.
+
+    It is 0 unless the sender has chosen the task's id, because no other id can be reused.
+    """
     return (task.at - _EPOCH) // _MICROSECOND if is_named(task.id) else 0
 
 
 def task_of(key: str, id: str) -> TaskRef:
-    """The named task that a row belongs to."""
+    """Return the task that the row `key` belongs to: the event `id`, with the key's SINCE."""
     return TaskRef(id, _EPOCH + int(key.split(".")[2]) * _MICROSECOND)
 
 
@@ -105,10 +114,12 @@ class TaskSteps:
     """The stored steps of one task. Each method raises StoreUnavailable, and may be repeated."""
 
     def __init__(self, store: Store, handle: str, task: TaskRef, keys: Collection[str]) -> None:
-        """`keys` are those that begin with `task_prefix`.
+        """`keys` are the stored keys that begin with the task's `task_prefix`.
 
-        A send that was cut and repeated leaves two copies of a task, with two times. The copy that
-        has written first gives its time to both."""
+        If a send is interrupted and repeated, the inbox may have two copies of the task, with
+        different times. They must share their steps. So if `keys` has a SINCE near this copy's
+        time, that one is used.
+        """
         self._store = store
         self._task = task.id
         self.since = _nearest(since_of(task), {int(key.split(".")[2]) for key in keys})
@@ -133,7 +144,10 @@ class TaskSteps:
         return b"".join([(await self._row(f"{key}.{part}")).data for part in row.parts])
 
     async def add(self, step: StepRow, value: bytes, fence: Fence | None) -> bytes:
-        """Store a step, and return its value. If it has a row, that one stays. Raises Fenced."""
+        """Store a step with its JSON `value`, and return the value that is stored. Raises Fenced.
+
+        If the step already has a row, that row stays, and its value is returned.
+        """
         key = _digest(step.name.encode())
         if len(value) <= INLINE_BYTES:
             step = structs.replace(step, value=Raw(value))
@@ -149,7 +163,7 @@ class TaskSteps:
         return value if is_new else await self.value_of(step.name)
 
     async def mark_begun(self, at: datetime, fence: Fence | None) -> None:
-        """Fix the task's keys for its other copies. Raises Fenced."""
+        """Write the row `begun`, so that other copies of the task use this SINCE. Raises Fenced."""
         await self._create(BEGUN, StepRow(self._task, at), fence)
 
     async def listed(self) -> tuple[StepStatus, ...]:
@@ -183,9 +197,11 @@ class TaskSteps:
 
 
 async def read_steps(store: Store, handle: str, task: TaskRef, fence: Fence | None) -> TaskSteps:
-    """With a `fence`, the result has all steps of the seat's earlier owners.
+    """List a task's stored steps. Raises StoreUnavailable.
 
-    Raises StoreUnavailable."""
+    With the seat's lease as `fence`, the list is sure to have all that the seat's earlier owners
+    have written. Without, it may come from a server that lags.
+    """
     prefix = task_prefix(handle, task.id)
     if fence is None or not isinstance(store, KeyListing):
         return TaskSteps(store, handle, task, await archive_of(store).names(STEPS.bucket, prefix))
@@ -207,6 +223,7 @@ def _in_order(steps: Iterable[StepStatus]) -> tuple[StepStatus, ...]:
 
 
 def _nearest(since: int, stored: Iterable[int]) -> int:
+    """Return the earliest stored SINCE within SAME_TASK of `since`, or else `since` itself."""
     near = (one for one in stored if abs(one - since) * _MICROSECOND < SAME_TASK)
     return min(near, default=since)
 

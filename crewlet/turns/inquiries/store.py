@@ -1,8 +1,14 @@
 """Stores inquiries: which callers wait for a seat's answer while it asks its colleagues.
 
-An inquiry is found through *links*, one from each of its messages. A link is written first, and
-counts only once the inquiry has its message, so a crash in between does no harm. An inquiry is kept
-for as long as one of its messages is open, or in the ledger of finished turns.
+Ada sends the lead a task, and the lead asks a developer. The lead's inquiry then lists two message
+ids: Ada's task, and the developer's reply that is yet to come. Whoever has one of these ids must
+find the inquiry, so each id has an index entry, its *link*.
+
+The link is written before the id is added to the inquiry. A crash in between leaves a link to an
+inquiry that does not list the id, and readers ignore such a link.
+
+An inquiry is erased when the node has forgotten all its messages: none belongs to unfinished work,
+and none is left in the ledger of finished turns.
 """
 
 from __future__ import annotations
@@ -29,7 +35,7 @@ LINKS: Final = StoreTable(
     until="its work has ended",
     erasure="no_text",
 )
-"""From a caller or a reply to the ids of its inquiries."""
+"""The index: from a seat and a message id to the ids of the inquiries that list the message."""
 
 
 class InquiryStore:
@@ -39,7 +45,7 @@ class InquiryStore:
         self._store = store
 
     async def of(self, seat: str, messages: Iterable[str]) -> list[Inquiry]:
-        """The inquiries that have any of these messages."""
+        """Return the seat's inquiries, open or ended, that list any of these message ids."""
         found: dict[str, Inquiry] = {}
         for message in messages:
             for id in await LINKS.get(self._store, ledger_key(seat, message)) or ():
@@ -49,39 +55,50 @@ class InquiryStore:
         return list(found.values())
 
     async def link(self, seat: str, message: str, inquiries: Sequence[Inquiry]) -> None:
+        """Point the message id at these inquiries. Call it before the id is added to them."""
         await LINKS.put(self._store, ledger_key(seat, message), [one.id for one in inquiries])
 
     async def change(self, known: Inquiry, change: Callable[[Inquiry], Inquiry]) -> Inquiry:
-        """Change the stored form of an inquiry, or `known` itself if it is new."""
+        """Apply `change` to the stored inquiry, and return the result.
+
+        If no inquiry with the id of `known` is stored yet, `change` is applied to `known`.
+        """
         return (await ROWS.change(self._store, known.id, change, known)).value
 
     async def all(self) -> list[Inquiry]:
         return await ROWS.values(self._store)
 
     async def unlink(self, seat: str, task: str) -> None:
-        """Unlink a task from its ended inquiries, so that a new task can have its id."""
+        """Remove the task's link if its inquiries have ended, so a new task can reuse the id."""
         link = await LINKS.read(self._store, ledger_key(seat, task))
         if link is not None and all(one.result for one in await self.of(seat, [task])):
             await LINKS.discard(self._store, link.key, link.revision)
 
     async def erase_ended(self, links: Iterable[Row[list[str]]], open_ids: Collection[str]) -> None:
-        """Erase the inquiries and links whose messages are all forgotten.
+        """Erase the inquiries whose messages are all forgotten, and the links that none needs.
 
-        Read the `links` before the `open_ids`, so that those have the messages of new links.
+        `open_ids` are the message ids of all unfinished work. The caller must read them after
+        `links`. Otherwise a link written between the two reads would seem to belong to finished
+        work.
         """
-        digests = set(map(ledger_digest, open_ids))
+        open_digests = set(map(ledger_digest, open_ids))
         for link in links:
             seat, _, digest = link.key.partition(".")
-            if digest in digests:
+            if digest in open_digests:
                 continue
-            ids = link.value
-            if not any([await self._keep_or_erase(seat, id, digest, open_ids) for id in ids]):
+            needs_link = [
+                await self._erase_if_forgotten(seat, id, digest, open_ids) for id in link.value
+            ]
+            if not any(needs_link):
                 await LINKS.discard(self._store, link.key, link.revision)
 
-    async def _keep_or_erase(
+    async def _erase_if_forgotten(
         self, seat: str, id: str, digest: str, open_ids: Collection[str]
     ) -> bool:
-        """Erase an inquiry without a known message. Return whether it needs the digest's link."""
+        """Erase the inquiry `id` if all its messages are forgotten.
+
+        Return whether the inquiry still needs the link of the message whose id has this `digest`.
+        """
         if (row := await ROWS.read(self._store, id)) is None:
             return False
         inquiry = row.value
@@ -91,5 +108,7 @@ class InquiryStore:
         if forgotten == inquiry.messages:
             await ROWS.discard(self._store, id, row.revision)
             return False
-        # A new task with the same id must not find this inquiry.
-        return digest not in map(ledger_digest, filter(is_named, forgotten))
+        # A sender that chose a task's id may use it again once the task is forgotten. The link of
+        # such an id must go, or the new task would find this old inquiry.
+        reusable_digests = {ledger_digest(one) for one in forgotten if is_named(one)}
+        return digest not in reusable_digests

@@ -1,7 +1,7 @@
 """A waiting line that admits a turn once all its limits have room, such as its seat's `rate`.
 
-`pace` defines the limits. An admitted turn keeps its place at each until it really starts, so that
-two turns cannot both take the last one.
+pace.py defines the limits. Some time passes between a turn's admission and its start. During that
+time the turn has a *place* reserved at each limit, so that two turns cannot both take the last one.
 """
 
 from __future__ import annotations
@@ -14,7 +14,11 @@ from msgspec import Struct
 
 
 class Admission:
-    """A turn's places at its limits. The pipeline reports how far it has come."""
+    """The places that an admitted turn has reserved. The turn's pipeline says when to free them.
+
+    `until_slot` frees its places when the turn has one of the node's slots for running turns, and
+    `until_start` when its handler is about to be called. `close` frees all that are left.
+    """
 
     def __init__(self, count_start: Callable[[], Awaitable[None]]) -> None:
         self.until_slot = ExitStack()
@@ -25,7 +29,7 @@ class Admission:
         self.until_slot.close()
 
     async def started(self) -> None:
-        """Count the attempt towards its seat's rate, once however often its handler is called."""
+        """Count the start towards the seat's rate. Further calls in one attempt count nothing."""
         count_start, self._count_start = self._count_start, None
         if count_start is not None:
             await count_start()
@@ -37,7 +41,10 @@ class Admission:
 
 
 class Limit:
-    """Something that turns wait for. A turn counts as `admitted` to it until it leaves."""
+    """One condition that turns wait for. `admitted` counts the turns with a place reserved here.
+
+    `has_room` must allow for those turns.
+    """
 
     def __init__(self, has_room: Callable[[], bool]) -> None:
         self.admitted = 0
@@ -54,8 +61,9 @@ class _Waiter(Struct, frozen=True, eq=False):
 class Line:
     """Admits turns whose limits all have room: chats first, otherwise in the order of arrival.
 
-    A turn takes its places at once or not at all. If it held one while it waited for another, it
-    would keep out a turn that needs only the first. Call `advance` when there may be new room."""
+    A turn reserves all its places at once, or none. If it held one while it waited for another, it
+    would keep out a turn that needs only the first.
+    """
 
     def __init__(self) -> None:
         self._waiting: list[_Waiter] = []
@@ -66,6 +74,7 @@ class Line:
         return is_waiting and not limit.has_room()
 
     async def enter(self, handle: str, limits: Sequence[Limit], *, is_chat: bool) -> None:
+        """Wait until the turn is admitted. The caller must later `leave` each of the limits."""
         waiter = _Waiter(handle, limits, is_chat, asyncio.get_running_loop().create_future())
         self._waiting.append(waiter)
         self.advance()
@@ -84,6 +93,7 @@ class Line:
         self.advance()
 
     def advance(self) -> None:
+        """Admit the waiting turns that now fit. Call it whenever a limit may have new room."""
         full: set[Limit] = set()
         for waiter in sorted(self._waiting, key=lambda one: not one.is_chat):
             if not full.isdisjoint(waiter.limits):

@@ -1,7 +1,11 @@
 """Lets the turns of a seat with `rate` or `background` wait until they may start.
 
-They wait before their attempt is recorded and before the pipeline's stages. So a hold, a hand-off
-or a crash costs them no attempt, and the stages see what was decided meanwhile.
+`rate` limits a seat's turns in a period, such as ten a minute. `background` keeps a seat from
+taking the last of the node's *slots*, the places for running turns.
+
+A turn waits here before its delivery attempt is recorded, and before the stages of its pipeline. So
+a hold, a hand-off or a crash during the wait uses up no attempt, and the stages see what people
+have decided meanwhile.
 """
 
 from __future__ import annotations
@@ -30,13 +34,17 @@ from crewlet.turns.pacing.rate_window import RateWindow
 from crewlet.turns.running import TurnRegistry
 
 KEPT_SLOTS: Final = 4
-"""The last free slots of a node, which no background turn takes."""
+"""How many free slots of a node are kept from background turns."""
 
 SOONEST_S: Final = 0.001
-"""A timer may fire early by the clock's resolution, and must not spin then."""
+"""The shortest timer. One that fires a little early would otherwise be set again in a spin."""
 
 SLOW_S: Final = 1.0
-"""A rate with this much time for each turn is stored, so a seat writes at most once a second."""
+"""A rate is *slow* if it leaves at least this long for each turn.
+
+Only slow rates store their starts for the seat's next owner. That costs at most one write a second
+on average.
+"""
 
 STARTS: Final = StoreTable(
     Bucket("starts", age_s=24 * 3600.0, log=OWNERSHIP),
@@ -44,13 +52,16 @@ STARTS: Final = StoreTable(
     list[tuple[datetime, int]],
     erasure="no_text",
 )
-"""The starts in the last period of a slow rate, as times with counts. No period is over a day."""
+"""The starts in the last period of a slow rate, as (time, count). No period is over a day."""
 
 log = structlog.get_logger(__name__)
 
 
 class _SeatRate:
-    """One seat's rate. `rate` reads the current revision, and `advance` is that of the line."""
+    """The limit for one seat's rate.
+
+    `rate` returns the rate in the current company file. `advance` makes the line look again.
+    """
 
     def __init__(
         self, rate: Callable[[], Rate | None], advance: Callable[[], None], clock: Clock
@@ -69,7 +80,7 @@ class _SeatRate:
         return self.window.wait_s(rate, self._clock.monotonic(), self.limit.admitted)
 
     def _has_room(self) -> bool:
-        """If there is none yet, have the line look again when there is."""
+        """Whether a turn may start now. If not, set a timer for when one may."""
         if self._timer is not None:
             self._timer.cancel()
         if 0 < (wait_s := self.wait_s()) < math.inf:
@@ -94,9 +105,10 @@ class Pace:
         self._background = Limit(self._has_spare_slot)
 
     async def seat_arrived(self, handle: str) -> None:
-        """Begin the seat's first window: another node may have started turns meanwhile.
+        """Note that this node now has the seat, and load its recent starts if the rate is slow.
 
-        Raises StoreUnavailable."""
+        The last owner's starts count towards the rate too. Raises StoreUnavailable.
+        """
         if handle not in self._rates:
             rate = partial(self._rate_of, handle)
             self._rates[handle] = _SeatRate(rate, self._line.advance, self._clock)
@@ -117,9 +129,11 @@ class Pace:
 
     @asynccontextmanager
     async def admit(self, handle: str, partition: Partition) -> AsyncIterator[Admission | None]:
-        """Wait for the rate and for a spare slot. A turn that never starts counts for none.
+        """Wait until the seat's rate allows a turn and, for background work, a slot is spare.
 
-        The slot itself is taken by the pipeline, as for any turn."""
+        It yields None for a seat that this node does not know. The pipeline takes the slot itself,
+        as for any turn. A turn that never starts does not count towards the rate.
+        """
         seat = self._company().seat(handle)
         if seat is None or (rate := self._rates.get(handle)) is None:
             yield None
@@ -138,7 +152,10 @@ class Pace:
             yield admission
 
     async def _count_start(self, handle: str, seat: _SeatRate) -> None:
-        """A slow rate's start is stored before the handler is called, so a kill cannot lose it."""
+        """Count a turn's start towards the rate.
+
+        A slow rate's start is stored before the handler is called, so a crash cannot lose it.
+        """
         if (rate := seat.rate()) is None:
             return
         seat.window.started(rate, self._clock.monotonic())
@@ -154,7 +171,10 @@ class Pace:
                 log.warning("turn_start_not_stored", seat=handle, error=str(error))
 
     def waits(self, handle: str) -> dict[str, str]:
-        """What turns of the seat wait for, by the code of `why`. A text follows "waits for"."""
+        """Return what the seat's turns wait for, for `crewlet why`.
+
+        The keys are "rate" and "background". Each text completes the words "waits for".
+        """
         found = {}
         if (seat := self._rates.get(handle)) is not None and self._line.has(handle, seat.limit):
             found["rate"] = f"its rate of {seat.rate()}"

@@ -14,7 +14,7 @@ from typing import Final
 from crewlet.company.sections.pace import Rate
 
 GROUPS: Final = 64
-"""Into how many parts of its period the starts of a rate are gathered for storing."""
+"""For storing, a period is cut into this many parts, and the starts in each are counted."""
 
 
 class RateWindow:
@@ -30,26 +30,30 @@ class RateWindow:
             self._starts.popleft()
 
     def grouped(self, rate: Rate, now: float) -> list[tuple[float, int]]:
-        """The starts of the last period as ages in seconds, each with its number of starts.
+        """Return the starts of the last period as (age in seconds, count), for storing.
 
-        Starts that are close together all get the latest time, which can only delay a turn."""
+        Starts that are close together all get the latest one's time, which can only delay a turn.
+        """
         recent = (at for at in self._starts if now - at < rate.per_s)
         groups = (list(same) for _, same in groupby(recent, lambda at: at * GROUPS // rate.per_s))
         return [(now - same[-1], len(same)) for same in groups]
 
     def restore(self, grouped: Iterable[tuple[float, int]], now: float) -> None:
-        """Take what `grouped` has returned on the last owner, with the ages of today."""
+        """Load the starts that the seat's last owner has stored. The ages must count from `now`."""
         self._starts = deque(now - max(age_s, 0) for age_s, count in grouped for _ in range(count))
 
     def wait_s(self, rate: Rate, now: float, admitted: int) -> float:
-        """How long the next turn must wait, if `admitted` turns are about to start.
+        """Return how long the next turn must wait, if `admitted` others are about to start.
 
-        It is infinite if that depends on when those start."""
+        It is infinite if that depends on when those start.
+        """
         room = rate.turns - admitted
         if room <= 0:
             return math.inf
+        # The turn may start once fewer than `room` starts are left in the last period.
         at = self._starts[-room] + rate.per_s if len(self._starts) >= room else now
-        # The last owner's starts may be unknown, so the first window has no burst.
+        # The last owner's starts may be unknown. So for one period after this node got the seat,
+        # turns start one at a time and evenly spaced.
         known_at = self.owned_at + rate.per_s
         if admitted and now < known_at:
             return math.inf

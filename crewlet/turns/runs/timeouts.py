@@ -20,14 +20,18 @@ from crewlet.turns.runs.state_machine import Run
 from crewlet.turns.runs.store import RunStore
 
 LOOK_S: Final = 60.0
-"""The longest wait, because the wall clock goes on while the machine sleeps."""
+"""The longest wait. A timer stops while the machine sleeps, but the deadlines keep nearing."""
 
 SHORTEST_S: Final = 0.1
 """The shortest wait, also after a round that has failed."""
 
 
 class RunTimeouts:
-    """One for each node. It reads the row before it acts, because the seat may have moved."""
+    """Watches the deadlines of the runs on one node.
+
+    At a deadline it reads the stored run again, because the seat may have moved to another node,
+    where the run may have ended.
+    """
 
     def __init__(self, store: RunStore, queue: Publisher, clock: Clock) -> None:
         self._store = store
@@ -38,7 +42,7 @@ class RunTimeouts:
         self.chore = Chore("run-timeouts", self._fail_due, self._wait_s)
 
     def follow(self, run: Run) -> None:
-        """Take note of a run that was loaded or changed on this node."""
+        """Note or drop the deadline of a run that was loaded or changed on this node."""
         key = (run.handle, run.run_id)
         if run.fails_at is None or run.over:
             self._times.pop(key, None)

@@ -1,7 +1,8 @@
-"""Says whether a model's answer is whole, from the reason with which it has ended. No I/O.
+"""Says whether a model's answer is whole, from its finish reason. No I/O.
 
-Every API and every adapter asks `finish_of`. Only the listed reasons are known: a server that
-aborts a request still sends half a sentence with status 200, and each has its own word for that.
+Every API and every adapter asks `finish_of`. A reason that is not listed here counts as broken. A
+server that aborts a request may still send half a sentence with status 200, and each server has its
+own word for that, so the bad reasons cannot be listed.
 """
 
 from __future__ import annotations
@@ -44,7 +45,11 @@ STREAM_ENDED: Final = "the endpoint's stream ended before the answer"
 
 
 def finish_of(reason: str | None) -> Finish:
-    """Judge a reason, in any letter case. Pass none only if the reply has ended properly."""
+    """Classify a finish reason, in any letter case.
+
+    A missing reason counts as whole. So the caller must first check that the reply has ended
+    properly, and was not just cut off.
+    """
     if not reason:
         return "whole"
     if reason.lower().startswith("content_filter:"):  # Gemini's chat completions add the cause
@@ -53,7 +58,10 @@ def finish_of(reason: str | None) -> Finish:
 
 
 def deciding(earlier: str | None, later: str | None) -> str:
-    """The reason that counts if a stream has two. A closing `stop` mends no `abort` before it."""
+    """Return the reason that counts if a stream has sent two.
+
+    The later one counts, unless the earlier was not whole: `stop` after `abort` is still `abort`.
+    """
     return (earlier if finish_of(earlier) != "whole" else later or earlier) or ""
 
 

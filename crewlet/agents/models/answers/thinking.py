@@ -1,7 +1,8 @@
 """Strips the `<think>...</think>` block from the start of a model's answer, also as it streams.
 
-Some chat templates supply `<think>` themselves, so that the text has only the closing tag. But an
-answer may also just mention that tag. The text around it tells the two apart. No I/O.
+Some chat templates put `<think>` into the prompt, so the model's text has only the closing tag:
+"Let me see.</think>Yes." But an answer may also just mention that tag: "Remove the </think> tag."
+The text around the tag tells the two apart. No I/O.
 """
 
 from __future__ import annotations
@@ -13,10 +14,13 @@ OPEN: Final = "<think>"
 CLOSE: Final = "</think>"
 
 LOOK_AHEAD: Final = 2
-"""So many characters after a tag decide about it."""
+"""How many characters after a closing tag are needed to judge it."""
 
 MAX_MENTIONS: Final = 20
-"""A text with more is about the tag. Each costs a search through all before it."""
+"""After this many mere mentions of the tag, no later one ends the thinking.
+
+That bounds the work, because judging a tag searches all text before it.
+"""
 
 _FENCE: Final = re.compile(r"^[ \t]*(?:```|~~~)", re.MULTILINE)
 _PAIRS: Final = ("''", "()", "[]", "**", "\u201c\u201d", "\u2018\u2019")
@@ -27,24 +31,28 @@ _UNSPACED_SCRIPT: Final = re.compile(r"[\u3040-\u30ff\u4e00-\u9fff]")
 
 
 def without_thinking(text: str) -> str:
-    """Return a whole text as it is, unless it begins with thinking."""
+    """Return a complete answer without its leading thinking, or unchanged if it has none."""
     thinking = Thinking()
     rest = thinking.feed(text, is_last=True)
     return rest.lstrip() if thinking.has_closed else rest
 
 
 class Thinking:
-    """Reads one text in pieces. With `is_expected`, it shows nothing before the closing tag.
+    """Filters one streamed answer. Call `feed` with each piece.
 
-    `was_untagged` is set by the piece which shows that all before it was thinking."""
+    - `is_expected`: the model is known to think first, so nothing is shown before the closing tag.
+    - `has_closed`: the thinking has ended.
+    - `was_untagged`: the last piece had a closing tag without an opening one. So all text before it
+      was thinking, including any that `feed` has already returned.
+    """
 
     def __init__(self, *, is_expected: bool = False) -> None:
         self.is_expected = is_expected
         self.has_closed = False
         self.was_untagged = False
-        self._read: list[str] = []
-        self._held = ""
-        self._is_tagged: bool | None = None
+        self._read: list[str] = []  # the text that is known to have no end of thinking
+        self._held = ""  # the text after it, which may be or begin a closing tag
+        self._is_tagged: bool | None = None  # whether it began with `<think>`; None until known
         self._mentions = 0
 
     def feed(self, piece: str, *, is_last: bool = False) -> str:
@@ -66,7 +74,11 @@ class Thinking:
         return "" if self._is_tagged or self.is_expected else "".join(self._read[first:])
 
     def _find_end(self, is_last: bool) -> bool:
-        """Move what is decided from `_held` to `_read`. True leaves what follows the thinking."""
+        """Return whether `_held` has the tag that ends the thinking.
+
+        If so, `_held` is left with the text after the tag. If not, it keeps only what needs more
+        input to judge, and the rest moves to `_read`.
+        """
         while self._mentions < MAX_MENTIONS and (at := self._held.find(CLOSE)) >= 0:
             self._pass(at)
             after = self._held[len(CLOSE) : len(CLOSE) + LOOK_AHEAD]
@@ -88,18 +100,24 @@ class Thinking:
 
 
 def _ends_thinking(before: str, after: str) -> bool:
-    """Judge a closing tag in a text that has not begun with the opening one."""
+    """Whether a closing tag without an opening one ends the thinking, or is only mentioned.
+
+    `before` is all text before the tag, and `after` the next LOOK_AHEAD characters.
+    """
     line = before.rpartition("\n")[2]
     if OPEN in before or _is_quoted(before, line, after):
         return False
-    if not line.strip() or _SENTENCE_END.search(line):
+    if not line.strip() or _SENTENCE_END.search(line):  # it begins a line, or follows a sentence
         return not _SENTENCE_GOES_ON.match(after)
-    if line[-1].isspace():  # a word of a sentence, unless the answer follows as models write it
+    if line[-1].isspace():  # "the </think> tag" is a mention, but not "so </think>Yes"
         return bool(_ANSWER_BEGINS.match(after)) and any(map(str.isalnum, line))
+    # A tag right after a word ends the thinking, except within Chinese or Japanese text, where a
+    # mention has no spaces around it either.
     return not (_UNSPACED_SCRIPT.match(line[-1]) and _UNSPACED_SCRIPT.match(after))
 
 
 def _is_quoted(before: str, line: str, after: str) -> bool:
+    """Whether the tag stands in a block of code, in quotation marks, or between brackets."""
     is_in_block = len(_FENCE.findall(before)) % 2 == 1 or line in ("    ", "\t")
     is_in_span = any(line.count(mark) % 2 for mark in '`"')
     return is_in_block or is_in_span or line[-1:] + after[:1] in _PAIRS

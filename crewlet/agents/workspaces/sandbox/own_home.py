@@ -25,9 +25,12 @@ _SHARED_BY_TOOLS: Final = (".cache", ".config")
 def with_own_home(
     inherited: Mapping[str, str], spec: WorkspaceSpec, folder: Path, cache: Path | None = None
 ) -> dict[str, str]:
-    """Make the home in the new, writable `folder`, and return all variables. Raises OSError.
+    """Create a home in `folder`, and return the environment for the command. Raises OSError.
 
-    The PATH stays the node's, because the command may need crewlet or the packages beside it."""
+    `folder` must be new and writable. The environment is `inherited`, with HOME and the tools'
+    cache folders replaced. PATH is not changed, because the command may need crewlet or the
+    programs that are installed beside it.
+    """
     home = folder / "home"
     home.mkdir()
     _link(_listed_in_home(spec.read or ()), home)
@@ -44,12 +47,16 @@ def with_own_home(
 
 
 def _listed_in_home(entries: Iterable[str]) -> Iterator[Path]:
-    """Yield the paths that `read` shows in the user's home, and for the whole home its entries."""
+    """Yield the paths to link: those entries of `workspace.read` that lie in the user's home.
+
+    The home itself, ~/.cache and ~/.config are replaced by their contents. A link to one of those
+    folders would be read-only, and tools must be able to create files there.
+    """
     user = _users_home()
     left = [Path(os.path.normpath(os.path.expanduser(one))) for one in entries]  # noqa: PTH111
-    split = (user, *(user / name for name in _SHARED_BY_TOOLS))
+    linked_by_entry = (user, *(user / name for name in _SHARED_BY_TOOLS))
     while left:
-        if (path := left.pop()) in split:
+        if (path := left.pop()) in linked_by_entry:
             with suppress(OSError):
                 left += path.iterdir()
         elif path.is_relative_to(user):
@@ -57,7 +64,10 @@ def _listed_in_home(entries: Iterable[str]) -> Iterator[Path]:
 
 
 def _link(paths: Iterable[Path], home: Path) -> None:
-    """`~/fixtures` then means the same as in `read`. The sandbox decides what a link shows."""
+    """Create in `home` a link to each path, unless a folder above the path has one.
+
+    A link opens nothing by itself: the sandbox's mounts decide whether its target can be read.
+    """
     listed = set(paths)
     for path in listed:
         if listed.isdisjoint(path.parents):

@@ -23,9 +23,14 @@ class LazySetup:
         self._note = ""
 
     async def before(self, turn: Turn, tool: str, spec: WorkspaceSpec) -> None:
-        """Run `setup` if it is due before this tool. Raises SeatBlocked, and is then still due."""
+        """Run `setup` if this tool needs it and it has not run yet.
+
+        Raises SeatBlocked; the next call then tries again.
+        """
         is_edit = offer.RULES.get(tool) == "edit"
-        # After an edit of `package.json`, `setup` would run a command that no person has approved.
+        # An edit needs no `setup`, unless each command needs a person's approval. Then `setup` runs
+        # before the first edit, and never again: after an edit of `package.json`, it would run a
+        # command that no person has approved.
         if self._is_due and (not is_edit or "run" in spec.approve):
             done = await prepared(turn, self._shell)
             self._is_due = False
@@ -35,7 +40,7 @@ class LazySetup:
             self._is_due = True
 
     def take_note(self) -> str:
-        """Return once what the model must know about the last run."""
+        """Return what the model must be told about the last run of `setup`, once, and then ''."""
         note = self._note
         self._note = ""
         return note

@@ -20,7 +20,10 @@ from crewlet.agents.processes.run import KeptChild
 
 
 class Plan(Struct, frozen=True):
-    """All that a sandbox depends on. Two equal plans give equal sandboxes."""
+    """All that a sandbox depends on. Two equal plans give equal sandboxes.
+
+    `files` has the device, inode and ctime of each path in `argv`.
+    """
 
     argv: Sequence[str]
     variables: Mapping[str, str]
@@ -33,16 +36,20 @@ def plan_of(
 ) -> Plan:
     """Describe a sandbox, with the identity of each file that its command line names.
 
-    A mount belongs to a file and not to its name. An editor that saves a hidden `.env` makes a new
-    file, which a sandbox from before would show.
+    The names alone are not enough, because a mount belongs to a file and not to its name. The
+    sandbox hides `.env` with a mount. If an editor then saves `.env` as a new file, a sandbox that
+    was started before would show it.
     """
-    busy = {"/", "/dev", "/dev/shm", "/proc", "/tmp", tempfile.gettempdir()}  # noqa: S108
-    busy |= {os.path.realpath(path) for path in writable}
+    # The contents of these folders change all the time, so their ctime is ignored.
+    often_changed = {"/", "/dev", "/dev/shm", "/proc", "/tmp", tempfile.gettempdir()}  # noqa: S108
+    often_changed |= {os.path.realpath(path) for path in writable}
     files = []
     for name in dict.fromkeys(word for word in argv if word.startswith("/")):
         with suppress(OSError):
             found = os.lstat(name)
-            files.append((found.st_dev, found.st_ino, 0 if name in busy else found.st_ctime_ns))
+            files.append(
+                (found.st_dev, found.st_ino, 0 if name in often_changed else found.st_ctime_ns)
+            )
     return Plan(argv, variables, folder, files)
 
 
@@ -53,7 +60,7 @@ class Spare:
         self._waiting: tuple[Plan, KeptChild, asyncio.Task[bool]] | None = None
 
     def start(self, plan: Plan) -> None:
-        """Start a sandbox in the background. Call it only after `take`."""
+        """Start a sandbox in the background. Call `take` first, so that none is waiting."""
         child = KeptChild()
 
         async def starts() -> bool:

@@ -26,16 +26,21 @@ def words_among(
     hands_over: Callable[[Payload], object],
     own_titles: Collection[str],
 ) -> list[Delivery]:
-    """Return the entries of the timeline that count as a possible objection.
+    """Return the entries in the timelines of an issue and its pull request that may object.
 
-    The issue's item was filed at `filed_at`, by the forge's clock. What came up to the hand-over to
-    an agent is the task. The node gives `own_titles` itself. An issue's new title is left out,
-    because its edit has it.
+    These are left out:
+
+    - kinds of entry that are harmless, or that other code deals with (checks/marks/declared.py);
+    - on the issue, all that came before its item was filed (`filed_at`, by the forge's clock) or up
+      to its first hand-over to an agent, because that is part of the order;
+    - the hand-overs themselves, such as a label, which `hands_over` recognises;
+    - a new title of the issue, because the issue's edit already reports it;
+    - a new title of the pull request that is among `own_titles`, which the node has set.
     """
     entries = [one for one in history if one.event == ENTRY]
     of_issue = [one for one in entries if "issue" in one.payload]
     hand_overs = (one.at for one in of_issue if hands_over(one.payload))
-    start = min(hand_overs, default=0.0)
+    handed_over_at = min(hand_overs, default=0.0)
 
     def is_words(one: Delivery) -> bool:
         kind = one.payload["kind"]
@@ -43,13 +48,14 @@ def words_among(
             return False
         if "issue" not in one.payload:
             return kind not in _RENAMINGS or _title_in(one) not in own_titles
-        is_task = one.at <= start or one.at < filed_at
+        is_task = one.at <= handed_over_at or one.at < filed_at
         return not (is_task or kind in _RENAMINGS or hands_over(one.payload))
 
     return [*filter(is_words, entries)]
 
 
 def text_of(one: Delivery, number: int) -> str:
+    """Describe the entry for a comment, such as `Added the label "wip" on #7.`"""
     kind = one.payload["kind"]
     if kind in _LABELS:
         what = f'{_LABELS[kind]} the label "{fields.short(one.payload, "label", "name")}"'

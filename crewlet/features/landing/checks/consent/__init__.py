@@ -1,5 +1,6 @@
 """Takes a person's `automerge`, refusal or stop, and shows what stands against a merge.
 
-`automerge` is a yes in advance: the work merges when it passes. This folder has the commands and
-hooks. `marks` stores those acts, `lineage` reads them, and machine/consent.py judges them.
+`automerge` is a yes in advance: the work merges when it passes its check. This folder has the
+commands, and the hooks that the rest of the node calls. ../marks/ stores what people did,
+../lineage/ reads it before a merge, and ../machine/consent.py decides what it means.
 """

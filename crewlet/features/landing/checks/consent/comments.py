@@ -1,8 +1,10 @@
 """Sets `automerge`, a yes in advance, when a comment on an item ends with `crewlet automerge`.
 
-If the comment cannot set it, the node replies with the reason. This runs as the comment is
-delivered, before it wakes any seat. Only the delivery tells a person from their assistant, and a
-new comment on a forge from an edit.
+If the comment cannot set it, the node replies with the reason.
+
+This runs when the tracker's notification of the comment is delivered, before it wakes any seat. It
+cannot run later from the item's history: only the notification says whether a person or their
+assistant wrote the comment, and whether a comment copied from a forge is new or an edit.
 """
 
 from __future__ import annotations
@@ -30,9 +32,10 @@ async def take(host: Host, delivery: Delivery, change: Change) -> None:
     """
     lineages = host.find(Lineages)
     said = str(change.metadata.get("said", ""))
-    # A reopening on a forge has the comments of others in its own.
+    # Only a plain comment can set it. When an issue is reopened on a forge, the text of that change
+    # includes comments of other people.
     is_comment = change.event_type.startswith("comment")
-    is_own = is_comment and change.metadata.keys().isdisjoint((NAMESAKE_OF, BY_MACHINE))
+    is_own_comment = is_comment and change.metadata.keys().isdisjoint((NAMESAKE_OF, BY_MACHINE))
     names = own_names(host.company(), str(change.metadata.get("assignee", "")))
     if lineages is None or not sets_automerge(said, names):
         return
@@ -40,26 +43,34 @@ async def take(host: Host, delivery: Delivery, change: Change) -> None:
     item = await holds.thread(change.conversation.removeprefix(f"{TRACKER}:"))
     position = start_of(delivery.position)
     traced = (await holds.trail(item.key)).items[0]
-    at = next((one.act.at for one in traced.changes if one.act.position == position), None)
-    if at is None:  # it came with the item's filing
+    written_at = next((one.act.at for one in traced.changes if one.act.position == position), None)
+    if written_at is None:  # the text is part of the item's creation, not a later comment
         return
     giver = Giver(delivery.sender)
-    if not is_own or not is_person(host.company(), giver.name):
+    if not is_own_comment or not is_person(host.company(), giver.name):
         why = "only an approver's own, separate comment can set it"
     elif item.state in CLOSED:
         why = f"{item.key} is {item.state}"
     else:
         why = await lineages.why_it_covers_nothing(giver, "", item)
     if why:
-        await _say(host, item.key, item.assignee or "", at, position, why)
+        await _reply_why_not(host, item.key, item.assignee or "", written_at, position, why)
         return
     mark = Mark(
-        effect="automerge", by=giver.name, at=at, position=position, giver=giver, is_comment=True
+        effect="automerge",
+        by=giver.name,
+        at=written_at,
+        position=position,
+        giver=giver,
+        is_comment=True,
     )
     await lineages.recorder.mark_item(item.id, mark)
 
 
-async def _say(host: Host, key: str, seat: str, at: datetime, position: int, why: str) -> None:
+async def _reply_why_not(
+    host: Host, key: str, seat: str, at: datetime, position: int, why: str
+) -> None:
+    """Answer the comment at `position` in the tracker's log. A repeat posts no second reply."""
     writer = ItemWriter(host.state_logs, seat, "automerge", outsider=False)
     op_id = derived_op_id(at, str(position), step="automerge")
     await writer.comment(op_id, key=key, text=f"That has not set automerge: {why}.")

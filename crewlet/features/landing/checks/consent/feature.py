@@ -1,7 +1,10 @@
 """Adds `automerge` and the record of people's objections to a node.
 
 It registers the commands, the hooks that note who writes in a conversation, and the sweep of old
-records. It must come before the feature of approvals, which takes answers out of a turn's messages.
+records.
+
+In the node's list of features, this one must come before `approvals`. That feature removes a
+person's answers from a turn's messages, and the hooks here must see them first.
 """
 
 from __future__ import annotations
@@ -22,7 +25,11 @@ FIRST_SWEEP_S: Final = 600.0
 
 
 def has_merges(company: Company, handle: str = "") -> bool:
-    """Whether any seat merges. `handle` does not matter: any seat may file work for that one."""
+    """Whether any seat of the company merges its work.
+
+    `handle` is ignored, so the hooks run for all seats: a seat that never merges can still file an
+    item for one that does.
+    """
     return any(spec.merges for spec in company.workspaces.values())
 
 

@@ -17,9 +17,10 @@ from crewlet.framework.feature import Host
 
 
 async def current_request(host: Host, handle: str, run_id: str, *, is_yes: bool) -> str:
-    """Return the id of the request that an answer to `run_id` goes to.
+    """Return the id of the request to merge that an answer to the request `run_id` should go to.
 
-    A no goes on to the request that has replaced it. A yes to a replaced one raises Refused.
+    That is usually `run_id` itself. But a new objection replaces a request with one that quotes the
+    objection. A no to the old request then goes to the new one, and a yes to it raises Refused.
     """
     rows = await LandingStore(host.store).open(handle)
     row = next((one for one in rows if run_id in (one.request, *one.outdated)), None)
@@ -35,12 +36,17 @@ async def current_request(host: Host, handle: str, run_id: str, *, is_yes: bool)
 
 
 async def expect_shown(keeper: Keeper, row: Landing, *, run_id: str = "", by: str = "") -> Landing:
-    """Raise Refused with the words, if the request `run_id` has not quoted them all.
+    """Raise Refused if a yes would pass over an objection that the approver was not shown.
 
-    A yes without a request is stopped only once, and not by the words of its giver `by`."""
+    The error quotes the objections. Otherwise, return the updated landing. There are two cases:
+
+    - A yes to the request `run_id` is refused if that request has been replaced.
+    - A yes without a request is refused if someone other than its giver `by` has an objection that
+      was never shown. The error counts as showing it, so the same yes succeeds the second time.
+    """
     giver = person_named(keeper.host.company(), by)
     async with keeper.alone(row) as apply:
-        row = await apply(None)
+        row = await apply(None)  # no input: this reads the stored state
         consent = await read_consent(keeper.host, row, exact=True)
         unseen = [one for one in consent.words if one.shown_at is None and one.by != giver]
         row = await apply(inputs.Consented(consent, shown_at=keeper.host.clock.now()))

@@ -1,6 +1,7 @@
 """Tells a person whether an item's work would merge by itself, also before there is any work.
 
-It answers `crewlet automerge`, because another person's comment may still make the node ask.
+`crewlet automerge` prints this. Setting `automerge` is not always enough: if another person has
+objected, for example, the node still asks before it merges.
 """
 
 from __future__ import annotations
@@ -37,9 +38,11 @@ async def outlook(host: Host, item: Detail) -> str:
 
 
 async def _row_of(host: Host, item: Detail) -> Landing:
-    """Return the state of the item's branch, or a blank one if it has none yet.
+    """Return the stored state of the assignee's open branch for the item, or a blank stand-in.
 
-    The rights for a goal are those for the seat of one of its parts.
+    The stand-in needs a seat, because `automerge` counts only if its giver may approve that seat's
+    work. It takes the first seat that merges: the assignee, else the assignee of one of the item's
+    parts, else any.
     """
     rows = await LandingStore(host.store).of_item(item.id)
     if own := [row for row in rows if row.seat == item.assignee and row.state not in ENDED]:

@@ -1,6 +1,7 @@
 """Gathers what a person needs to decide on a merge, for `crewlet review` and the dashboard.
 
-That is the agent's summary, the check's result, why the node asks, and what people have written.
+Each branch gets one `Review`: the agent's summary, the check's result, why the node asks, and what
+people have written. It is built from the branch's stored state, a `Landing`.
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ from actors.admin import Caller
 from crewlet.features.landing.checks.lineage.reader import read_consent
 from crewlet.features.landing.checks.machine.evidence import ReadWords, Review
 from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.machine.verdict import Finding
 from crewlet.features.landing.checks.marks.messages import person_named
 from crewlet.features.landing.checks.people.views import work_of
 from crewlet.features.landing.checks.store import LandingStore
@@ -17,45 +19,50 @@ from crewlet.framework.domains.calls import author_of
 from crewlet.framework.feature import Host
 
 
-async def reviews(host: Host, of: str, caller: Caller) -> list[Review]:
-    """Return the work of the request or the item `of`, or else of all requests to merge.
+async def reviews(host: Host, target: str, caller: Caller) -> list[Review]:
+    """Return a `Review` for each branch that `target` selects.
 
-    Raises LogRefusal and StoreUnavailable."""
+    - An empty `target` selects all branches whose request to merge waits for a person.
+    - A request's id (`approval-...`) selects that request's branch, if the request still waits.
+    - An item's key (`ENG-7`) selects the item's branches that wait, or that a yes would merge.
+
+    Raises LogRefusal and StoreUnavailable.
+    """
     author = author_of(host.company(), caller)
     reader = person_named(host.company(), author.seat or author.name)
-    return [await _review(host, row, reader) for row in await _rows(host, of)]
+    return [await _review(host, landing, reader) for landing in await _selected(host, target)]
 
 
-async def _rows(host: Host, of: str) -> list[Landing]:
+async def _selected(host: Host, target: str) -> list[Landing]:
     store = LandingStore(host.store)
-    if not of or of.startswith("approval-"):
-        asking = (row for row in await store.open() if row.state == "waiting")
-        return [row for row in asking if of in ("", row.request)]
-    if (item := await read_item(host.state_logs, of, stale=True)) is None:
+    if not target or target.startswith("approval-"):
+        waiting = (one for one in await store.open() if one.state == "waiting")
+        return [one for one in waiting if not target or one.request == target]
+    if (item := await read_item(host.state_logs, target, stale=True)) is None:
         return []
     mergeable = {work.branch for work in await work_of(host, item) if work.mergeable}
-    rows = await store.of_item(item.id)
-    return [row for row in rows if row.state == "waiting" or row.branch in mergeable]
+    landings = await store.of_item(item.id)
+    return [one for one in landings if one.state == "waiting" or one.branch in mergeable]
 
 
-async def _review(host: Host, row: Landing, reader: str) -> Review:
-    assert row.check is not None
-    check = row.check
-    keys = filter(None, row.keys or [row.helps])
-    found = [await read_item(host.state_logs, key, stale=True) for key in keys]
+async def _review(host: Host, landing: Landing, reader: str) -> Review:
+    """Describe one checked branch. `reader` names the person who will see the review."""
+    assert landing.check is not None
+    check = landing.check
+    found = [await read_item(host.state_logs, key, stale=True) for key in _title_keys(landing)]
     items = [item for item in found if item is not None]
-    consent = await read_consent(host, row, exact=False)
+    consent = await read_consent(host, landing, exact=False)
     return Review(
-        request=row.request if row.state == "waiting" else "",
-        key=items[0].key if items and row.keys else "",
-        title="; ".join(f"{item.key}: {item.title}" for item in items) or row.branch,
-        seat=row.seat,
-        branch=row.branch,
-        base=row.base,
-        commit=row.head,
-        summary=row.account,
-        check=" ".join(check.held_by("").text.replace(check.doubt, "").split()),
-        why=_why(row),
+        request=landing.request if landing.state == "waiting" else "",
+        key=items[0].key if items and landing.keys else "",
+        title="; ".join(f"{item.key}: {item.title}" for item in items) or landing.branch,
+        seat=landing.seat,
+        branch=landing.branch,
+        base=landing.base,
+        commit=landing.head,
+        summary=landing.account,
+        check=_result_only(check),
+        why=_why_it_asks(landing),
         findings=check.doubt,
         quotes=check.quotes,
         words=tuple(
@@ -65,23 +72,48 @@ async def _review(host: Host, row: Landing, reader: str) -> Review:
             for one in consent.words
         ),
         automerge=consent.automerge,
-        files=row.work.files,
-        file_count=row.work.file_count,
-        pull_request=row.pull.url if row.pull else "",
+        files=landing.work.files,
+        file_count=landing.work.file_count,
+        pull_request=landing.pull.url if landing.pull else "",
     )
 
 
-def _why(row: Landing) -> str:
-    """Say why the node asks. It is empty if a finding in the change is the only reason."""
-    assert row.check is not None
-    if row.state == "withdrawn":
-        return f"Its item was closed or reassigned. A yes gives the item back to {row.seat}."
-    if row.stopped_by and row.state != "waiting":
-        return f"{row.stopped_by} has said no or sent it back."
-    if row.state == "declined":
+def _title_keys(landing: Landing) -> tuple[str, ...]:
+    """Return the keys of the items that give the review its title.
+
+    A branch that an agent made at a colleague's request has no item of its own. It takes the title
+    of the item that the colleague works on, if there is one.
+    """
+    if landing.keys:
+        return landing.keys
+    return (landing.helps,) if landing.helps else ()
+
+
+def _result_only(check: Finding) -> str:
+    """Return the check's result, without the two other parts of `check.text`.
+
+    That text also says why the work was not merged (`obstacle`), and what in the change needs a
+    person (`doubt`). A review shows those in fields of their own.
+    """
+    without_obstacle = check.held_by("").text
+    return " ".join(without_obstacle.replace(check.doubt, "").split())
+
+
+def _why_it_asks(landing: Landing) -> str:
+    """Return a sentence that says why the node has not merged the branch by itself.
+
+    It is empty if the only reason is in the change, such as an edit of a protected file.
+    `Review.findings` has that reason.
+    """
+    assert landing.check is not None
+    if landing.state == "withdrawn":
+        return f"Its item was closed or reassigned. A yes gives the item back to {landing.seat}."
+    if landing.stopped_by and landing.state != "waiting":
+        return f"{landing.stopped_by} has said no or sent it back."
+    if landing.state == "declined":
         return "No person answered in time."
-    if row.waits_for:
-        return f"It waits for {row.waits_for}."
-    if row.check.obstacle or row.check.doubt:
-        return row.check.obstacle
-    return f"A person decides on each merge of {row.seat}."
+    if landing.waits_for:
+        return f"It waits for {landing.waits_for}."
+    if landing.check.obstacle or landing.check.doubt:
+        return landing.check.obstacle
+    return f"A person decides on each merge of {landing.seat}."

@@ -1,8 +1,9 @@
 """Stores the acts of people that bear on a merge: a note to a turn, a stop, a no, `automerge`.
 
-Commands elsewhere in the node call `Lineages` when a person does one of these. It finds the item or
-conversation that the act belongs to, and stores a mark there. Before a merge, the node reads the
-marks of all places that the work descends from (its lineage).
+Commands elsewhere in the node call `Lineages` when a person does one of these. It finds the act's
+*place*, which is the item or conversation that the act belongs to, and stores a `Mark` there: who
+did what, and when. Before a merge, the node reads the marks of all places that the work descends
+from (its *lineage*).
 """
 
 from __future__ import annotations
@@ -66,6 +67,7 @@ class Lineages(Consents):
             )
 
     def _words(self, operation: str, by: str, event_id: str = "") -> Mark:
+        """Return the mark for a possible objection that a person has just made."""
         name = person_named(self._host.company(), by)
         now = self._host.clock.now()
         return Mark(effect="words", by=name, at=now, operation=operation, event_id=event_id)
@@ -75,12 +77,14 @@ class Lineages(Consents):
             await self.refuse(run.handle, [await self._place_of(run)], verdict.by, verdict.at)
 
     async def refuse(self, handle: str, places: Sequence[str], by: str, at: datetime) -> None:
+        """Store a person's no to a merge in each of these places of the seat `handle`."""
         name = person_named(self._host.company(), by)
         no = Mark(effect="no", by=name, at=at, operation="workspace.refuse")
         for place in places:
             await self.recorder.mark(handle, place, no)
 
     async def _place_of(self, run: Run) -> str:
+        """Return the conversation of the turn that opened the run, or else that turn's task."""
         origin = run.origin
         if origin.conversation_identity:
             return origin.conversation_identity
@@ -108,6 +112,7 @@ class Lineages(Consents):
         return giver
 
     async def open_item(self, key: str) -> Detail:
+        """Read the item, whatever its state. Raises Refused if there is none, and LogRefusal."""
         if (item := await read_item(self._host.state_logs, key)) is None:
             raise Refused("not_found", f"there is no item {key[:SHOWN]!r}")
         return item
@@ -115,7 +120,10 @@ class Lineages(Consents):
     async def why_it_covers_nothing(self, giver: Giver, handle: str, item: Detail | None) -> str:
         """Return why this person's `automerge` could merge no work, or '' if it could.
 
-        A seat that manages others, or has no repository, may pass its work on to any seat.
+        It could if one of the seats that may do the work merges, and the giver is an approver of
+        that seat. Those seats are `handle` (by default the item's assignee) and the assignees of
+        the item's parts. A seat that manages others, or has no repository, may pass its work on, so
+        then all seats count.
         """
         company = self._host.company()
         handle = handle or (item and item.assignee) or ""
@@ -142,6 +150,7 @@ class Lineages(Consents):
         await self.recorder.mark_item(item.id, mark)
 
     async def _latest_position(self, key: str) -> int:
+        """Return the position of the item's last change in the tracker's log."""
         from crewlet.features.landing.checks.people.holds import Holds  # it imports the tracker
 
         return (await Holds(self._host, "", exact=True).trail(key)).items[0].latest
@@ -150,6 +159,7 @@ class Lineages(Consents):
         await self.automerge_in(run.handle, await self._place_of(run), giver)
 
     async def automerge_in(self, handle: str, place: str, giver: Giver) -> None:
+        """Set `automerge` on an item (`place` has the tracker's prefix) or on a conversation."""
         kind, _, key = place.partition(":")
         if kind == TRACKER:
             await self.automerge_item(key, giver)
@@ -159,5 +169,9 @@ class Lineages(Consents):
 
 
 def places_of(row: Landing) -> list[str]:
-    """Return where a person's decision on the work is stored."""
+    """Return the places that store a person's decision on this branch.
+
+    Those are the items that the agent has called finished, else all items of the branch, else the
+    conversation of its last turn.
+    """
     return [f"{TRACKER}:{key}" for key in row.claims or row.keys] or [row.source.conversation]

@@ -9,10 +9,11 @@ from crewlet.features.landing.checks.machine.row import Landing
 
 
 async def restore(keeper: Keeper, row: Landing, key: str, commit: str) -> Landing:
-    """Give the item back to the work's seat, and make the work mergeable again.
+    """Give the item `key` back to the seat that did the work, and make `commit` mergeable again.
 
-    Without the first, the node would withdraw the work again. That seat also mends it if it fails
-    on the current base. Raises as `Keeper`.
+    The seat must have the item, or the node would withdraw the work again. It is also the seat that
+    mends the work if the check fails on the current base. Raises Stale if the item is closed or
+    gone, and the errors of `Keeper`.
     """
     if not await items_of(keeper.host, row).take_back(key):
         raise Stale(f"{key} is closed; reopen it to merge its work")

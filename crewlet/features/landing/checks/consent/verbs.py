@@ -1,7 +1,7 @@
-"""The operations behind `crewlet automerge KEY` and `crewlet refuse KEY`, and their read.
+"""The operations behind `crewlet automerge KEY` and `crewlet refuse KEY`, and one that shows both.
 
-`automerge` is a yes in advance: the item's work merges when it passes. A refusal holds the work
-until a later yes. Both can be given before there is any work, and cover the item's parts.
+`automerge` is a yes in advance: the item's work merges when it passes its check. A refusal holds
+the work until a later yes. Both can be given before there is any work, and cover the item's parts.
 """
 
 from __future__ import annotations
@@ -136,7 +136,10 @@ async def _open_item(lineages: Lineages, key: str) -> Detail:
 
 
 def _mark(host: Host, effect: Literal["no", "off"], caller: Caller) -> Mark:
-    """Any operator may hold work, as with a comment."""
+    """Return the record of the caller's refusal (`no`), or of their ending of `automerge` (`off`).
+
+    Neither needs an approver's rights: any operator may hold work back, as they can with a comment.
+    """
     by = author_of(host.company(), caller)
     name = person_named(host.company(), by.seat or by.name)
     operation = "workspace.refuse" if effect == "no" else ""

@@ -1,8 +1,9 @@
 """Keeps each open request to merge up to date with what people do around its work.
 
-A new comment on the item's goal must appear in the request, and a new `automerge` may end it. To
-read all items and conversations that the work descends from takes many requests. So a few cheap
-signs of change are compared first.
+A new comment on the item's goal must appear in the request, and a new `automerge` may end the
+request. Finding those means reading the work's *lineage*: all items and conversations that it
+descends from. That takes many calls to the store, so a few cheap signs of change are compared
+first.
 """
 
 from __future__ import annotations
@@ -37,10 +38,7 @@ class _Seen(Struct, frozen=True):
 
 
 class LineageWatch:
-    """Watches one seat's requests. A look costs no request unless something has changed.
-
-    Only a look that `is_full` finds what waits in a mailbox, or what another node has marked.
-    """
+    """Watches the requests to merge of one seat."""
 
     def __init__(self, keeper: Keeper) -> None:
         self._keeper = keeper
@@ -49,7 +47,12 @@ class LineageWatch:
         self._seen: dict[str, _Seen] = {}
 
     async def look(self, row: Landing, merge: str, *, is_full: bool) -> None:
-        """Update the request if anything has changed. Raises as `Keeper` and `read_consent`."""
+        """Read the branch's lineage if it may have changed, and update the branch's request.
+
+        `merge` is the seat's `workspace.merge`. With `is_full`, the lineage is read in any case.
+        Only that finds a message that still waits in a mailbox, or an act that another node has
+        recorded. Raises as `Keeper` and `read_consent`.
+        """
         seen = self._seen.get(row.id)
         if seen and not is_full and seen.signs == await self._signs(row, seen.item_ids):
             return
@@ -59,8 +62,10 @@ class LineageWatch:
         signs = await self._signs(row, item_ids)
         async with self._keeper.alone(row) as apply:
             if self._keeper.rows.get(row.id) != row:
-                return
+                return  # the branch has changed meanwhile; the next look has its new state
             consent = await read_consent(self._host, row, exact=False)
+            # Without the mode, objections are noted but no request is withdrawn. That must wait
+            # while a running turn can still change the work.
             await apply(Consented(consent, "" if is_in_turn(self._keeper, row) else merge))
         self._seen = {id: one for id, one in self._seen.items() if id in self._keeper.rows}
         self._seen[row.id] = _Seen(item_ids, signs)

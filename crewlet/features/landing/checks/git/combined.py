@@ -1,8 +1,8 @@
 """Combines the changes of several branches into one diff, such as those of a goal's parts.
 
 A plain diff from the first commit to the last would also show what others merged in between. So it
-is built file by file. Two changes of a file join if the second begins with the content that the
-first ends with.
+is built file by file. If one branch changes a file from A to B and another from B to C, the diff
+shows A to C. If someone else has changed the file in between, the two changes stay separate.
 """
 
 from __future__ import annotations
@@ -21,14 +21,19 @@ Span: TypeAlias = tuple[str, str]
 
 
 async def combined(repository: Repository, spans: Iterable[Span], *, binary: bool) -> list[Diff]:
-    """Return a diff with the first change of each file, one with the second if any, and so on.
+    """Return the diffs that together show all changes of the spans. Raises GitFailed and OSError.
 
-    Raises GitFailed and OSError."""
+    A diff can show a file only once. So the first diff has each file's first change, the second has
+    the second change of the files that have one, and so on.
+    """
     by_path = defaultdict[str, list[tuple[Entry, Entry]]](list)
     for start, end in spans:
-        said = await repository.git("diff-tree", "-r", "-z", "--ignore-submodules=none", start, end)
-        words = said.split("\0")
-        for facts, path in zip(words[::2], words[1::2], strict=False):
+        output = await repository.git(
+            "diff-tree", "-r", "-z", "--ignore-submodules=none", start, end
+        )
+        # Each file has two fields: ":OLD_MODE NEW_MODE OLD_BLOB NEW_BLOB STATUS", and its path.
+        fields = output.split("\0")
+        for facts, path in zip(fields[::2], fields[1::2], strict=False):
             old_mode, new_mode, old, new, _ = facts.removeprefix(":").split()
             by_path[path].append((Entry(old_mode, "blob", old), Entry(new_mode, "blob", new)))
     layers = defaultdict[int, dict[str, tuple[Entry, Entry]]](dict)
@@ -44,7 +49,10 @@ async def combined(repository: Repository, spans: Iterable[Span], *, binary: boo
 
 
 def joined[T](changes: Sequence[tuple[T, T]]) -> list[tuple[T, T]]:
-    """Join each change with one that continues it. What ends as it began is left out."""
+    """Join changes (old, new) that continue each other: (A, B) and (B, C) become (A, C).
+
+    Duplicates are left out, and so is a change that ends as it began.
+    """
     left = list(changes)
     while pair := _continued(left):
         first, second = pair
@@ -54,5 +62,6 @@ def joined[T](changes: Sequence[tuple[T, T]]) -> list[tuple[T, T]]:
 
 
 def _continued[T](changes: Sequence[tuple[T, T]]) -> tuple[int, int] | None:
+    """Return the indexes of two changes of which the second begins where the first ends."""
     pairs = permutations(range(len(changes)), 2)
     return next(((a, b) for a, b in pairs if changes[a][1] == changes[b][0]), None)

@@ -13,6 +13,7 @@ _IN_THE_WAY: Final = re.compile(
     r"(?ms)^(Your local changes|The following untracked)[^\n]* would be \w+ by merge:\n"
     r"(.+?)\n(?:Please |Merge with )"
 )
+"""Matches git's error for files that block a merge. The groups are its kind and the names."""
 _REMEDIES: Final = {
     "Your local changes": "Commit or stash {}",
     "The following untracked": "Move {} out of your checkout",
@@ -21,6 +22,7 @@ _REMEDIES: Final = {
 
 def refusal_of(error: GitFailed, url: str, branch: str) -> str:
     """Return the server's reason, or else git's, followed by the remedy."""
+    # Keep the reason, and drop the report of the push or the "Aborting" that follows it.
     said = re.split(r"\nTo .+\n! |\nAborting", error.said)[0]
     start = f"Not merged: the repository refused ({one_line(said, SAID_CHARS)})."
     remedies = [

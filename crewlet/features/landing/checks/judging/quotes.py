@@ -16,14 +16,17 @@ from crewlet.features.landing.checks.machine.verdict import Quote
 
 QUOTED_FILES: Final = 10
 QUOTED_LINES: Final = 20
-"""Of each file."""
+"""The most lines that are quoted of one file."""
 LINE_CHARS: Final = 200
 
 
 async def quotes_of(
     repository: Repository, base: str, commit: str, paths: Sequence[str]
 ) -> tuple[Quote, ...]:
-    """Quote these files, except lock files and binary ones. Raises GitFailed and OSError."""
+    """Quote how `commit` changes these files. Raises GitFailed and OSError.
+
+    Lock files and binary files are left out, and at most QUOTED_FILES are quoted.
+    """
     readable = [path for path in paths if not is_lock_file(path)][:QUOTED_FILES]
     if not readable:
         return ()
@@ -39,7 +42,11 @@ def quote_of(file: FileDiff) -> Quote:
 
 
 def _changed_lines(patch: str) -> Iterator[str]:
-    """The header also has lines that begin with `+` and `-`, and may come twice."""
+    """Yield the patch's added and removed lines.
+
+    Only lines in a hunk count. A file's header also has lines that begin with `+` and `-`, and a
+    patch can have a second header after its first hunks.
+    """
     is_in_hunk = False
     for line in patch.split("\n"):
         if line.startswith(("@@", "diff --git ")):
@@ -49,6 +56,9 @@ def _changed_lines(patch: str) -> Iterator[str]:
 
 
 def _shortened(line: str) -> str:
-    """Cut a long line, and say so: blanks could push a command out of the quote unseen."""
+    """Cut a long line, and say how much is missing.
+
+    Otherwise an agent could hide a command behind many spaces, and the quote would look whole.
+    """
     rest = len(line) - LINE_CHARS
     return f"{line[:LINE_CHARS]} [and {rest} more characters]" if rest > 0 else line

@@ -42,7 +42,7 @@ def goal_of(place: ItemPlace) -> str:
 
 
 def changes_of(place: ItemPlace, company: Company) -> list[Change]:
-    """Return what people have done since the task, but for the harmless changes."""
+    """Return people's changes to the item after an agent got it, without the harmless ones."""
     return [
         one
         for one in place.item.changes
@@ -58,10 +58,15 @@ def touches_on(
     approvers: Collection[str],
     own_words: Collection[int] | None,
 ) -> Iterator[Touch]:
-    """Yield each act of a person on the item that is not harmless.
+    """Yield each act of a person on the item that is not harmless: words, a no, or a yes on a goal.
 
-    `forge` has a post for each change, and those that the item has no copy of. On the work's own
-    item, its thread has decided that the comments at `own_words` are words.
+    `forge.posts` gives the author and time of each change, which for a copied comment are those on
+    the forge. It also has posts on the forge that are not copied to the item yet; their position is
+    0.
+
+    For the branch's own item, machine/thread.py has already judged the comments, and `own_words`
+    has the positions of those that are objections. For any other item it is None, and they are
+    judged here.
     """
     posts = {one.position: one for one in forge.posts}
     names = own_names(company, place.item.assignee, forge.login)
@@ -88,13 +93,16 @@ def touches_on(
         act = change.act
         post = posts[act.position]
         if act.field != "comment":
-            is_accepted = (act.field, act.old, act.new) == ("state", "review", "done")  # a yes
+            # To accept another item's finished work is no objection to this work.
+            is_accepted = (act.field, act.old, act.new) == ("state", "review", "done")
             if place.relation == "own" or not is_accepted:
                 yield touch("words", post, _described(act))
             continue
         read = read_comment(change.text, names, place.item.key, company.projects)
-        is_void = read.automerge and act.by not in approvers
-        meaning = "words" if is_void and read.meaning == "courtesy" else read.meaning
+        is_automerge_without_right = read.automerge and act.by not in approvers
+        meaning = (
+            "words" if is_automerge_without_right and read.meaning == "courtesy" else read.meaning
+        )
         if own_words is not None:
             is_harmless = act.position not in own_words
         elif act.position in place.item.yeses and act.by in approvers:
@@ -111,6 +119,7 @@ def touches_on(
 
 
 def _described(act: Act) -> str:
+    """Return a text to quote for a change that has none, such as "(moved it from todo to done)"."""
     if text := _TEXTS.get(act.field):
         return text.format(old=act.old, new=act.new)
     parts = (f"{word} {value}" for word, value in (("+", act.new), ("-", act.old)) if value)
@@ -120,10 +129,16 @@ def _described(act: Act) -> str:
 def blocker_doubts(
     places: Sequence[ItemPlace], company: Company, yes_at: datetime
 ) -> Iterator[str]:
-    """Yield a sentence for each blocker that requires a person's yes.
+    """Yield a sentence for each blocker that makes the node ask a person before the merge.
 
-    An agent cannot lift what a person has set. Nor can it drop any blocker: "Delete the file" may
-    need "Copy the file". A person's yes at `yes_at` accepts what came before it.
+    There are three cases:
+
+    - An agent has closed or unlinked a person's blocker: one that a person linked, reopened or is
+      assigned to.
+    - An agent has dropped any blocker. "Delete the file" is unsafe if "Copy the file" was dropped.
+    - A goal above the work still waits for a person's blocker.
+
+    `yes_at` is the time of the last yes to the work. That yes accepts what agents did before it.
     """
     keys = {one.item.key for one in places}
     for place in (one for one in places if one.relation != "origin"):
@@ -141,7 +156,10 @@ def blocker_doubts(
 
 
 def _lifting(blocker: Blocking, *, is_persons: bool) -> tuple[Act, str] | None:
-    """Return the act with which an agent got rid of the blocker, and its verb, if it counts."""
+    """Return the act with which an agent got rid of the blocker, and a verb that describes it.
+
+    Return None if no agent did, or if it was free to. An act with a `turn` is an agent's.
+    """
     closing, unlinking = blocker.closing, blocker.unlinking
     if unlinking is not None and not unlinking.turn:
         return None
@@ -155,5 +173,8 @@ def _lifting(blocker: Blocking, *, is_persons: bool) -> tuple[Act, str] | None:
 
 
 def _still_blocks(blocker: Blocking) -> bool:
-    """A goal that waits for its own parts holds none of them."""
+    """Whether the blocker is open and linked.
+
+    A goal's own part does not count. Otherwise a goal that waits for its parts would hold them all.
+    """
     return blocker.closing is None and blocker.unlinking is None and not blocker.is_part

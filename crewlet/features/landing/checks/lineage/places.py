@@ -32,13 +32,22 @@ MAX_PLACES: Final = 50
 
 ReadTrail: TypeAlias = Callable[[str], Awaitable[Trail]]
 Relation: TypeAlias = Literal["own", "goal", "origin"]
-"""An `origin` has filed or asked for the work, or is a goal of such an item."""
+"""How a place relates to the branch.
+
+- `own`: the branch was made for this item or in this conversation.
+- `goal`: an item above the branch's own item.
+- `origin`: a turn there has filed or asked for the work, or it is a goal above such an item.
+"""
 
 _NEAREST_FIRST: Final[tuple[Relation, ...]] = ("own", "goal", "origin")
 
 
 class ItemPlace(Struct, frozen=True):
-    """The item's changes up to the position `task` are its task."""
+    """An item in the lineage.
+
+    `task` is a position in the tracker's log. The item's changes up to there are the order for the
+    work, and only later ones can be objections.
+    """
 
     item: Traced
     relation: Relation
@@ -50,14 +59,19 @@ class ItemPlace(Struct, frozen=True):
 
 
 class ConversationPlace(Struct, frozen=True):
-    """Its messages up to `since` are its task. The turn on `messages` has filed or asked."""
+    """A seat's conversation in the lineage, or a task that has no conversation.
+
+    Messages up to `since` are the order for the work, and only later ones can be objections.
+    `messages` has the id of each named task whose turn filed or asked for the work, and when it
+    did. If such a task was cancelled, a person decides.
+    """
 
     seat: str
     conversation: str
     since: datetime
     messages: tuple[tuple[str, datetime], ...] = ()
     is_origin: bool = False
-    """A turn of it has filed or asked. Unless it is a task, that has given it a row of marks."""
+    """A turn here has filed or asked for the work. A conversation then must have a row of marks."""
 
     @property
     def name(self) -> str:
@@ -65,7 +79,7 @@ class ConversationPlace(Struct, frozen=True):
 
 
 def roots_of(row: Landing) -> list[Origin]:
-    """Return the work's own items and conversations."""
+    """Return the places where the walk begins: the branch's own items and conversations."""
     source = row.source
     names = list(row.places or (row.chat,))
     if row.said:
@@ -87,9 +101,11 @@ def roots_of(row: Landing) -> list[Origin]:
 
 
 class Places:
-    """The places of one lineage, by name. `gaps` name the parts that cannot be read.
+    """Collects the places of one lineage in `items` and `conversations`, by their names.
 
-    Methods raise LogRefusal and StoreUnavailable."""
+    `gaps` has a phrase for each part that cannot be read, such as "ENG-1, which was purged".
+    Methods raise LogRefusal and StoreUnavailable.
+    """
 
     def __init__(self, host: Host, read_trail: ReadTrail) -> None:
         self.items: dict[str, ItemPlace] = {}
@@ -99,7 +115,11 @@ class Places:
         self._read_trail = read_trail
 
     async def pieces(self, roots: Iterable[Origin]) -> tuple[frozenset[str], ...]:
-        """Return the places of each root's work, but not for one from which another descends."""
+        """Walk back from each root, and return the names of the places that each walk has reached.
+
+        One such set is a *piece*: a branch with the work of two unrelated items has two, and
+        `automerge` must cover both. A set that lies wholly within a larger one is left out.
+        """
         found = []
         for root in roots:
             seen: set[str] = set()
@@ -110,7 +130,11 @@ class Places:
     async def _follow(
         self, origin: Origin, relation: Relation, seen: set[str], filed: int = 0
     ) -> None:
-        """`filed` is the position at which a turn of that place has filed an item, or 0."""
+        """Add the place of `origin` and all that it descends from, and put their names into `seen`.
+
+        If the walk comes from an item that was filed in this place, `filed` is the position of that
+        filing in the tracker's log. Otherwise it is 0.
+        """
         if len(seen) >= MAX_PLACES:
             self.gaps.append(f"more than {MAX_PLACES} items and conversations that lead to it")
             return
@@ -133,6 +157,7 @@ class Places:
             self.gaps.append(f"the conversation in which {origin.seat} was asked for it")
 
     async def _follow_item(self, key: str, relation: Relation, seen: set[str], filed: int) -> None:
+        """Add the item and the goals above it, and walk on to where each was filed."""
         try:
             trail = await self._read_trail(key)
         except Rejected:
@@ -162,11 +187,14 @@ class Places:
             self.gaps.append(f"the conversation in which {item.filing.by} has filed {item.key}")
 
     def _end_of_task(self, item: Traced, descendant: int) -> int:
-        """Return the position up to which the item's changes are its task.
+        """Return the position in the tracker's log up to which the item's changes are the order.
 
-        That is where an agent first had the item, unless work had descended from it before. If no
-        agent has had it, no agent may have read its comments, so none is a task. A seat that has
-        left the company may have been an agent.
+        That is where the item was first assigned to an agent. Any assignee who is not a person
+        counts, because a seat that has left the company may have been an agent. If the item never
+        was, the result is 0: perhaps no agent has read its comments, so each may be an objection.
+
+        `descendant` is the position at which the work below this item was filed, or 0. If that is
+        earlier, the order ends there.
         """
         company = self._host.company()
         given = (one for one in item.assignments if one.new and not is_person(company, one.new))
@@ -181,11 +209,13 @@ class Places:
             return None
 
     def _add_item(self, place: ItemPlace) -> None:
+        """Add the item. If two walks reach it, keep the nearer relation and the earlier `task`."""
         known = self.items.get(place.name, place)
         relation = min(known.relation, place.relation, key=_NEAREST_FIRST.index)
         self.items[place.name] = ItemPlace(place.item, relation, min(known.task, place.task))
 
     def _add_conversation(self, origin: Origin, relation: Relation) -> ConversationPlace:
+        """Add the conversation, merged with what an earlier walk has found of it, and return it."""
         place = ConversationPlace(origin.seat, origin.conversation, origin.since)
         known = self.conversations.get(place.name, place)
         messages = (*known.messages, *((id, origin.at) for id in origin.messages))

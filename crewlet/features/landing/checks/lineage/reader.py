@@ -63,9 +63,11 @@ _WITHOUT_TEXT: Final = {
 
 
 async def read_consent(host: Host, row: Landing, *, exact: bool) -> Consent:
-    """Return the objections that stand against the work, and whether `automerge` is set.
+    """Return the objections that stand against the branch, and whether `automerge` is set.
 
-    With `exact`, it includes every confirmed write to the tracker.
+    Each objection gets its text, if that can still be read. If the agent has yet to be told an
+    instruction whose text is lost, a person must decide. With `exact`, the read includes every
+    confirmed write to the tracker; without, it may lag behind.
     """
     consent = consent_of(await LineageReader(host, row, exact=exact).read())
     known = {one.key: one for one in row.words or ()}
@@ -81,7 +83,11 @@ async def read_consent(host: Host, row: Landing, *, exact: bool) -> Consent:
 
 
 async def _with_text(host: Host, words: Words) -> Words:
-    """Add the text from the event history, unless it was erased. A mark stores none."""
+    """Return `words` with their text, which a mark does not store.
+
+    It comes from a running turn's unread notes or from the event history, and stays empty if
+    neither has it.
+    """
     if not words.text and words.event_id:
         recorder = host.find(Recorder)
         if recorder is not None and (text := recorder.unread_note(words.event_id)):
@@ -94,11 +100,12 @@ async def _with_text(host: Host, words: Words) -> Words:
 
 
 def _unreadable(gaps: Iterable[str]) -> str:
+    """Return a sentence about the first part that cannot be read, or '' if there is none."""
     return next((f"The node cannot read {one}, so a person decides." for one in gaps), "")
 
 
 class LineageReader:
-    """For one read. Afterwards, `places` has the lineage's items and conversations."""
+    """Reads one branch's lineage, once. Afterwards, `places` has its items and conversations."""
 
     def __init__(self, host: Host, row: Landing, *, exact: bool) -> None:
         self._host = host
@@ -136,6 +143,7 @@ class LineageReader:
     # -- items --------------------------------------------------------------------------
 
     async def _on_item(self, place: ItemPlace) -> list[Touch]:
+        """Return people's acts on the item: in its history, on the forge, and in its marks."""
         item = place.item
         if item.is_cut:
             self._cut(f"all changes of {item.key}")
@@ -150,10 +158,11 @@ class LineageReader:
             own = {"is_own": True, "is_in_thread": True}
             touches = [replace(one, words=replace(one.words, **own)) for one in touches]
         where = items.where_of(place)
+        # Comments that were copied from a forge. Their `place` is an issue's number there.
         copies = {one.position: one for one in forge.posts if one.position and one.place}
         for mark in (await self._marks(ON_ITEMS, key_of(item.id), where)).marks:
-            is_closed = item.closing is not None and item.closing.position > mark.position
-            if mark.effect == "automerge" and (is_closed or not await self._may_give(mark)):
+            was_closed_since = item.closing is not None and item.closing.position > mark.position
+            if mark.effect == "automerge" and (was_closed_since or not await self._may_give(mark)):
                 continue
             touch = _touch(mark, place.name, where, is_own=is_own)
             words = replace(touch.words, goal=items.goal_of(place))
@@ -164,14 +173,17 @@ class LineageReader:
         return touches
 
     def _own_key(self, place: ItemPlace) -> str | None:
+        """Return the item's key if it is one of the branch's own items, or else None."""
         return next((one.key for one in self._row.items if one.id == place.item.id), None)
 
     async def _own_words(self, place: ItemPlace) -> Collection[int] | None:
+        """Return the positions of the objections on the branch's own item; None for others."""
         if (key := self._own_key(place)) is None:
             return None
         return {one.position for one in await self._holds.on_item(self._row, key) if not one.is_yes}
 
     async def _on_forge(self, item_id: str, posts: Sequence[Post]) -> OnForge:
+        """Add to the item's posts what its issue and pull request have, if there is a forge."""
         has_forge = any(spec.forge for spec in self._company.workspaces.values())
         for threads in self._host.provided() if has_forge else ():
             if isinstance(threads, ForgeThreads):
@@ -181,9 +193,10 @@ class LineageReader:
     # -- conversations ------------------------------------------------------------------
 
     async def _in_conversation(self, place: ConversationPlace) -> list[Touch]:
-        """Return the acts in a conversation, with those that still wait in its mailbox.
+        """Return people's acts in a conversation, including those still in the mailbox.
 
-        The mailbox is read first, because a message gets its mark before it leaves.
+        The mailbox is read before the stored marks. A message gets its mark before it leaves the
+        mailbox, so in this order none is missed. One that is found in both counts once.
         """
         row = self._row
         is_task = event_of_log(place.conversation) is not None
@@ -216,6 +229,7 @@ class LineageReader:
         return list(touches.values())
 
     def _said(self) -> list[Mark]:
+        """Return, as marks, the chat messages that the branch's own row has recorded."""
         return [
             Mark(
                 effect="words",
@@ -227,9 +241,11 @@ class LineageReader:
         ]
 
     async def _counts(self, mark: Mark, place: ConversationPlace) -> bool:
-        """Whether the mark counts for the work: it came after the task, and is no yes.
+        """Whether a mark in a conversation bears on the work.
 
-        `automerge` may come with the task. A yes in a chat is only for its request.
+        An objection must be later than the message that ordered the work. `automerge` may come with
+        that message, but needs a giver with the right. A yes in a chat never counts here, because
+        it answers only one request.
         """
         if mark.effect == "automerge":
             return mark.at >= place.since and await self._may_give(mark)
@@ -238,6 +254,7 @@ class LineageReader:
     async def _waiting_in(
         self, place: ConversationPlace, where: str, *, is_own: bool
     ) -> list[tuple[Mark, Touch]]:
+        """Return each act in the conversation's messages that are still in the seat's mailbox."""
         if place.seat not in self._mail:
             self._mail[place.seat] = await mail_of(self._host, place.seat)
         mail = self._mail[place.seat]
@@ -258,7 +275,11 @@ class LineageReader:
     async def _marks(
         self, table: StoreTable[Marks], key: str, where: str, *, must_exist: bool = False
     ) -> Marks:
-        """A damaged or lost row may have had an objection, so a person then decides."""
+        """Return a place's stored marks.
+
+        If the row is damaged, or missing although it `must_exist`, it may have had an objection.
+        The result is then empty, and the lineage gets a gap, so that a person decides.
+        """
         with suppress(UnreadableRow):
             found = await table.get(self._host.store, key)
             if found is not None or not must_exist:
@@ -267,29 +288,33 @@ class LineageReader:
         return Marks()
 
     async def _may_give(self, mark: Mark) -> bool:
+        """Whether the person who set this `automerge` may approve the branch's work now."""
         giver = mark.giver
         return giver is not None and await may_approve(
             self._host, giver, self._row.seat, exact=self._exact
         )
 
     def _cut(self, what: str) -> None:
+        """Note that `what` could not be read, so objections may be missing."""
         self._is_cut = True
         self.places.gaps.append(what)
 
 
 def _touch(mark: Mark, place: str, where: str, *, is_own: bool) -> Touch:
-    """Describe a stored mark as an act in its place.
+    """Turn a stored mark into the act that machine/consent.py judges.
 
-    A note or a stop is shown in no thread, and the agent may not have had it.
+    `is_own` says that the place is the branch's own item or conversation. A note to a turn or a
+    stop is treated as coming from elsewhere even then: no thread shows it, and the agent may never
+    have seen it.
     """
-    is_aside = mark.effect == "words" and bool(mark.operation)
+    is_note_or_stop = mark.effect == "words" and bool(mark.operation)
     words = Words(
         by=mark.by,
         at=mark.at,
         where=f"in a note to a turn {where}" if mark.operation == "seat.tell" else where,
         text=_WITHOUT_TEXT.get(mark.operation, ""),
         is_no=mark.effect == "no",
-        is_own=is_own and not is_aside,
+        is_own=is_own and not is_note_or_stop,
         is_in_thread=is_own and not mark.operation,
         event_id=mark.event_id,
     )

@@ -1,7 +1,7 @@
 """Decides who may set `automerge`, a yes in advance, and whether it counts for a seat's work.
 
-`signer_of` notes who gave it. `may_approve` judges that person again at each merge, so the
-`automerge` of someone who has since left or lost their role merges nothing.
+`signer_of` records who sets it. `may_approve` checks that person's rights again at each merge, so
+the `automerge` of someone who has since left or lost their role merges nothing.
 """
 
 from __future__ import annotations
@@ -17,7 +17,11 @@ from crewlet.framework.people import People, is_admin, is_local
 
 
 def signer_of(company: Company, caller: Caller) -> Giver | None:
-    """Return the caller as `run answer` would judge them. None for an assistant or an agent."""
+    """Return the caller's name and rights, by the same rules as for `crewlet run answer`.
+
+    Return None if the caller can approve nothing, as an agent or a person's assistant. The result
+    has a `login` only for an admin whose role can be looked up again later.
+    """
     by = author_of(company, caller)
     if by.assistant or (not by.seat and is_agent(company, by.name)):
         return None
@@ -30,7 +34,12 @@ def signer_of(company: Company, caller: Caller) -> Giver | None:
 
 
 async def may_approve(host: Host, giver: Giver, seat: str, *, exact: bool) -> bool:
-    """Whether the giver may approve the seat's work now. Raises StoreUnavailable."""
+    """Whether the giver may approve the seat's work now. Raises StoreUnavailable.
+
+    They may if they are an approver of the seat and not disabled, or if they are an admin. An admin
+    with a login must still be an active admin. `exact` asks for the latest state of the people, and
+    not for this node's copy, which may lag.
+    """
     if giver.name in host.company().approvers_of(seat):
         await host.disabled.confirm(exact=exact)
         if giver.name not in host.disabled.known:

@@ -19,7 +19,10 @@ from crewlet.turns.context import log_of_event
 
 
 def filer_of(item: Traced) -> Origin | None:
-    """Return the item whose turn has filed this one. For a turn in a chat, nothing was kept."""
+    """Return the item on which a turn was working when it filed `item`.
+
+    Return None if there is none. For a turn in a chat, those releases kept no record.
+    """
     if not item.filed_on:
         return None
     conversation = f"{TRACKER}:{item.filed_on}"
@@ -27,7 +30,10 @@ def filer_of(item: Traced) -> Origin | None:
 
 
 async def asker_of(host: Host, task: str) -> Origin | None:
-    """Follow the channels back to an item, or to a task without a conversation."""
+    """Return where the question behind a colleague's `task` came from, or None if that is lost.
+
+    It follows the chain of questions back to an item, or to a task without a conversation.
+    """
     async for question in questions_behind(host, task):
         if question.asked_in.startswith(f"{TRACKER}:"):
             return Origin(
@@ -40,7 +46,11 @@ async def asker_of(host: Host, task: str) -> Origin | None:
 
 
 async def shown_until(host: Host, row: Landing) -> datetime | None:
-    """Return when an older release opened the request. Earlier words do not renew it."""
+    """Return when the branch's request to merge was opened, if an older release opened it.
+
+    Otherwise return None. Objections from before that time count as shown, so that the upgrade
+    alone does not replace an open request.
+    """
     if row.words is not None or not row.request:
         return None
     run = await host.runs.find(row.seat, row.request)

@@ -24,17 +24,21 @@ Effect: TypeAlias = Literal["words", "no", "yes", "automerge", "off"]
 """`yes` is an approver's yes on a goal, and `off` ends `automerge`."""
 
 MAX_WORDS: Final = 30
+"""How many objections are kept for one branch."""
 MAX_OF_WRITER: Final = 3
-"""In one place. So a flood of one person's words hides no other's."""
+"""How many are kept of one person in one place, so that a flood from one hides no other's."""
 
 
 class Words(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A person's words or no. `where` is a phrase, such as "on its goal ENG-1".
+    """One objection of a person: a comment, another act that is not harmless, or a no.
 
-    `text` is empty if it is not known; the event `event_id` may have it. `is_own`: they are on the
-    work's own item or in its own conversation, and `is_in_thread` if that shows them too.
-    `goal` is the key of the work's goal, if they are on one. At `shown_at`, a request first
-    quoted them."""
+    - `where` is a phrase for people, such as "on its goal ENG-1".
+    - `text` is empty if it is not known. The event `event_id` may have it.
+    - `is_own`: it is on the work's own item or in its own conversation.
+    - `is_in_thread`: that item or conversation also shows it, as it does a comment but not a stop.
+    - `goal` is the key of the goal that it is on, if it is on a goal above the work.
+    - `shown_at` is when a request to merge first quoted it.
+    """
 
     by: str
     at: datetime
@@ -53,10 +57,12 @@ class Words(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Touch(Struct, frozen=True, kw_only=True):
-    """One act in the item or conversation `place`. Only acts on items have a `position`.
+    """One act of a person in the item or conversation `place`. `words` has who, when and what.
 
-    If it `is_copied` from a forge, its time is when it was written there. It `is_unread` while it
-    waits in the mailbox of the work's own seat."""
+    - `position` is its place in the tracker's log, or 0 if it has none, as in a conversation.
+    - `is_copied`: it was written on a forge, so its time is by the forge's clock.
+    - `is_unread`: it still waits in the mailbox of the seat that does the work.
+    """
 
     effect: Effect
     place: str
@@ -67,11 +73,14 @@ class Touch(Struct, frozen=True, kw_only=True):
 
 
 class Lineage(Struct, frozen=True, kw_only=True):
-    """The acts of people, without those of givers who lack the right.
+    """All acts of people that bear on one branch. An `automerge` without the right is left out.
 
-    A branch may have the work of several items or conversations. `pieces` has the places of each.
-    `doubt` says why a person must decide in any case. With `is_cut`, words may be missing.
-    `awaits_yes`: an approver's yes waits in the mailbox of the work's own seat."""
+    - `pieces`: a branch may have the work of several items or conversations. For each, this has the
+      names of the places that it descends from.
+    - `doubt` says why a person must decide in any case, or is empty.
+    - `is_cut`: a part could not be read, so objections may be missing.
+    - `awaits_yes`: an approver's yes still waits in the mailbox of the seat that does the work.
+    """
 
     touches: tuple[Touch, ...] = ()
     pieces: tuple[frozenset[str], ...] = ()
@@ -81,13 +90,16 @@ class Lineage(Struct, frozen=True, kw_only=True):
 
 
 class Consent(Struct, frozen=True, kw_only=True):
-    """What a lineage says about its work.
+    """What the acts in a lineage mean for the merge.
 
-    - `words` are those that stand, the oldest first.
-    - `automerge` names its giver if it is in force for all of the work, since `given_at`.
-    - `instructions` are the words from elsewhere that `automerge` has ended.
-    - `has_unread`: such words wait in the mailbox of the work's own seat.
-    - `refused_at` is the time of the last no, also of an ended one.
+    - `words` are the objections that stand, the oldest first.
+    - `automerge` names who has set it, and `given_at` says when. Both are empty unless it is in
+      force for all of the branch's work.
+    - `instructions` are objections that their writer's `automerge` has ended, from outside the
+      work's own item and conversation. The agent must be told of them before the merge.
+    - `has_unread`: an objection that `automerge` has ended still waits in the agent's mailbox.
+    - `refused_at` is the time of the last no, even if that has ended.
+    - `doubt`, `is_cut` and `awaits_yes` are as in `Lineage`.
     """
 
     words: tuple[Words, ...] = ()
@@ -101,12 +113,16 @@ class Consent(Struct, frozen=True, kw_only=True):
     awaits_yes: bool = False
 
     def mode(self, merge: str) -> str:
-        """Return the seat's `workspace.merge` as it holds for this work."""
+        """Return the seat's mode `merge`, with `ask` turned into `auto` by `automerge`."""
         return "auto" if merge == "ask" and self.automerge else merge
 
 
 def consent_of(lineage: Lineage) -> Consent:
-    """Sort the acts into those that stand and those that have ended."""
+    """Decide which objections still stand, and whether `automerge` is in force.
+
+    `automerge` is in force if no objection and no `off` came after it, and if each piece of the
+    work descends from a place where it is set.
+    """
     touches = sorted(lineage.touches, key=lambda one: (one.words.at, one.position))
     objections = [one for one in touches if one.effect in ("words", "no")]
     offs = [one for one in touches if one.effect == "off"]
@@ -137,7 +153,11 @@ def consent_of(lineage: Lineage) -> Consent:
 
 
 def _is_instruction(words: Touch, automerge: Touch, lineage: Lineage) -> bool:
-    """Whether this `automerge` ends the words: it is their writer's, later, and covers them."""
+    """Whether this `automerge` ends the objection `words`.
+
+    It does if the same person set it, with the objection or later, and one piece of the work
+    descends from the places of both.
+    """
     is_covered = any({words.place, automerge.place} <= piece for piece in lineage.pieces)
     return words.words.by == automerge.words.by and is_covered and not is_later(words, automerge)
 
@@ -147,10 +167,11 @@ def _any_later(touches: Sequence[Touch], other: Touch) -> bool:
 
 
 def is_later(one: Touch, other: Touch) -> bool:
-    """Whether `one` came after `other`. If the order is in doubt, it did.
+    """Whether `one` came after `other`. If `one` is from a forge and that is in doubt, it did.
 
-    Two things that came in one act, such as a comment with `automerge`, are not later than each
-    other.
+    Positions in the tracker's log are exact, so they decide where they can. But a post from a forge
+    gets its position only when the node copies it, so for such a post the times decide. Two things
+    that came in one act, such as a comment with `automerge`, are not later than each other.
     """
     has_positions = bool(one.position and other.position)
     if has_positions and (one.position == other.position or not (one.is_copied or other.is_copied)):
@@ -158,8 +179,8 @@ def is_later(one: Touch, other: Touch) -> bool:
     if one.is_copied and other.is_copied:  # the forge's times are whole seconds
         return (one.words.at, one.position) > (other.words.at, other.position) or not one.position
     if one.is_copied:
-        is_known = has_positions and one.position < other.position
-        return not is_known and one.words.at >= other.words.at - CLOCK_ERROR
+        was_copied_before = has_positions and one.position < other.position
+        return not was_copied_before and one.words.at >= other.words.at - CLOCK_ERROR
     return one.words.at > other.words.at
 
 
@@ -175,10 +196,16 @@ def _latest(words: Sequence[Words]) -> tuple[Words, ...]:
 
 
 def remarks_from_elsewhere(consent: Consent, yes: Yes | None, now: datetime) -> list[Remark]:
-    """Return the words that no thread of the work has, dated as the giver of a yes has seen them.
+    """Return the objections that the work's own threads lack, dated for comparison with `yes`.
 
     Ada writes "stop" to the lead, and Bob then approves in a comment on the item. He could not see
-    her words before a request quoted them, so they end his yes."""
+    her message until a request quoted it. So it is dated at that quote, or `now` if there was none,
+    and ends his earlier yes. An objection keeps its real time if it is on the work's own item or
+    conversation, or if the giver of the yes wrote it.
+
+    If a part of the lineage could not be read, an objection is assumed, unless a person has said
+    yes by other means than a review on the forge.
+    """
     giver = yes.by.removeprefix("operator ") if yes else ""
     seen = [
         (one.by, one.at if one.is_own or one.by == giver else one.shown_at or now)

@@ -29,10 +29,15 @@ ASKING: Final = ("waiting", "declined")
 
 
 def consented(row: Landing, given: Consented) -> Landing:
-    """Note the objections that stand, and withdraw a request that is no longer needed."""
+    """Note the objections that stand, and withdraw a request that is no longer needed.
+
+    No request is withdrawn if `given.merge`, the seat's mode, is empty.
+    """
     consent = given.consent
     if row.state in ENDED or (consent.awaits_yes and given.shown_at is None):
-        return row  # a new request would be later than that yes, and so void it
+        # An approver's yes may wait in the mailbox. If the request were replaced now, that yes
+        # would be older than the new request, and would not count.
+        return row
     row = with_consent(row, consent)
     if given.shown_at is not None:
         row = quoted(row, given.shown_at)
@@ -40,7 +45,12 @@ def consented(row: Landing, given: Consented) -> Landing:
 
 
 def _reconsidered(row: Landing, given: Consented) -> Landing:
-    """Withdraw a request whose only causes have ended. The claim stays, so `auto` decides again."""
+    """Withdraw the request to merge if the work no longer needs a person's yes.
+
+    The work then goes to its pull request, or back to the lander for its check and merge. If the
+    agent has instructions to read, it is woken first. A request that asks a person to waive a
+    trouble with CI always stays.
+    """
     if row.state not in ASKING or row.check is None or head_of(row).waiver:
         return row
     match ruling(row, _facts(row, given.merge, given.consent)):

@@ -28,14 +28,22 @@ GUEST: Final = "a guest"
 
 
 def person_named(company: Company, name: str) -> str:
-    """Return one name for a person, whom a verdict, a note and the tracker each name otherwise."""
+    """Return the name to store for a person: their seat's handle, if they have one.
+
+    Callers name the same person in several ways, such as "operator ada" and "ada". The names must
+    be equal, because a person's `automerge` ends only that person's objections.
+    """
     name = name.removeprefix("operator ").removeprefix(NAMESAKE)
     return operator(company, name).seat or name
 
 
 def marks_in(event: Event, seat: str, company: Company) -> list[Mark]:
-    """Return its words, its approver's yes and its `automerge`, as far as it has them."""
-    if event.type in ENDS:  # it brings the answer to a question, or the reason for a refusal
+    """Return the marks for one message in the seat's mailbox.
+
+    A message can give two: "Use tabs" with the last line `crewlet automerge` gives words and
+    `automerge`. Messages of agents and bots in a chat give none.
+    """
+    if event.type in ENDS:  # a run has ended, perhaps with a person's answer or reason to refuse
         by = event.value("words_by", str, "")
         return [_mark(event, "words", person_named(company, by))] if by else []
     if event.type == types.TASK_ASSIGNED:
@@ -44,7 +52,11 @@ def marks_in(event: Event, seat: str, company: Company) -> list[Mark]:
 
 
 def _of_task(event: Event, seat: str, company: Company) -> list[Mark]:
-    """Return the marks of a sent task. Only its signed flag sets `automerge`, never its text."""
+    """Return the marks for a task that someone has sent to the seat.
+
+    The text and the `sender` of a task can be anything. So `automerge` is taken only from the
+    task's flag, and only if the node has recorded who sent it (`signed`).
+    """
     signer = event.value("signed", Giver, None)
     by = signer.name if signer else person_named(company, event.value("sender", str, ""))
     read = read_comment(event.value("text", str, ""), own_names(company, seat))
@@ -56,6 +68,7 @@ def _of_task(event: Event, seat: str, company: Company) -> list[Mark]:
 
 
 def _of_notification(event: Event, seat: str, company: Company) -> list[Mark]:
+    """Return the marks for a message from a vendor, such as a post in a chat."""
     act = act_of(event, company)
     found = event.value("notification", Notification, None)
     if act is None or found is None or act.agent or act.is_bot:
@@ -81,7 +94,7 @@ def _mark(event: Event, effect: Effect, by: str) -> Mark:
 
 
 def text_of(event: Event) -> str:
-    """Return what the person has written, or else what they did."""
+    """Return the text to quote for the event, or a name like "(issue.edited)" if it has none."""
     if found := event.value("notification", Notification, None):
         return found.body or f"({found.event_type})"
     field = "words" if event.type in ENDS else "text"

@@ -1,9 +1,10 @@
 """The rows that say where work came from (`Origin`) and who has acted there (`Mark`).
 
-The node reads them before a merge, to find objections outside the work's own item. They have names
-and times, and no text, so they can outlast the erasure of a conversation.
+The node reads them before a merge, to find objections outside the work's own item. They hold names
+and times but no text, so they can stay when a conversation is erased.
 
-A *place* is an item, or a seat's conversation or task. Its name is as in `conversation_of`.
+A *place* is an item, a seat's conversation, or a task that has no conversation. `conversation_of`
+in crewlet/agents/workspaces/service.py gives a turn's place its name.
 """
 
 from __future__ import annotations
@@ -25,13 +26,17 @@ from crewlet.features.landing.checks.machine.row import NEVER
 
 MAX_MARKS: Final = 200
 MAX_OF_WRITER: Final = 10
-"""A writer's latest words in one place. Of each other effect, the last is kept."""
+"""How many marks of words are kept for one person in one place. Other effects keep one each."""
 
 
 class Origin(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The place of a turn that has filed or asked `at` that time. Its task is from `since`.
+    """Where a turn ran that has filed an item or asked a colleague.
 
-    `was_asked`: a colleague has asked for that task. `messages` are the ids of the turn's."""
+    - `seat` and `conversation` name the turn's place, and `at` is when it filed or asked.
+    - `since` is when its work was ordered there. Only later messages can be objections.
+    - `was_asked`: the turn itself works on a colleague's question, so it has an origin too.
+    - `messages` are the ids of the turn's tasks that a sender has named, and so can cancel.
+    """
 
     seat: str
     conversation: str
@@ -42,10 +47,15 @@ class Origin(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Mark(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A person's act that the tracker does not have.
+    """A person's act that the tracker's history does not show, such as a chat message or a stop.
 
-    It was made with `operation`, or is the message `event_id`. On an item, it came with the change
-    at `position`, or right after it. Only `automerge` has a `giver`, and may be in that comment."""
+    - `operation` names the command that they used, such as `turn.stop`, if any.
+    - `event_id` is the event that has the act's text, if any.
+    - `position` orders a mark on an item: the act came with the change at this position in the
+      tracker's log, or right after it.
+    - `giver` has the rights of the person who set `automerge`. Other marks have none.
+    - `is_comment`: that `automerge` was the last line of the comment at `position`.
+    """
 
     effect: Effect
     by: str
@@ -58,7 +68,10 @@ class Mark(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class OpenTask(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A turn of a conversation that has filed, asked on `channels`, or was suspended."""
+    """A turn whose work may outlast it: it has filed an item, asked colleagues, or was suspended.
+
+    `since` is when that work was ordered, and `channels` are the ids of its questions.
+    """
 
     turn_id: str
     since: datetime
@@ -66,9 +79,11 @@ class OpenTask(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Marks(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What is kept of one place. Marks up to `cut_at` are lost.
+    """The stored row of one place: its marks, the oldest first, and its open tasks.
 
-    `at` is the time of its last change other than a message."""
+    `cut_at` is set if there were more than MAX_MARKS: marks up to that time are lost. `at` dates
+    the row for the sweep. An ordinary new message does not renew it.
+    """
 
     marks: tuple[Mark, ...] = ()
     tasks: tuple[OpenTask, ...] = ()
@@ -76,7 +91,7 @@ class Marks(Struct, frozen=True, kw_only=True, omit_defaults=True):
     at: datetime = NEVER
 
     def adding(self, *new: Mark) -> Marks:
-        """Add marks, and keep only each writer's latest. `cut_at` notes if others were lost."""
+        """Return the row with these marks added, within MAX_OF_WRITER and MAX_MARKS."""
         counts = Counter[tuple[str, str]]()
         kept = []
         for one in sorted({*self.marks, *new}, key=lambda one: (one.at, one.effect), reverse=True):
@@ -91,14 +106,15 @@ _BUCKET: Final = Bucket("lineage", log=OWNERSHIP)
 _UNTIL: Final = "it is 30 days old and no open work descends from it"
 
 ORIGINS: Final = StoreTable(_BUCKET, "origin.{digest}", Origin, erasure="no_text", until=_UNTIL)
-"""By the id of a turn that has filed, or by the name of a task that a question has caused."""
+"""The origin of an item, by the id of the turn that filed it, or of a question, by its task."""
 
 IN_CONVERSATIONS: Final = StoreTable(
     _BUCKET, "conversation.{handle}.{digest}", Marks, erasure="no_text", until=_UNTIL
 )
+"""The marks in a conversation or a task, by `conversation_key`."""
 
 ON_ITEMS: Final = StoreTable(_BUCKET, "item.{digest}", Marks, erasure="no_text", until=_UNTIL)
-"""By the item's id."""
+"""The marks on an item, by `key_of` its id."""
 
 
 def key_of(name: str) -> str:
@@ -110,5 +126,9 @@ def conversation_key(seat: str, conversation: str) -> str:
 
 
 def was_asked(seat: str, chain: Sequence[str]) -> bool:
-    """The reply to a seat's own question has a chain too, which begins with that seat."""
+    """Whether the seat's turn works on a colleague's question.
+
+    `chain` lists the seats that have asked, the first asker first. A turn on the reply to the
+    seat's own question has a chain too, but that one begins with the seat itself.
+    """
     return bool(chain) and chain[0] != seat

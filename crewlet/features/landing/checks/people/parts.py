@@ -30,7 +30,7 @@ async def diff_of_parts(host: Host, key: str, *, binary: bool) -> PartsDiff:
 
     Raises Refused, LogRefusal, StoreUnavailable, SeatBlocked, GitFailed and OSError.
     """
-    rows, keys, has_more = await _rows(host, key)
+    rows, keys, has_more = await _landings(host, key)
     by_repo = defaultdict[str, list[Landing]](list)
     for row in sorted(rows, key=lambda row: row.changed_at):
         by_repo[place_of(host, row.repo)].append(row)
@@ -46,8 +46,11 @@ async def diff_of_parts(host: Host, key: str, *, binary: bool) -> PartsDiff:
     return PartsDiff(keys, shown, omitted + len(files) - len(shown), more_parts=has_more)
 
 
-async def _rows(host: Host, key: str) -> tuple[list[Landing], list[str], bool]:
-    """Return the rows, the keys of their items, and whether parts are beyond the limit."""
+async def _landings(host: Host, key: str) -> tuple[list[Landing], list[str], bool]:
+    """Walk the item and its parts, up to MAX_PARTS.
+
+    Return their branches, the keys of the items that have any, and whether parts were left out.
+    """
     rows: dict[str, Landing] = {}
     keys = []
     unread = deque([key])
@@ -68,12 +71,17 @@ async def _rows(host: Host, key: str) -> tuple[list[Landing], list[str], bool]:
 
 
 def _counts(row: Landing, state: str) -> bool:
-    """What a dropped part has not merged is not the goal's work."""
+    """Whether the branch belongs in the goal's diff. `state` is that of the branch's item.
+
+    A merged branch does. An unmerged one does not if its item was dropped, or if a colleague of the
+    assignee has made it on the side.
+    """
     is_wanted = row.state == "merged" or (state != "dropped" and not row.is_aside)
     return bool(row.work.files) and is_wanted
 
 
 async def _repository(host: Host, place: str, rows: Sequence[Landing]) -> Repository:
+    """Return the node's clone of the repository `place`, fetched if it lacks a needed commit."""
     specs = (one for one in host.company().workspaces.values() if one.repo)
     spec = next((one for one in specs if place_of(host, one.repo) == place), None)
     if spec is None or (workspaces := host.workspaces()) is None:
@@ -87,7 +95,10 @@ async def _repository(host: Host, place: str, rows: Sequence[Landing]) -> Reposi
 
 
 async def _spans(repository: Repository, rows: Sequence[Landing]) -> list[Span]:
-    """Merges come first. A branch that another one contains, as a blocker's, adds nothing."""
+    """Return the commits before and after each change, with the merged changes first.
+
+    An unmerged branch is left out if another contains it, as when a part builds on its blocker.
+    """
     spans = []
     for row in rows:
         for earlier in row.merges:
@@ -101,7 +112,10 @@ async def _spans(repository: Repository, rows: Sequence[Landing]) -> list[Span]:
 
 
 async def _of_merge(repository: Repository, head: str, commit: str) -> list[Span]:
-    """Return what a merge commit has changed on the base. A squash or a rebase gives nothing."""
+    """Return the span of what the merge commit of `head` has changed on the base.
+
+    The list is empty if `commit` is no such merge commit, as after a squash or a rebase.
+    """
     if not commit or not await repository.has(commit):
         return []
     parents = (await repository.git("rev-parse", f"{commit}^@")).split()

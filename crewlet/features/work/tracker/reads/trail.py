@@ -1,7 +1,10 @@
 """Reads an item's *trail*: what people did to it and to the goals above it, and its blockers.
 
 The node reads this before a merge, to find a person's objection, or a blocker that an agent has
-lifted. The queries here only collect those facts; `landing.checks.lineage` judges them.
+closed or removed. The queries here only collect those facts; `landing.checks.lineage` judges them.
+
+Each change of an item is an `Act`, with its *position* in the tracker's log. An act with a `turn`
+was made in an agent's turn. People's acts have none.
 """
 
 # ruff: noqa: S608 - statements are built from constants; all values are bound
@@ -26,7 +29,7 @@ from crewlet.storage.statelog.domain import Question, Tables
 from crewlet.storage.statelog.service import StateLogService
 
 MAX_CHANGES: Final = 2000
-"""Of one item, outside turns."""
+"""The most changes outside turns that are read of one item."""
 
 TEXT_CHARS: Final = 4000
 
@@ -37,7 +40,7 @@ _ACT: Final = (
 
 
 class Change(Struct, frozen=True):
-    """An act outside any turn. A comment has its `text`, and may be the answer to a question."""
+    """An act outside any turn. For a comment, it has the `text` and if it answers a question."""
 
     act: Act
     text: str = ""
@@ -45,11 +48,12 @@ class Change(Struct, frozen=True):
 
 
 class Blocking(Struct, frozen=True, kw_only=True):
-    """An item that is or was a blocker.
+    """An item that blocks the traced item, or once did.
 
-    - `is_persons`: a person has linked or reopened it.
-    - `assignees`: the present one, and the last that a person has named.
-    - `closing`, `unlinking`: the acts that have closed it and removed its link, if they still hold.
+    - `is_persons`: a person has linked it as a blocker, or has reopened it.
+    - `assignees` are its present assignee, and the last one that a person has set.
+    - `closing` is the act that closed it, or None if it is open.
+    - `unlinking` is the act that removed the link, or None if it is still linked.
     - `is_part`: it is a part of the item that it blocks.
     """
 
@@ -62,13 +66,16 @@ class Blocking(Struct, frozen=True, kw_only=True):
 
 
 class Traced(Struct, frozen=True, kw_only=True):
-    """One item.
+    """What the trail has of one item.
 
-    - `filing` is the act that has created it. `filed_on` is the item that has paid for that turn.
-    - `latest` is the position of its last change, and `closing` the last act that has closed it.
-    - `changes` are the latest after its filing, the oldest first. With `is_cut` there are more.
+    - `filing` is the act that created it.
+    - `filed_on` is the key of the item that the filing turn was working on, as its costs show.
+    - `latest` is the position of its last change.
+    - `closing` is the last act that closed it, even if it is open again.
+    - `changes` are its latest MAX_CHANGES changes outside turns, the oldest first. With `is_cut`,
+      there are earlier ones too.
     - `yeses` are the positions of the comments that the node has taken as a yes to its parts.
-    - `purged_goal` is the key of its goal, if that is gone.
+    - `purged_goal` is the key of its goal, if that goal was purged.
     """
 
     id: str
@@ -88,7 +95,7 @@ class Traced(Struct, frozen=True, kw_only=True):
 
 
 class Trail(Struct, frozen=True):
-    """The item, and then its goals. A goal from which an agent has taken a part still counts."""
+    """The item, followed by all goals above it."""
 
     items: tuple[Traced, ...]
 
@@ -107,6 +114,11 @@ def _trail(tables: Tables, args: OneItem) -> Trail:
 
 
 def _goal_keys(tables: Tables, item: Item) -> list[str]:
+    """Return the keys of the item's goal and of the former goals that still count, latest first.
+
+    If an agent moves the item away from a goal, that goal still counts: otherwise the agent could
+    escape an objection there. A person's move ends all former goals.
+    """
     keys: list[str] = []
     for act in _acts(tables, item, "field = 'parent'"):
         keys = [*keys, act.new] if act.turn else [act.new]
@@ -165,6 +177,7 @@ def _changes(tables: Tables, item: Item) -> list[Change]:
 
 
 def _blockers(tables: Tables, item: Item) -> Iterator[Blocking]:
+    """Yield each item that has ever blocked this one, by replaying the changes of its links."""
     blockers: dict[str, Item] = {}
     by_people: set[str] = set()
     unlinkings: dict[str, Act | None] = {}
@@ -173,7 +186,8 @@ def _blockers(tables: Tables, item: Item) -> Iterator[Blocking]:
             for blocker in filter(None, (find(tables, key) for key in keys.split(", ") if key)):
                 blockers[blocker.id] = blocker
                 unlinkings[blocker.id] = None if is_link else act
-                by_people.update([blocker.id] if is_link and not act.turn else [])
+                if is_link and not act.turn:
+                    by_people.add(blocker.id)
     for id, blocker in blockers.items():
         states = _acts(tables, blocker, "field IN ('created', 'state')")
         was_reopened = any(not one.turn and one.old in ("done", "dropped") for one in states)
@@ -189,6 +203,7 @@ def _blockers(tables: Tables, item: Item) -> Iterator[Blocking]:
 
 
 def _is_below(tables: Tables, item: Item, goal: Item) -> bool:
+    """Whether `item` is a part of `goal`, at any depth."""
     while item.parent not in ("", goal.id):
         item = by_id(tables, item.parent)
     return bool(item.parent)
