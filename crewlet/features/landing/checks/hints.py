@@ -19,7 +19,7 @@ from crewlet.errors import CorruptEvent
 from crewlet.events import decode
 from crewlet.features.approvals.namesakes import namesake_of
 from crewlet.features.landing.checks.effects import items_of
-from crewlet.features.landing.checks.machine.hint import Hint, hints
+from crewlet.features.landing.checks.machine.hint import Hint, for_reply, hints
 from crewlet.features.landing.checks.machine.row import Landing
 from crewlet.features.landing.checks.machine.thread import is_waiting
 from crewlet.features.landing.checks.people.holds import Holds
@@ -83,7 +83,8 @@ async def end_of_reply(host: Host, handle: str, item: Detail) -> str:
     for row in await LandingStore(host.store).of_item(item.id):
         if row.seat == handle and is_waiting(row):
             found, _ = await hints_on(host, row, item.key)
-            return found[-1].text if found and not found[-1].post.place else ""
+            hint = for_reply(row, found)
+            return hint.text if hint and not hint.post.place else ""
     return ""
 
 

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from crewlet.agents.conversation.log_store import digest_of
 from crewlet.features.landing.checks.hints import awaits_reply, hints_on
-from crewlet.features.landing.checks.machine.hint import Hint
+from crewlet.features.landing.checks.machine.hint import Hint, for_reply
 from crewlet.features.landing.checks.machine.row import Item, Landing
 from crewlet.features.landing.checks.machine.snapshot import pull_of
 from crewlet.features.landing.checks.machine.thread import is_waiting
@@ -68,7 +68,7 @@ class Hints:
         if row is None:
             return None
         found, _ = await self._hints_on(row, key)
-        return found[-1] if found else None
+        return for_reply(row, found)
 
     async def note(self, item_id: str, hint: Hint, number: int) -> None:
         """Note that the issue or pull request with this number has the hint."""

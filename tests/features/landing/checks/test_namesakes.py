@@ -41,7 +41,7 @@ def test_their_yes_wakes_the_agent_and_they_are_told_what_merges(text):
             assert not shop.has("dev", "a.txt")
             return [one for one in shop.comments(key) if "not merged yet" in one]
 
-        reply = shop.wait(told)[-1]
+        reply = shop.wait(told)[0]
         shop.after(key, turns=2)
         program, *words = reply.split("`")[-2].split()
         assert program == "crewlet" and not shop.has("dev", "a.txt")

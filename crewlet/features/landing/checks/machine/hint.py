@@ -86,6 +86,16 @@ def hints(
     return told
 
 
+def for_reply(row: Landing, found: Sequence[Hint]) -> Hint | None:
+    """Return the one of these hints that ends the agent's reply, if any.
+
+    The words to which the agent replies renew the request, so its present id would merge nothing.
+    A hint with that id is left out, and the node posts the new one after the turn."""
+    if not found or (found[-1].follows_words and row.request and row.request in found[-1].way):
+        return None
+    return found[-1]
+
+
 def without_hint(reply: str) -> str:
     """Take the hint off an item's reply. It names handles, so a forge gets one with logins."""
     words, _, last = reply.rpartition("\n\n")
