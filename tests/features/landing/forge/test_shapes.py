@@ -106,12 +106,24 @@ def test_what_a_rule_leaves_out_stops_no_merge():
         review(forge, "reviewer", WORDS, event="REQUEST_CHANGES")
         forge.comment("reviewer", 1, WORDS)
         forge.server.delete_account("reviewer")
-        forge.comment("ada", 1, WORDS)
-        forge.server.delete_comment("ada", 1, forge.server.timelines[1][-1]["id"])
         await sleep(200)
         assert forge.server.queue
         assert scene.asked() == []
         assert len(await scene.items()) == 1
+
+    played(story)
+
+
+@pytest.mark.certifies(3006)
+def test_a_writers_deletion_of_a_comment_is_words_without_its_text():
+    async def story(scene, forge):
+        await opened(scene, forge)
+        forge.comment("ada", 1, WORDS)
+        forge.server.delete_comment("ada", 1, forge.server.timelines[1][-1]["id"])
+        await sleep(200)
+        assert not forge.server.queue
+        said = [text for by, text in await scene.said() if by == "ada"]
+        assert said == ["Made the change `comment_deleted` on #1."]
 
     played(story)
 
