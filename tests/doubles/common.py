@@ -51,6 +51,12 @@ class Asked:
     is_streamed: bool = False
 
     @property
+    def key(self):
+        """Anthropic's SDK sends it as a bearer token, and Claude Code in a header of its own."""
+        bearer = self.headers.get("authorization", "").removeprefix("Bearer ")
+        return self.headers.get("x-api-key") or bearer
+
+    @property
     def tokens(self):
         """A token for four bytes, and 1,600 for an image."""
         text = json.dumps(self.body, separators=(",", ":"), ensure_ascii=False)

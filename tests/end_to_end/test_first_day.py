@@ -91,9 +91,7 @@ def test_from_an_empty_folder_to_a_merged_commit_with_one_key(crewlet):
 @pytest.mark.certifies(711)
 def test_a_new_key_releases_the_held_seat_without_a_restart(crewlet):
     def step(asked):
-        return (
-            "Hello." if asked.headers["x-api-key"] == RIGHT else Failure(401, "invalid x-api-key")
-        )
+        return "Hello." if asked.key == RIGHT else Failure(401, "invalid x-api-key")
 
     with Vendor(step).serving() as vendor:
         crewlet("init", "--template", "support", "--person", "Ada", "--base-url", vendor.url)

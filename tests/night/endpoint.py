@@ -31,7 +31,7 @@ class Endpoint(Vendor):
         self._lock = threading.Lock()
 
     def next_step(self, asked):
-        if asked.headers.get("x-api-key") != self.key:
+        if asked.key != self.key:
             return Failure(401, "invalid x-api-key")
         if self.interrupt and self.interrupt[0] in asked.tools:
             self.interrupt[1]()
