@@ -16,9 +16,11 @@ LOOK_S: Final = 2.0
 
 
 class WakingPool(httpx2.AsyncBaseTransport):
-    """Keep-alive limits count by a clock that stands still in a sleep, so they do not notice one.
+    """Wraps a pool, and closes its connections after the machine has slept.
 
-    A request that was waiting fails as on a broken connection."""
+    Keep-alive limits count by a clock that stands still in a sleep, so they do not notice one. A
+    request that was waiting fails as on a broken connection.
+    """
 
     def __init__(self, pool: httpx2.AsyncBaseTransport) -> None:
         self._pool = pool

@@ -13,9 +13,11 @@ from crewlet.turns.contract.turn import Turn
 
 @asynccontextmanager
 async def cancelled_at_stop(turn: Turn) -> AsyncIterator[None]:
-    """Cancel the block at a stop and raise TurnStopped. A block that has ended stands.
+    """Cancel the block when the turn is asked to stop, and raise TurnStopped.
 
-    A user's handler chooses where it stops, so its block runs to the end."""
+    A block that has already ended keeps its result. A user's handler chooses where it stops, so its
+    block always runs to the end.
+    """
     if not runs_model(turn):
         yield
         return

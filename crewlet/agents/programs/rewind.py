@@ -77,7 +77,10 @@ def _end(home: Path, name: str, size: int) -> tuple[int, str]:
 
 @contextmanager
 def _opened(home: Path, below: Path, access: int = os.O_RDONLY) -> Iterator[int]:
-    """Follow no link: a process that has outlived the program could add one at any time."""
+    """Open a path below the home without following any link.
+
+    A process that has outlived the program could add one at any time.
+    """
     with ExitStack() as stack:
         opened = os.open(home, os.O_RDONLY)
         stack.callback(os.close, opened)

@@ -30,7 +30,7 @@ from crewlet.broker.server.space import MIB, RESERVE_BYTES, Space
 from crewlet.errors import SeatBlocked
 
 LOOK_S: Final = 0.05
-"""A fast disk takes the whole reserve in about 0.1 s."""
+"""How often the disks are checked. A fast disk fills the whole reserve in about 0.1 s."""
 
 RESERVE_INODES: Final = 1024
 KILLED: Final = 137
@@ -54,7 +54,7 @@ class Watched:
         self.since_ns = time.time_ns() - _FILE_CLOCK_LAG_NS
         self.note = ""
         self.taken = 0
-        """The bytes for which it is ended."""
+        """The bytes that it has written, once it is ended for that; else 0."""
         self.stop: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._most_free = {one: _space(one).free for one in (self.checkout, home, cache) if one}
         self._free_at_start = dict(self._most_free)
@@ -105,7 +105,7 @@ class _Commands:
             await self.judge(command)
 
     async def judge(self, command: Watched) -> None:
-        """At the reserve, end those that have written most. The others go on."""
+        """If a disk is down to its reserve, end the commands that have written most to it."""
         if not command.is_short_of_space():
             return
         async with self._judging:
@@ -130,9 +130,10 @@ def has_commands() -> bool:
 async def watched(
     job: Job, home: Path, cache: Path | None = None, *, ends_turn: bool = False
 ) -> AsyncIterator[Watched]:
-    """Watch the command that runs in the block. It writes to these and to the job's checkout.
+    """Watch the command that runs in the block. It writes to `home`, `cache` and the checkout.
 
-    With `ends_turn`, it is the agent itself, so the next turn there gets the note.
+    With `ends_turn`, the command is the agent itself, which cannot read the note. The next turn in
+    that checkout gets it instead.
     """
 
     async def stop_with_the_job() -> None:
@@ -169,7 +170,10 @@ def tell_next_turn(job: Job, note: str) -> None:
 
 
 def _space(folder: Path) -> Space:
-    """A disk without inodes is full too. One that does not tell has room."""
+    """Return the size and the free space of a folder's disk.
+
+    A disk that is short of inodes counts as full too. One that cannot be read is never low.
+    """
     try:
         disk = os.statvfs(folder)
     except OSError:
@@ -198,7 +202,7 @@ async def _clean_up(command: Watched) -> str:
 
 
 def _free_bulk(command: Watched, kind_of: Callable[[Written], Kind]) -> list[str]:
-    """Return what was done, for the agent."""
+    """Delete or shorten the files that take most of the space. Return what was done, in words."""
     files = written_since(command.since_ns, command.folders())
     bulk = written_files.bulk_of(files, kind_of, max(command.taken, size_of(files)))
     cut: list[Written] = []
@@ -228,7 +232,10 @@ def _is_below(name: str, listed: set[str]) -> bool:
 
 
 async def _listed(job: Job, *options: str) -> set[str] | None:
-    """Ask git in the sandbox, because the node's own would first write to the full disk."""
+    """Return the names that `git ls-files` lists with these options, or None if that fails.
+
+    Git runs in the sandbox, because the node's own git would first write to the full disk.
+    """
     if job.workspace is None:
         return None
     folder = job.workspace.path

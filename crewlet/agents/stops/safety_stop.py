@@ -35,7 +35,10 @@ from crewlet.turns.contract.turn import Abandon, Outcome, Turn, TurnEvent, state
 NOTE: Final = "safety_stop"
 
 ENDED_HERE: Final = "safety_stop_ended"
-"""In a pull request's log: the time of its branch's stop, after which a person has written here."""
+"""The key of a note in a pull request's log, with the time of the stop of its branch's work.
+
+It is set once a person has written in the pull request after that stop.
+"""
 
 STOPPED: Final = "the provider has stopped this conversation as unsafe, until a person writes in it"
 
@@ -69,7 +72,10 @@ def ends(stop: Stop, event: TurnEvent, company: Company) -> bool:
 
 
 def _is_from_a_human_seat(event: TurnEvent, company: Company) -> bool:
-    """Any other sender may be a machine that retries, or the stranger who has caused the stop."""
+    """Whether a human seat sent the event.
+
+    Any other sender may be a machine that retries, or the stranger who has caused the stop.
+    """
     kind = contact_kind(event.source)
     sender = company.by_contact(kind, event.sender) if kind and event.sender else None
     if sender is None or sender.is_agent:
@@ -116,7 +122,10 @@ def _is_ended_by(turn: Turn, stop: Stop) -> bool:
 
 
 async def _stop_of_branch(turn: Turn, conversation: ConversationLog) -> Stop | None:
-    """A pull request goes on with the work of the conversation that has made its branch."""
+    """Return the stop of the conversation that has made the turn's branch, if it still holds.
+
+    A pull request goes on with that conversation's work, so the stop applies to it too.
+    """
     if (agents := agents_of(turn)) is None or state_of(turn).workspace is None:
         return None
     logs = logs_of(agents)

@@ -17,9 +17,10 @@ from crewlet.agents.tools.forms import CANCEL, Form, Reply, reply_to
 class Scope(Struct, frozen=True):
     """The turn for which a server is used. An operator has no turn.
 
-    `confined` puts a command into the sandbox of the `checkout`. It may raise SeatBlocked.
-    `open` provides both for as long as one server runs. `hosts` are those that it would reach.
-    `variables` name the sandbox's home and tools.
+    - `confined`: puts a command into the sandbox of the `checkout`. It may raise SeatBlocked.
+    - `open`: yields a scope with its own `checkout` and `confined`, for as long as one server runs.
+    - `hosts`: the hosts that this sandbox would reach.
+    - `variables`: those that name the sandbox's home and tools.
     """
 
     turn_id: str = ""

@@ -168,7 +168,11 @@ class Connection:
     async def call(
         self, offered: Offered, arguments: Mapping[str, Any], caller: Caller
     ) -> ToolResult | Form:
-        """Make a call, or continue it. After a Form it waits. Raises CallLost or SessionExpired."""
+        """Make a call, or continue one that waits. Raises CallLost or SessionExpired.
+
+        Returns a Form if the server has a question that the caller cannot answer yet. The call then
+        waits.
+        """
         spec = offered.server
         key = (caller.scope.turn_id, caller.key)
         waited = self._waiting.pop(key, None)
@@ -226,7 +230,10 @@ class Connection:
         return results.index_of(*await self._resources(str(arguments.get("cursor") or "") or None))
 
     async def _lists_resources(self) -> bool:
-        """SDKs declare the capability for every server. One that takes long to list has some."""
+        """Whether the server really has resources, since SDKs declare that for every server.
+
+        A server that takes long to list them is assumed to have some.
+        """
         if self._has_resources is None:
             self._has_resources = True
             with suppress(TimeoutError):
@@ -251,7 +258,10 @@ class Connection:
         return found, more
 
     async def _listen(self) -> None:
-        """Since 2026-07-28 a server announces a change only to a client that has subscribed."""
+        """Subscribe to changes of the tool list, and expire the listing at each.
+
+        Since the protocol of 2026-07-28, a server announces a change only to a subscriber.
+        """
         tools = self._client.server_capabilities.tools
         while self._is_stateless and tools is not None and tools.list_changed:
             try:

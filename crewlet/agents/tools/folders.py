@@ -113,7 +113,10 @@ class Folders:
             shutil.rmtree(self._root, ignore_errors=True)
 
     def _anchored(self, word: str) -> str:
-        """`python server.py` runs the company's file, and not one of that name in a checkout."""
+        """Make a word absolute if it names a file in the company's folder.
+
+        So `python server.py` runs the company's file, and not one of that name in a checkout.
+        """
         with suppress(OSError):
             if (self.company / word).is_file():
                 return str(self.company / word)
@@ -137,7 +140,10 @@ def wants_checkout(spec: ToolServerSpec) -> bool:
 
 @asynccontextmanager
 async def _in_checkout(command: tuple[str, ...], scope: Scope) -> AsyncIterator[Place]:
-    """In the sandbox, because git, `npx` and `python -m` run what a model has written there."""
+    """Yield the place of a server that runs in the turn's checkout.
+
+    It runs in the sandbox, because git, `npx` and `python -m` run what a model has written there.
+    """
     async with scope.open() if scope.open else nullcontext(scope) as opened:
         assert opened.checkout is not None
         confined = tuple(opened.confined(command))

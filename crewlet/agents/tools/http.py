@@ -60,7 +60,10 @@ class HttpTransport:
         self._refuses_posts = False
 
     def failure(self, reason: str, error: BaseException) -> StartFailed:
-        """A server that is busy, down or out of reach is an outage; a bad certificate is not."""
+        """Describe a failed start.
+
+        A server that is busy, down or out of reach counts as an outage. A bad certificate does not.
+        """
         if wrong := network.setup_error(error):
             return StartFailed(f"could not be reached: {wrong}", fix=wrong.fix)
         outage = isinstance(error, TimeoutError | ConnectionClosedError | httpx2.TransportError)

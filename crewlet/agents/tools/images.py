@@ -24,7 +24,10 @@ _SIGNATURES: Final = {
 
 
 def image_of(data: bytes) -> Image:
-    """Take the type from the bytes, because providers refuse a wrong label. Raises ValueError."""
+    """Return the image with the type that its bytes show, because providers refuse a wrong one.
+
+    Raises ValueError if a provider would not accept the image.
+    """
     kind = next((kind for kind, start in _SIGNATURES.items() if start.match(data)), None)
     if kind is None:
         raise ValueError("it is not PNG, JPEG, GIF or WebP")

@@ -55,7 +55,7 @@ def listed_tool(tool: types.Tool, instructions: str) -> ListedTool:
 
 
 def _is_for_widgets(meta: dict[str, Any]) -> bool:
-    """As MCP Apps and OpenAI's Apps SDK mark a tool that no model is to call."""
+    """Whether the tool is marked as not for models, in the way of MCP Apps or OpenAI's Apps SDK."""
     ui = meta.get("ui")
     visibility = ui.get("visibility") if isinstance(ui, dict) else None
     if isinstance(visibility, list | str):

@@ -12,7 +12,7 @@ from crewlet.company.sections.tools import ServerAddress
 FRESH_S: Final = 3600.0
 
 ZERO_TTL_S: Final = 10.0
-"""How long a list with a time of 0 is kept, so that a busy seat does not read it every turn."""
+"""How long a list is kept if its server allows 0 s, so that not every turn has to read it."""
 
 
 class Listing:
@@ -44,9 +44,10 @@ class Listing:
         return self._valid and _now() - self.read_at < FRESH_S
 
     def is_fresh(self, *, needs_start: bool) -> bool:
-        """Whether the list serves a new turn.
+        """Whether a new turn may use the list without reading it again.
 
-        SDKs send a time of 0 by default. That must not start every process for every turn.
+        SDKs allow a time of 0 by default. That is ignored if reading the list `needs_start` of the
+        server's process, or every turn would start every server.
         """
         kept_s = self._ttl_s or (FRESH_S if needs_start else ZERO_TTL_S)
         return self.is_valid() and _now() - self.read_at < kept_s
@@ -66,7 +67,7 @@ class Listings:
         self._listings: dict[ServerAddress, Listing] = {}
 
     def of(self, address: ServerAddress) -> Listing:
-        """A new address drops the listings that have not been read for two hours."""
+        """Return the address's listing. Adding a new one drops those not read for two hours."""
         if address not in self._listings:
             since = _now() - 2 * FRESH_S
             kept = {key: one for key, one in self._listings.items() if one.read_at > since}

@@ -157,7 +157,10 @@ class Logins:
 
 class _Steps(oauth.OAuthSteps):
     async def discover(self, ctx: oauth.StepContext, /) -> oauth.Discovery:
-        """Under MCP 2025-03-26 a server is its own issuer, whatever name its metadata gives it."""
+        """Discover the issuer, and accept a wrong issuer name if all its URLs are on the server.
+
+        Under MCP 2025-03-26 a server is its own issuer, whatever name its metadata gives it.
+        """
         try:
             return await super().discover(ctx)
         except oauth.OAuthError as error:

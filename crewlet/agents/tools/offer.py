@@ -210,7 +210,10 @@ def _rules(server: ToolServerSpec) -> Iterator[tuple[str, str]]:
 
 
 def _restricts(server: ToolServerSpec, key: str, pattern: str) -> bool:
-    """An entry of `write` restricts if `read` would otherwise offer its tool as harmless."""
+    """Whether this rule takes rights away, so that a pattern without a match is dangerous.
+
+    An entry of `write` does if `read` would otherwise offer its tool as harmless.
+    """
     if key != "write":
         return key in RESTRICTING_RULES
     return any(fnmatchcase(server.own_name(pattern), server.own_name(one)) for one in server.read)
@@ -221,9 +224,10 @@ def _any_matches(server: ToolServerSpec, pattern: str, listing: Iterable[ListedT
 
 
 def _matches(server: ToolServerSpec, pattern: str, name: str) -> bool:
-    """Only a pattern that starts with `server__` is compared with the printed name.
+    """Whether a pattern matches the server's tool of this name.
 
-    Otherwise `git*` would match every tool of a server named `github`.
+    Only a pattern that starts with `server__` is also compared with the full name. Otherwise `git*`
+    would match every tool of a server named `github`.
     """
     if fnmatchcase(name, pattern):
         return True

@@ -42,7 +42,10 @@ log = structlog.get_logger(__name__)
 
 
 class _Key(NamedTuple):
-    """`seat` is empty for a shared server. The last three are set only with `per: conversation`."""
+    """Identifies a running server. `seat` is empty for a shared one.
+
+    `conversation`, `checkout` and `hosts` are set only with `per: conversation`.
+    """
 
     seat: str
     name: str
@@ -305,9 +308,10 @@ class ServerPool:
             release()
 
     async def _make_room(self) -> None:
-        """Stop the process that has been idle for longest, and last one that a turn still needs.
+        """Wait until fewer than the most allowed processes run, and stop idle ones to get there.
 
-        If all are in a call, wait for one.
+        The one that has been idle for longest goes first, and one that a turn still needs goes
+        last.
         """
         while len(self._processes) >= self._most:
             self._changed.clear()

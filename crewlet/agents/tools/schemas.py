@@ -31,7 +31,7 @@ _SCHEMA_LISTS: Final = (*_UNIONS, "prefixItems")
 _DEFINITIONS: Final = ("$defs", "definitions")
 _SCHEMA_MAPS: Final = ("properties", "patternProperties", "dependentSchemas", *_DEFINITIONS)
 _UNFIT_IN_NAME: Final = re.compile(r"[^A-Za-z0-9_.-]")
-"""Anthropic accepts argument names of at most 64 other characters."""
+"""Anthropic accepts argument names of at most 64 characters, and none of these."""
 
 
 def _is(*kinds: type) -> Callable[[Any], bool]:

@@ -76,9 +76,10 @@ def scope_of(turn: Turn) -> Scope:
 async def sandbox_of_a_server(
     job: Job, checkout: Path, readable: Iterable[Path] = ()
 ) -> AsyncIterator[Scope]:
-    """A server has its own gateway and home, because it outlasts the turn.
+    """Open a sandbox for a tool server in a checkout. Raises SeatBlocked and OSError.
 
-    Raises SeatBlocked and OSError."""
+    The server gets a gateway and a home of its own, because it outlasts the turn.
+    """
     from crewlet.agents.gateway.turn_gateway import new_gateway  # it imports httpx2
 
     spec = job.spec
@@ -95,7 +96,10 @@ async def sandbox_of_a_server(
 
 
 class TurnCall(Caller):
-    """Without a node there is no person to ask, and questions are cancelled."""
+    """The `Caller` for a turn's call, which puts the server's questions to a person.
+
+    Without a node there is no person to ask, and questions are cancelled.
+    """
 
     def __init__(self, turn: Turn, offered: Offered, arguments: Mapping[str, Any]) -> None:
         super().__init__(scope_of(turn))
@@ -184,7 +188,10 @@ class TurnCall(Caller):
         return parked
 
     async def _restart_notice(self) -> str:
-        """Compare the server with that of the turn's last call, or of the conversation's."""
+        """Return a notice if the server was restarted since the turn's last call of it, else ''.
+
+        For a server with `per: conversation`, the conversation's last call counts.
+        """
         server = self._offered.server
         if self._log is None or not self.instance:
             return ""

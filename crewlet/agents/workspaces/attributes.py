@@ -22,7 +22,7 @@ from crewlet.agents.workspaces.tree import Tree, pattern_of, quoted
 from crewlet.turns.contract.branch import listed, shown
 
 _UNCONVERTED: Final = b" -text -crlf -filter -ident"
-"""It ends each of the node's lines."""
+"""The end of each line that the node writes into `.git/info/attributes`."""
 _UNENCODED: Final = b" !working-tree-encoding"
 
 _KEEP_CRLF: Final = ("text=auto", "-text", "!text crlf=auto", "!text -crlf", "!text !crlf !eol")
@@ -32,10 +32,12 @@ _KEEP_CRLF: Final = ("text=auto", "-text", "!text crlf=auto", "!text -crlf", "!t
 async def exempt_files(
     tree: Tree, edited: Collection[str] = (), rules: str | None = None
 ) -> list[str]:
-    """Call it after git has written a commit's files. Return the names of the exempt ones.
+    """Turn git's conversions off for the files that contradict them, and return their names.
 
-    A file is written again if its conversion has changed, unless it is `edited`. `rules` is the
-    text of the commit's files `.gitattributes`, if the caller has it."""
+    Call it after git has written a commit's files. A file is written again if its conversion has
+    changed, unless it is `edited`. `rules` is the text of the commit's files `.gitattributes`, if
+    the caller has it.
+    """
     file = tree.git_dir / "info/attributes"
     lines = []
     with suppress(FileNotFoundError):
@@ -65,7 +67,10 @@ def note_on(names: list[str]) -> str:
 
 
 async def _contradicting(tree: Tree, rules: str) -> list[str]:
-    """The search reads the committed bytes, so it finds no edit and needs no time of a file."""
+    """Return the files whose committed content contradicts their attributes.
+
+    The search reads the committed bytes, so neither an edit nor a file's time affects it.
+    """
     found: set[str] = set()
     if re.search("text|eol|crlf", rules):
         converted = (f":(exclude,attr:{attributes})" for attributes in _KEEP_CRLF)
@@ -117,7 +122,7 @@ async def _grep(tree: Tree, *args: str) -> list[str]:
 
 
 async def _names(tree: Tree, *args: str) -> list[str]:
-    """`Tree.git` would strip a space from the start of the first name."""
+    """Run git and split its output at NULs. `Tree.git` would strip spaces from the first name."""
     ended = await run_git(tree.git_dir, *args, tree=tree.path)
     return [name for name in os.fsdecode(ended.stdout).split("\0") if name]
 

@@ -21,7 +21,7 @@ FOLDER: Final = "bases"
 
 
 def kept_base(clone: BareClone) -> str:
-    """Return '' if none was found yet."""
+    """Return the remembered base branch, or '' if there is none yet."""
     with suppress(FileNotFoundError):
         return os.fsdecode(_file_of(clone).read_bytes())
     return ""
@@ -38,7 +38,10 @@ async def keep_base(url: str, clone: BareClone, known: str = "") -> str:
 
 
 async def find_base(url: str, clone: BareClone) -> str:
-    """A clone without a stored base still names the branch that it first found."""
+    """Return the branch that the clone was made from, or else the repository's current one.
+
+    Returns '' if the repository has neither.
+    """
     try:
         said = await git(None, "ls-remote", "--symref", "--", url)
     except GitFailed as error:
@@ -57,5 +60,5 @@ def copy_bases(data: Path, to: Path) -> None:
 
 
 def _file_of(clone: BareClone) -> Path:
-    """It is outside `workspaces/`, which is only a cache."""
+    """The file with the base's name. It is outside `workspaces/`, which is only a cache."""
     return clone.path.parents[2] / FOLDER / clone.path.stem

@@ -2,6 +2,9 @@
 
 A linked `git worktree` would share branches and objects for writing, so one turn could damage the
 work of all.
+
+A turn can write to `.git`. So before the node runs git here, it *reclaims* the tree: it writes the
+git configuration anew (`Tree.reclaim`).
 """
 
 from __future__ import annotations
@@ -67,7 +70,7 @@ LOST: Final = ".lost"
 """The suffix of the note that a power cut has taken a checkout's edits."""
 
 SET_UP: Final = "crewlet-setup-"
-"""With the script's digest, the mark in `.git` that `workspace.setup` has run."""
+"""The prefix of the file in `.git` that says that `workspace.setup` has run. Its digest follows."""
 
 UNFINISHED: Final = "Keep unfinished work"
 """The subject of the commit in which the node keeps a turn's edits."""
@@ -152,7 +155,9 @@ class Checkout:
         """Whether the checkout then contained that commit of the base."""
 
     async def create(self, fetched: Fetched) -> list[str]:
-        """Like `update`. The folder appears when it is complete."""
+        """Make the checkout, and return what the turn must know. The folder appears when
+        complete.
+        """
         path = self.path.with_suffix(".new")
         new = Checkout(path, self.clone, self.origin, self._env, self._one_host, fetched.base)
         await asyncio.to_thread(remove_tree, new.path)
@@ -193,7 +198,10 @@ class Checkout:
     async def _follow(
         self, fetched: Fetched, seen: str = "", *, is_empty: bool = False
     ) -> list[str]:
-        """Reclaim the tree first. `seen` is as in `_found`."""
+        """Move the checkout to what it should follow, and return the notes for the turn.
+
+        The tree must have been reclaimed. `seen` is the remote branch as the last turn left it.
+        """
         tree = self._tree
         branch = self.origin.branch
         upstream = await self._upstream(fetched)
@@ -271,7 +279,7 @@ class Checkout:
             self.unfilled[name] = f"The submodule {name} was not updated: {reason}."
 
     async def is_damaged(self) -> bool:
-        """It reads every object, so ask only after git has failed."""
+        """Whether `git fsck` fails. It reads every object, so ask only after git has failed."""
         if not self.path.exists():
             return False
         return not await (await self._reclaimed()).succeeds("fsck", "--no-dangling")
@@ -421,7 +429,7 @@ class Checkout:
         return self.path.with_suffix(".written")
 
     async def snapshot(self) -> Snapshot:
-        """Ask for it anew after a process has run here."""
+        """Return the checkout's `Snapshot`. Ask for a new one after a process has run here."""
         return Snapshot(await self._reclaimed(), self.origin.branch)
 
     async def files(self) -> list[str]:
@@ -550,7 +558,9 @@ class Checkout:
         path.rename(self.path)
 
     def delete(self) -> None:
-        """Rename first, so that a half-deleted folder never passes for a checkout."""
+        """Delete the checkout. It is renamed first, so that a half-deleted one never
+        passes for it.
+        """
         doomed = self.path.with_suffix(".new")
         remove_tree(doomed)
         with suppress(FileNotFoundError):
@@ -620,7 +630,7 @@ class Checkout:
         return await self._contains(base, pushed)
 
     async def _found(self, upstream: Upstream, seen: str) -> Found:
-        """`seen` is the remote branch as the last turn left it."""
+        """Describe the checkout before it follows. `seen` is the remote branch at the last turn."""
         options = ("--branch", "--no-ahead-behind", "-uno", "--ignore-submodules=all")
         lines = (await self._tree.git("status", "--porcelain=v2", *options)).split("\n")
         facts = dict(line[2:].split(" ", 1) for line in lines if line.startswith("# "))
@@ -642,7 +652,10 @@ class Checkout:
         return "stay" if diverged else move
 
     async def _move(self, move: Move, target: str) -> bool:
-        """Git refuses both moves if they would overwrite a changed or untracked file."""
+        """Move the branch to `target`, and return whether that has worked.
+
+        Git refuses both kinds of move if they would overwrite a changed or untracked file.
+        """
         tree = self._tree
         branch = self.origin.branch
         is_new = self.path.suffix == ".new"
@@ -666,7 +679,10 @@ class Checkout:
         return True
 
     async def _undo_half_move(self) -> None:
-        """A full disk or a crash leaves a part of the new files, which would pass for edits."""
+        """Reset the checkout if a move was interrupted, as by a full disk or a crash.
+
+        The new files that the move has left would otherwise pass for edits.
+        """
         if self._moving_file.exists():
             await self._tree.git("reset", "--quiet", "--hard")
             await self._tree.git("clean", "--quiet", "-fd")
@@ -675,7 +691,7 @@ class Checkout:
 
     @property
     def _moving_file(self) -> Path:
-        """It exists while a checkout without any edits is being moved."""
+        """A marker file that exists while a checkout without any edits is being moved."""
         return self.path.with_suffix(".moving")
 
     async def _lacks(self, head: str, upstream: Upstream) -> Distance:

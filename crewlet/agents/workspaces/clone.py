@@ -31,7 +31,7 @@ MAX_ANSWER_CHARS: Final = 16_000_000
 """Limits of what `remembered` keeps, for all answers together."""
 
 DISTRUSTED: Final = "distrusted"
-"""With this file, which a power cut leads to, the next fetch makes the clone anew."""
+"""A marker file that makes the next fetch build the clone anew. It is written after a power cut."""
 
 log = structlog.get_logger(__name__)
 
@@ -115,7 +115,9 @@ class BareClone:
         return dict(self._fetched)
 
     async def _pack(self) -> None:
-        """Unlike `git gc`, it drops no object, and leaves large packs as they are."""
+        """Pack loose refs and small packs, if there are many. Unlike `git gc`, it drops
+        no object.
+        """
         if await asyncio.to_thread(self._count_loose) <= MAX_LOOSE:
             return
         try:
@@ -129,7 +131,10 @@ class BareClone:
         return max(refs, len(list(self.path.glob("objects/pack/*.pack"))))
 
     async def copy_from(self, git_dir: Path, commit: str, known: Iterable[str]) -> None:
-        """Take what a checkout's commit adds to the `known` ones. A fetch would read each ref."""
+        """Copy the objects that a checkout's commit adds to the `known` commits.
+
+        A fetch is not used, because it would read each ref.
+        """
         env = {"GIT_ALTERNATE_OBJECT_DIRECTORIES": quoted(str(git_dir / "objects"))}
         wanted = "\n".join([commit, "--not", *known, ""]).encode()
         packing = ("pack-objects", "--quiet", "--revs", "--non-empty")
@@ -158,7 +163,10 @@ class BareClone:
         return await self._refs(refs or [HEADS])
 
     async def remembered(self, *args: str) -> str:
-        """Run git, unless it has just answered this. Name objects by their ids, and not by refs."""
+        """Run git, or return the cached output of the same command.
+
+        So the arguments must name objects by their ids, and not by refs, which move.
+        """
         said = self._answers.pop(args, None)
         if said is None:
             said = await git(self.path, *args)
@@ -222,7 +230,9 @@ class BareClone:
             return f"{notice}\n{data.decode('utf-8-sig', 'replace').rstrip()}"
 
     async def _create(self, url: str, env: Mapping[str, str]) -> None:
-        """`git clone` takes over the repository's hash format. HEAD appears last."""
+        """Clone the repository anew, with its hash format. HEAD appears last, once it is
+        complete.
+        """
         new = self.path.with_suffix(".new")
         await asyncio.to_thread(remove_tree, new)
         options = ("--quiet", "--bare", "--no-local", "--template=")
@@ -233,7 +243,10 @@ class BareClone:
         await asyncio.to_thread(self._replace_by, new)
 
     def _replace_by(self, new: Path) -> None:
-        """The folder itself stays, because the sandboxes that still run have mounted it."""
+        """Replace the clone's content by that of `new`.
+
+        The folder itself stays, because the sandboxes that still run have mounted it.
+        """
         old = new.with_suffix(".old")
         remove_tree(old)
         old.mkdir()

@@ -48,7 +48,10 @@ def authorization(url: str, token: str, user: str = _USER) -> str:
 
 
 def with_token_advice(text: str, token: str) -> str:
-    """GitHub's fine-grained token reaches only repositories of its account or organisation."""
+    """Add advice to an error if the token is one of GitHub's fine-grained ones.
+
+    Such a token reaches only the repositories of its own account or organisation.
+    """
     if not text or not token.startswith("github_pat_"):
         return text
     return f"{text}; an account that was only invited there needs a classic token with `repo`"

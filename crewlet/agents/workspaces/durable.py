@@ -21,7 +21,7 @@ from crewlet.agents.workspaces.git import folder_of, git_variables
 from crewlet.common import disk
 
 WRITTEN_BACK_S: Final = 600.0
-"""The kernel has written older files by itself. Linux does so after 30 s by default."""
+"""Files older than this need no flush: the kernel has written them. Linux does so after 30 s."""
 
 _TICK_S: Final = 0.02
 """The times of files come from a clock that lags by up to 10 ms."""
@@ -31,7 +31,10 @@ _flushed_at: dict[Path, float] = {}
 
 @cache
 def flush_settings() -> tuple[str, ...]:
-    """Git before 2.36 can flush only objects, with a setting of which later versions warn."""
+    """Return the settings that make this version of git flush its files.
+
+    Git before 2.36 can flush only objects, with a setting of which later versions warn.
+    """
     said = b""
     with suppress(OSError, subprocess.SubprocessError):
         env = git_variables(None, None, personal=False)
@@ -103,7 +106,10 @@ def _flush(folder: Path) -> None:
 
 
 def _changed(folder: str, since: float, depth: int) -> Iterator[str]:
-    """Git gives each file its name last, so only a changed folder can have new files."""
+    """Yield the files and folders that have changed since then, down to `depth` levels.
+
+    Git renames each new file into place, so only a changed folder can have new files.
+    """
     is_changed = _is_changed(folder, since)
     if not is_changed and not depth:
         return

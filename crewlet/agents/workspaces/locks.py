@@ -21,7 +21,11 @@ log = structlog.get_logger(__name__)
 
 
 async def remove_stale_locks(git_dir: Path, repository: Path) -> None:
-    """`repository` is the work tree, or the bare folder. Raises SeatBlocked and OSError."""
+    """Remove the lock files and temporary packs in `git_dir`. Raises SeatBlocked and OSError.
+
+    `repository` is the work tree, or the bare folder. If a git still runs there, nothing is
+    removed.
+    """
     await asyncio.to_thread(_remove, git_dir, repository)
 
 
@@ -41,7 +45,10 @@ def _remove(git_dir: Path, repository: Path) -> None:
 
 
 def _git_in(repository: Path) -> int:
-    """Git closes most lock files while it holds them, so a process is known by its folder."""
+    """Return the pid of a git that works in the repository, or 0.
+
+    It goes by the process's folder, because git closes most lock files while it holds them.
+    """
     for process in psutil.process_iter():
         with suppress(psutil.Error, OSError):
             if not process.name().startswith("git"):

@@ -22,7 +22,10 @@ LOG_OPTIONS: Final = (
 
 
 class Logged(Struct, frozen=True, kw_only=True):
-    """A rebase keeps a commit's `authorship`. `files` has the new object of each changed path."""
+    """One commit of the log. `files` has the new object of each path that it changes.
+
+    `authorship` is its author, time and subject, which a rebase keeps.
+    """
 
     parents: tuple[str, ...]
     authorship: str
@@ -33,9 +36,14 @@ class Logged(Struct, frozen=True, kw_only=True):
 class Split(Struct, frozen=True, kw_only=True):
     """The commits of a branch that its base lacks, oldest first.
 
-    `ends` are the `lost` ones that the `own` ones build on. `returned` are the files to which the
-    own commits give a content that the base has lost. `mixed` are those that both kinds change, if
-    the branch has a merge commit: where an own one takes a line back, git may have restored it."""
+    - `own`: the branch's own commits.
+    - `lost`: those that the base once had, and has lost.
+    - `ends`: the lost commits that own ones build on.
+    - `returned`: the files to which own commits give a content that the base has lost.
+    - `mixed`: if the branch has a merge commit, the files that both kinds change. Where an own
+      commit takes a line back, git may have restored it.
+    - `left_out`: the LEFT_OUT trailer of the branch's head, if it has one.
+    """
 
     own: tuple[str, ...] = ()
     lost: tuple[str, ...] = ()
@@ -65,9 +73,11 @@ def read_log(text: str) -> dict[str, Logged]:
 def split(
     log: Mapping[str, Logged], head: str, starts: Collection[str], merged: Collection[str] = ()
 ) -> Split:
-    """`log` has what the base lacks of `head`, and of the `starts` that it once had.
+    """Split the commits up to `head` into the branch's own and those that the base has lost.
 
-    It still has the work of the `merged` starts, in other commits."""
+    `starts` are commits that the base once had. `log` has all that the base now lacks of them and
+    of `head`. The base still has the work of the `merged` starts, in other commits.
+    """
     earlier = _ancestors(log, starts)
     taken_off = _ancestors(log, set(starts) - set(merged))
     originals: dict[str, set[str]] = {}

@@ -74,7 +74,7 @@ class Distance(Struct, frozen=True, kw_only=True):
 
 
 def move_of(found: Found, upstream: Upstream) -> Move:
-    """Work that exists only in the checkout is never dropped."""
+    """Return how the checkout moves to its target. Work that only it has is never dropped."""
     if found.on != upstream.branch or upstream.target in ("", found.head):
         return "stay"
     if not found.changed and not found.own:

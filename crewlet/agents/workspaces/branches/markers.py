@@ -13,7 +13,10 @@ SIZE: Final = "7"
 
 
 async def added_markers(tree: Tree, start: str, end: str) -> list[str]:
-    """Return their files. A line of `=` does not count, because it also underlines headings."""
+    """Return the files to which the change from `start` to `end` adds conflict markers.
+
+    A line of `=` does not count, because it also underlines headings.
+    """
     compare = ("diff-tree", "-r", "--find-renames", "--text", start, end)
     touching = ("-z", "--name-status", "--diff-filter=d", "-G^(<{7,}|>{7,})[[:space:]]")
     found = []

@@ -35,9 +35,11 @@ log = structlog.get_logger(__name__)
 
 
 class MergedWork(Struct, frozen=True):
-    """A recorded `merge`, while its base is at the commit `base`. Methods raise GitFailed.
+    """Compares a branch with the record of its `merge`, now that the base is at the commit `base`.
 
-    They move no ref and touch no file, so `git_dir` may be that of a reclaimed checkout."""
+    Methods raise GitFailed. They move no ref and touch no file, so `git_dir` may be that of a
+    checkout.
+    """
 
     git_dir: Path
     merge: MergeRecord
@@ -55,7 +57,11 @@ class MergedWork(Struct, frozen=True):
         return False
 
     async def outdates(self, tip: str) -> bool:
-        """Whether `tip` is from before the merge, and git cannot tell what the base has of it."""
+        """Whether `tip` must be moved onto the base, because it builds on work that was merged.
+
+        That is so if the merge was a squash or a rebase, so that git cannot tell that the base has
+        the branch's commits.
+        """
         if not tip or await self._contains(self.base, self.merge.head):
             return False
         if not (unknown := await self._commits(tip)):
@@ -67,12 +73,15 @@ class MergedWork(Struct, frozen=True):
         return has_merge and not await self._contains(tip, self.merge.commit)
 
     async def was_rewritten(self, tip: str, *known: str) -> bool:
-        """Whether `tip` has replaced merged commits. `rebased` loses what that has taken back."""
+        """Whether the merged commits were amended or rebased on the way to `tip`.
+
+        `rebased` then loses whatever that rewrite has taken back of them.
+        """
         has_head = await self._contains(tip, self.merge.head)
         return not has_head and bool(await self.later_commits(tip, *known))
 
     async def later_commits(self, tip: str, *known: str) -> list[str]:
-        """Return those that were not merged and are not `known`, oldest first."""
+        """Return the commits up to `tip` that were not merged and are not `known`, oldest first."""
         return await self._commits(tip, self.merge.head, *known)
 
     async def rebased(self, tip: str, onto: str, *known: str) -> str:
@@ -91,7 +100,11 @@ class MergedWork(Struct, frozen=True):
         return ""
 
     async def _picked(self, commit: str, onto: str) -> str:
-        """With the same parent as the commit, `onto` gets only that commit's change."""
+        """Cherry-pick a commit onto `onto` without a work tree, and return the new commit.
+
+        It merges the commit with a stand-in that has the files of `onto` and the commit's own
+        parent. So that merge adds only the commit's change.
+        """
         before = await self._tree_of(onto)
         sibling = await self._git("commit-tree", "-p", f"{commit}^", "-m", "Base", before)
         after = await self._merged_tree(sibling, commit)
@@ -104,7 +117,11 @@ class MergedWork(Struct, frozen=True):
         return await git(self.git_dir, "commit-tree", "-p", onto, after, env=env, stdin=text)
 
     async def _commits(self, tip: str, *known: str) -> list[str]:
-        """A new clone lacks the merged head if the forge has deleted its branch."""
+        """Return the commits up to `tip` that neither the base nor `known` has, oldest first.
+
+        Missing ones of `known` are ignored: a new clone lacks a merged head whose branch was
+        deleted.
+        """
         options = ("--ignore-missing", "--topo-order", "--reverse")
         others = filter(None, (self.base, *known))
         return (await self._git("rev-list", *options, tip, "--not", *others, "--")).split()
@@ -191,7 +208,10 @@ def rewritten_note(copy: str) -> str:
 async def _replace(
     repository: Repository, branch: str, old: str, new: str, *, is_empty: bool
 ) -> None:
-    """Unlike a push, a deletion starts no CI. A server may allow only one of them."""
+    """Move the remote branch from `old` to `new`, or delete it if it has no work of its own.
+
+    A deletion is tried first, because it starts no CI. A server may allow only one of the two.
+    """
     if is_empty:
         with suppress(GitFailed):
             await repository.push(branch, old, "")

@@ -14,7 +14,7 @@ from crewlet.agents.workspaces.tree import Tree
 from crewlet.turns.contract.branch import listed, shown
 
 _TRAILER: Final = TextWrapper(subsequent_indent=" ", break_long_words=False, break_on_hyphens=False)
-"""A linter of commits refuses long lines."""
+"""Wraps the trailer, because a linter of commits refuses long lines."""
 
 
 async def replay(tree: Tree, base: str, head: str, commits: Split) -> str:
@@ -43,9 +43,11 @@ async def replay(tree: Tree, base: str, head: str, commits: Split) -> str:
 
 
 async def _apply_as_one(tree: Tree, base: str, head: str, commits: Split) -> list[str]:
-    """Stage the change, and return the paths that have a conflict.
+    """Stage the branch's own work as one change, and return the paths that have a conflict.
 
-    To git, a commit with the base's files and the lost commits as parents has reverted those."""
+    It merges into a commit that has the base's files, and the lost commits as further parents. Git
+    takes that for a revert of the lost commits, and so does not bring them back.
+    """
     parents = [word for parent in (base, *commits.ends) for word in ("-p", parent)]
     reverted = await tree.git("commit-tree", *parents, "-m", "Revert", f"{base}^{{tree}}")
     await tree.git("reset", "--quiet", "--hard", reverted)
