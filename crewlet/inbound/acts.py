@@ -16,7 +16,7 @@ from crewlet.sources.chats import CHATS
 from crewlet.sources.generic.rule import PREFIX
 
 _TALK: Final = ("comment", "note", "pull_request_review.")
-"""Parts of the event types that carry only talk: comments and reviews, also edited or deleted."""
+"""Parts of the event types that only say something: comments and reviews, also edits of them."""
 
 _BOT_NAME: Final = re.compile(r"(?i)\[bot\]$|^(?:project|group)_\d+_bot|^service_account_")
 """GitHub's apps, and GitLab's access tokens and service accounts."""
@@ -29,14 +29,16 @@ _NEW_MESSAGES: Final = {
 
 
 class Act(Struct, frozen=True, kw_only=True):
-    """One act on a vendor's site.
+    """One thing that someone did at a vendor, or in crewlet's own tracker or pages.
 
-    `agent` is the agent seat that acted. `person` is the human seat whose account the vendor has
-    verified. `is_talk`: it changes no state. `said` is the text of a new message that the sender
-    wrote, else empty: an edit or a deletion may show the words of another user.
-    `operator` is the name of an operator without a seat who acted in the tracker or the pages.
-    `failed_ci`: a push of `agent` has failed CI, which wakes that agent.
-    `namesake_of` is the agent whose handle is the login of `person`.
+    - `agent`: the agent seat that acted.
+    - `person`: the human seat that acted, if the vendor has verified its account.
+    - `operator`: the name of an operator without a seat who acted in the tracker or the pages.
+    - `is_talk`: the act, such as a comment, changes no state.
+    - `said`: the text of a new message. It is empty for an edit or a deletion, which may show the
+      words of another user.
+    - `failed_ci`: a push of `agent` has failed CI, which wakes that agent.
+    - `namesake_of`: the agent whose handle equals the login of `person`, if there is one.
     """
 
     id: str
@@ -51,8 +53,10 @@ class Act(Struct, frozen=True, kw_only=True):
 
 
 def act_of(event: Event, company: Company, *, if_said: bool = False) -> Act | None:
-    """Return the act behind a notification; None for any other event, and with `if_said` also
-    for an act without `said`."""
+    """Return the act behind a notification, or None for any other event.
+
+    With `if_said`, an act that is not a new message gives None too.
+    """
     if event.type != types.EXTERNAL_NOTIFICATION:
         return None
     found = event.value("notification", Notification, None)
@@ -69,7 +73,7 @@ def act_in(found: Notification, company: Company, delivery: str = "") -> Act:
     if found.metadata.get(SENDER_DISABLED):
         seat = None
     is_bot = _is_bot(found)
-    # The sender of a custom webhook is only a field of its payload.
+    # The sender of a custom webhook is not verified: it is only a field of the payload.
     verified = not is_bot and not found.source.startswith(PREFIX)
     return Act(
         id=found.occurrence or delivery,
@@ -91,7 +95,10 @@ def is_agents_comment(found: Notification, company: Company) -> bool:
 
 
 def _native_act(found: Notification, seat: SeatLike | None) -> Act:
-    """A hand-over that leaves the item's state as it is counts as talk."""
+    """Return an act in the tracker or the pages.
+
+    Any change counts as talk unless it changes an item's state or unblocks it, also a new assignee.
+    """
     role = found.metadata.get("author_role")
     unblocked = found.metadata.get("reason") == native.UNBLOCKED
     has_no_seat = role == "operator" and found.sender.startswith("operator:")

@@ -1,4 +1,7 @@
-"""Parts a person's own words from what they quote. No I/O."""
+"""Separates a person's own words from what they quote. No I/O.
+
+A reply that quotes `> crewlet approve` must not count as that command.
+"""
 
 from __future__ import annotations
 
@@ -33,20 +36,25 @@ _CODE_BLOCK: Final = re.compile(
     r"|^(?: {4}|\t).*$",
     re.MULTILINE,
 )
-"""In Markdown, Jira's markup and HTML. A comment in HTML is text that its sender may not see."""
+"""A code block in Markdown, Jira's markup or HTML, or an HTML comment, which its sender may not
+see.
+"""
 
 _ITEM: Final = r"(?:[-*+\u2022]|\d{1,3}[.)]) .*"
 _LIST: Final = re.compile(rf"^ {{0,3}}{_ITEM}(?:\n[ \t]*+{_ITEM})+", re.MULTILINE)
 
 MAX_READ: Final = 200_000
-"""A longer message is not searched for quotes, and so is no yes."""
+"""The most characters that are searched for quotations. A longer message is never a yes."""
 
 
 def own_and_quoted(said: str) -> tuple[str, str]:
-    """Return the sender's words, without the frame of an e-mail, and the quoted ones.
+    """Return the sender's own words, and the quoted ones.
 
-    Attached text is in neither, so it cannot choose the request or undo a no. Its mark ends the
-    sender's words, which are then no yes: the attachment may hold a condition."""
+    An e-mail's signature and its "On ... wrote:" line are in neither. Nor is the text of an
+    attachment, so it cannot choose the request or undo a no. The mark ATTACHED is added to the own
+    words instead. They then no longer read as a plain yes, which is right, because the attachment
+    may hold a condition.
+    """
     typed, attachments = ATTACHED_PART.subn("", said)
     own, quoted = _parted(typed)
     return (f"{own}\n{ATTACHED}".lstrip() if attachments else own), quoted
@@ -74,5 +82,5 @@ def own_words(said: str) -> str:
 
 
 def _less_indented(items: re.Match[str]) -> str:
-    """The items of a nested list are indented like code, and are none."""
+    """Reduce the indentation of a nested list's items, so that they are not taken for code."""
     return re.sub(r"\n(?: {4}|\t)[ \t]*", "\n  ", items[0])

@@ -23,8 +23,10 @@ SKEW_S: Final = 2
 
 LET: Final = "let"
 DROPPED: Final = "dropped"
-"""The stored decision for a notification, reused when its delivery is retried. Retries come at
-least every 30 s, and each one renews the row for a minute (RATES)."""
+"""The decisions on a notification. One is stored, and reused if the delivery is retried.
+
+Retries come at least every 30 s, and each renews the row for a minute (the age of RATES).
+"""
 
 log = structlog.get_logger(__name__)
 

@@ -10,7 +10,10 @@ import structlog
 from msgspec import Struct
 
 UNKNOWN_SOURCE: Final = "unknown"
-"""Stands for every path that names no source. Senders choose paths, so they cannot be keys."""
+"""The source under which requests for all unknown paths are counted.
+
+Senders choose those paths, so a count for each would grow without limit.
+"""
 
 LOG_EVERY: Final = timedelta(minutes=1)
 MAX_REASON: Final = 300

@@ -14,8 +14,11 @@ import apsw
 from crewlet.storage.event_store.schema import SUMS, TALLIES, Entry, columns_of
 
 _SIZES: Final = (256, 64, 16, 4, 1)
-"""Rows of one statement. Each statement gives up the interpreter lock, and a busy event loop takes
-up to 5 ms to return it. Few sizes keep the prepared statements in the cache."""
+"""The numbers of rows that one INSERT may have, largest first.
+
+Large statements are faster: each gives up the interpreter lock, and a busy event loop takes up to 5
+ms to return it. Only a few sizes are used, so that the prepared statements stay in the cache.
+"""
 
 _ADD_TALLY: Final = "ON CONFLICT DO UPDATE SET events = events + excluded.events"
 _ADD_SPEND: Final = "ON CONFLICT DO UPDATE SET " + ", ".join(
@@ -63,6 +66,7 @@ def _add_to_sums(db: apsw.Connection, new: Sequence[Entry], item_of: Callable[[s
 
 
 def _rows(db: apsw.Connection, into: str, rows: Sequence[tuple[Any, ...]], then: str = "") -> None:
+    """Run `INSERT {into} VALUES ... {then}` for all rows, in statements of the sizes in _SIZES."""
     done = 0
     for size in _SIZES:
         while len(rows) - done >= size:

@@ -1,7 +1,7 @@
 """Puts a question about the past to every node's event store, within one time limit.
 
-Each node is asked on its own subject. So a node whose process is gone costs no waiting, and an
-unreadable reply can be attributed. The broker stores nothing of it.
+Each node is asked on its own subject. So a node whose process is gone causes no wait, and we know
+which node sent an unreadable reply. The broker stores neither questions nor replies.
 """
 
 from __future__ import annotations
@@ -37,15 +37,20 @@ FIRST_OF_TWO_S: Final = 1.2
 """The first of two rounds ends here, so that a silent node leaves time for the second."""
 
 STILL_ASKED: Final = 600 * SECOND
-"""A node that left is asked for this long: it may be stopping, or about to renew its session."""
+"""How long a node is still asked after it left.
+
+It may be stopping, or about to renew its session.
+"""
 
 Send: TypeAlias = Callable[[str, bytes, float], Awaitable[bytes]]
-"""Asks a node within some seconds, as `ask_node` does."""
-"""Sends a question to a node and waits so many seconds for its reply."""
+"""Sends a question to a node and waits so many seconds for its reply, as `ask_node` does."""
 
 
 class Scatter:
-    """Asks all members. A node that fails in one round is not asked in the next."""
+    """One read of the fleet's history, in one or more rounds of questions to all nodes.
+
+    A node that fails in one round is not asked in the next.
+    """
 
     def __init__(
         self,
@@ -86,7 +91,7 @@ class Scatter:
         return [reply for reply in replies if not reply.code]
 
     def renew(self) -> None:
-        """Give the next page of a walk a budget of its own."""
+        """Start the time limit again, for the next page of a long read."""
         self._began = self._clock.monotonic()
 
     def coverage(self, since: int, until: int) -> Coverage:
@@ -108,7 +113,10 @@ class Scatter:
         }
 
     def missing(self, coverage: Coverage) -> tuple[Missing, ...]:
-        """A node that has answered is not missing, also if it knows of a gap in its record."""
+        """Return the nodes that did not answer.
+
+        One that answered but reported a gap is not among them.
+        """
         kept = self.days * DAY
         ends = {one.id: moment(one.left + kept) for one in self._members if one.left is not None}
         nodes = (one for one in coverage.nodes if not one.answered)

@@ -36,9 +36,11 @@ Ranking: TypeAlias = Literal["words", "hybrid"]
 
 
 class Match(Struct, frozen=True):
-    """A document that was found. The rest is set if it has current vectors.
+    """A document that was found.
 
-    `close`: it is similar enough to be found without a word. Its best window starts at `offset`."""
+    The last three fields are set only if it has current vectors. `close` says that it is similar
+    enough to be found without any of the words. Its most similar passage starts at `offset`.
+    """
 
     id: str
     matched: Matched

@@ -1,5 +1,8 @@
 """Decides whether a copy may follow a log: is it the same log, and is the next record still there?
 
+A copy can `follow` the log, must `adopt` another node's copy because the records that it needs are
+gone, or has the `wrong_stream`. The *floor* is the sequence below which old records may be trimmed.
+
 The facts must be read in this order: the copy's checkpoint, the peers' positions, the log's state,
 the record at the checkpoint, the floor. Otherwise a concurrent append or trim looks like a fault.
 """
@@ -29,7 +32,7 @@ class Checkpoint(Struct, frozen=True, kw_only=True):
 
 
 class Observed(Struct, frozen=True, kw_only=True):
-    """The log. `at_us` is the time of its record at the checkpoint; None if there is none."""
+    """The state of the log. `at_us` is the time of its record at the copy's checkpoint, or None."""
 
     identity: str
     first: int
@@ -38,7 +41,7 @@ class Observed(Struct, frozen=True, kw_only=True):
 
 
 class Verdict(Struct, frozen=True):
-    """`proven`: the log holds the very record at which the copy ends."""
+    """What a copy must do, and why. `proven` says that the log has the copy's very last record."""
 
     action: Action
     finding: str = ""
@@ -63,11 +66,13 @@ def judge(own: Checkpoint, log: Observed, floor: Floor) -> Verdict:
 
 
 def after_finding(earlier: str, verdict: Verdict, seq: int, floor: Floor) -> Verdict:
-    """Revise the verdict on a copy at `seq`. `earlier` is its finding `wrong_stream`, if any.
+    """Revise a verdict on a copy at `seq` that was `wrong_stream` before.
 
-    The finding stands until the copy's last record proves it false, because a deposed leader also
-    reports a short log. Once the floor has passed that record, after an eviction or a purge by
-    other means, no proof can come and the copy is replaced."""
+    `earlier` is the detail of that finding, or '' if there was none. The finding may have been
+    false, because a leader that was just deposed also reports a short log. But it stands until the
+    log shows the copy's last record. Once the floor has passed that record, no such proof can come,
+    and the copy is replaced.
+    """
     decided = verdict.action == "wrong_stream" or verdict.finding == "re_anchored"
     if not earlier or not seq or decided or verdict.proven:
         return verdict
@@ -77,6 +82,7 @@ def after_finding(earlier: str, verdict: Verdict, seq: int, floor: Floor) -> Ver
 
 
 def _other_log(own: Checkpoint, log: Observed, floor: Floor) -> Verdict | None:
+    """Return a `wrong_stream` verdict if the copy did not come from this log, else None."""
     if own.identity != log.identity:
         detail = "the stream was created anew since this copy followed it"
         return Verdict("wrong_stream", "recreated", detail)
@@ -97,10 +103,11 @@ def is_lost(seq: int, first: int, floor: Floor) -> bool:
 
 
 def is_unused(floor: Floor, peers: Sequence[NodePosition]) -> bool:
-    """Whether a log that an empty copy finds trimmed has lost nothing.
+    """Whether a log that looks trimmed to an empty copy has in fact never had a record.
 
-    An append that fails on a full disk uses up its sequence, so an empty log then begins at 2.
-    A peer's report counts only once it has seen the gap too: an earlier one may lack its records.
+    An append that fails on a full disk uses up its sequence, so an empty log then begins at 2. Each
+    peer must be empty and have seen the gap too, because an older report may lack its later
+    records.
     """
     return not floor.seq and all(not peer.seq and peer.finding == "trimmed" for peer in peers)
 
@@ -108,9 +115,10 @@ def is_unused(floor: Floor, peers: Sequence[NodePosition]) -> bool:
 def peer_ahead(
     own: Checkpoint, log: Observed, peers: Sequence[NodePosition], evicted: Collection[str]
 ) -> str:
-    """Why writes are refused with `log_truncated`: a peer holds records that the log has lost.
+    """Name a peer that holds records which the log has lost, or return ''.
 
-    Empty if there is no such peer."""
+    Writes are then refused with `log_truncated`.
+    """
     for peer in peers:
         if peer.node in evicted or peer.generation < own.generation:
             continue

@@ -17,7 +17,7 @@ from msgspec import Struct
 DAY_US: Final = 86_400 * 10**6
 
 MAX_AGE_US: Final = 29 * DAY_US
-"""A writer refuses older ids. The ledger keeps a day more, which allows for wrong clocks."""
+"""A writer refuses ids older than this. The ledger keeps a day more, to allow for wrong clocks."""
 
 RENEWED_AFTER: Final = timedelta(days=28)
 
@@ -45,7 +45,7 @@ def new_op_id(now: datetime, random: RandomBits, step: str = "") -> str:
 
 
 def derived_op_id(at: datetime, *parts: object, step: str = "") -> str:
-    """The id that the same time and parts give on every node. Parts count by their `str`."""
+    """Return an id that is the same on every node for the same time and `str` of each part."""
     digest = hashlib.sha256(json.dumps([str(part) for part in parts]).encode()).digest()
     return _spelled(at, int.from_bytes(digest[:10]) >> 6, step)
 
@@ -76,7 +76,7 @@ def age(op_id: str, now: datetime) -> timedelta:
 
 
 def lowest_since(at_us: int) -> str:
-    """A text that sorts after the ids before a time, and before all others."""
+    """Return a text that sorts after all ids from before this time, and before all later ones."""
     digits = f"{max(0, at_us) // 1000:012x}"
     return f"{digits[:8]}-{digits[8:]}"
 

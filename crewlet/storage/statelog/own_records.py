@@ -33,9 +33,10 @@ class Eviction(Struct, frozen=True):
 
 
 class Generation(Struct, frozen=True):
-    """Opens a generation that continues the rows of a copy with the checkpoint `after`.
+    """Starts a new generation of the log, which goes on from the copy whose checkpoint is `after`.
 
-    `abandons` lists the generations that only an evicted node held."""
+    `abandons` lists the generations that only an evicted node had.
+    """
 
     generation: int
     after: Mark
@@ -43,7 +44,7 @@ class Generation(Struct, frozen=True):
 
 
 class Void(Struct, frozen=True):
-    """Records of this operation that were decided before this position have no effect after it."""
+    """Cancels earlier attempts of this operation that arrive on the log after this record."""
 
 
 Body = Eviction | Generation | Void

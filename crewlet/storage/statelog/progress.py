@@ -20,9 +20,11 @@ _DECAY: Final = 0.9
 
 
 class Progress:
-    """The records that a follower has reported and the applier has not yet committed.
+    """The queue between the log's follower, which delivers records, and the applier.
 
-    Barriers are never queued: they only move `reached`."""
+    A *barrier* is an empty record that a read appends to find the log's end. Barriers are never
+    queued: they only move `reached`. `epoch` rises with each restart of the follower.
+    """
 
     def __init__(self, barrier_subject: str) -> None:
         self.epoch = 0
@@ -74,9 +76,12 @@ class Progress:
         self._news_s = now_s
 
     def hear(self, entries: Sequence[LogEntry], pending: int, now_s: float) -> bool:
-        """Queue a delivery. Return False if a record sits where an own barrier was acknowledged.
+        """Queue delivered records. `pending` more are behind them at the broker.
 
-        `gaps` gets the start of each run of missing sequences, until `close_gaps`."""
+        Return False if a record has a sequence that was already passed, as for one of our own
+        barriers. The log is then not the one that we knew. If sequences are missing, the first of
+        each run goes into `gaps`, and no later record is applied before `close_gaps`.
+        """
         counted = 0 if self.log is None else self.log.last
         for entry in entries:
             if entry.seq > counted:
@@ -101,9 +106,11 @@ class Progress:
         return True
 
     def acknowledge(self, seq: int, epoch: int) -> None:
-        """An own barrier, sent in `epoch`, is at `seq`: no delivery is needed to pass it.
+        """Note that our own barrier was stored at `seq`, so that we need not wait for its delivery.
 
-        After a doubt the acknowledgement may be from another log, so it counts for nothing."""
+        It is ignored if the follower has restarted since `epoch`, because it may then be from
+        another log.
+        """
         if epoch == self.epoch and self.following and seq > self._through:
             self._own_barriers.add(seq)
             self._fill_holes()
@@ -115,7 +122,7 @@ class Progress:
             self._own_barriers = {seq for seq in self._own_barriers if seq > self._through}
 
     def close_gaps(self, count: int) -> None:
-        """The first gaps were purged barriers: nothing is lost."""
+        """Drop the first `count` gaps, which were found to be only purged barriers."""
         for _ in range(count):
             self.gaps.popleft()
 
@@ -125,7 +132,7 @@ class Progress:
         return [one for one in entries if one.seq < self.gaps[0]] if self.gaps else entries
 
     def commit(self, records: int, took_s: float) -> None:
-        """The first `records` of the queue are committed."""
+        """Remove the first `records` from the queue, and note how fast they were applied."""
         for _ in range(records):
             self.waiting_bytes -= len(self.waiting.popleft().body)
         if took_s > 0:
@@ -137,6 +144,7 @@ class Progress:
         return max(0, self._end - max(self._through, self._empty_through))
 
     def lag(self, now_s: float) -> Lag | None:
+        """Return how many records and seconds the copy is behind, or None if that is unknown."""
         if not self.following or self._news_s is None or now_s - self._news_s > KNOWN_S:
             return None
         records = len(self.waiting) + max(self._pending, self.unheard())

@@ -26,7 +26,7 @@ from crewlet.storage.statelog.verdicts import LedgerEntry
 VERSION: Final = 1
 """The `user_version` of a new file."""
 NEWEST: Final = 2
-"""The highest one that a domain's migration sets."""
+"""The highest `user_version` that this release can open. A domain's migration may set it."""
 
 TABLES: Final = """
 CREATE TABLE log_checkpoint (
@@ -194,7 +194,7 @@ def head(tables: Tables) -> tuple[int, int, int]:
 
 
 def checkpoint(tables: Tables, known: Sequence[tuple[Mark, str, bool]] | None = None) -> Checkpoint:
-    """`known` are the `evictions`, if the caller has read them."""
+    """Read the copy's checkpoint. `known` is the result of `evictions`, if the caller has it."""
     [(stream, identity, generation, seq, at_us, retained, wrong_stream, start)] = tables.all(
         "SELECT stream, identity, generation, seq, at_us, retained, wrong_stream,"
         " (SELECT max(start) FROM log_generations WHERE generation = c.generation)"
@@ -227,6 +227,7 @@ def evictions(tables: Tables) -> list[tuple[Mark, str, bool]]:
 
 
 def ledger(tables: Tables, op_id: str) -> LedgerEntry | None:
+    """Return the stored result of an operation, or None."""
     row = tables.one(
         "SELECT generation, seq, subject, request, verdict, result FROM log_ledger WHERE op = ?",
         (op_id,),
@@ -235,12 +236,15 @@ def ledger(tables: Tables, op_id: str) -> LedgerEntry | None:
 
 
 def touched(tables: Tables, path: str) -> Mark:
-    """The last record that rested on a path. Appliers compare it."""
+    """Return the last record that was based on this path. Appliers detect races by it."""
     return tables.one("SELECT generation, seq FROM log_touched WHERE path = ?", (path,)) or NEVER
 
 
 def on_log(tables: Tables, subject: str) -> Mark:
-    """The last record of a subject. The broker compares it."""
+    """Return the last record of a subject.
+
+    A writer gives it to the broker as the one it expects.
+    """
     sql = "SELECT generation, seq FROM log_subjects WHERE subject = ?"
     return tables.one(sql, (subject,)) or NEVER
 
@@ -263,6 +267,7 @@ def unreadable(tables: Tables) -> list[LogEntry]:
 
 
 def meets_retained(tables: Tables, paths: Iterable[str]) -> bool:
+    """Whether a retained record names one of these paths, or a path above or below one."""
     below = "SELECT 1 FROM log_retained_paths WHERE path >= ? AND path < ? LIMIT 1"
     return any(
         any(retained_at(tables, upper) for upper in scope.above(path))
@@ -272,7 +277,10 @@ def meets_retained(tables: Tables, paths: Iterable[str]) -> bool:
 
 
 def incomplete(tables: Tables, stream: str, paths: Sequence[str]) -> Incomplete | None:
-    """Describe the retained records that meet a scope. An empty scope is the whole domain."""
+    """Describe the retained records that may affect `paths`, or return None if there are none.
+
+    Without paths, the whole domain is meant.
+    """
     select = "SELECT path, generation, seq, version FROM log_retained_paths"
     rows = [] if paths else tables.all(f"{select} WHERE path < '@' OR path >= 'A'")
     for path in paths:
@@ -317,7 +325,10 @@ def wakes(tables: Tables, after: Mark, limit: int) -> WakePage:
 
 
 def delete_wakes(db: apsw.Connection, floor: int) -> None:
-    """The trim floor never passes the cursor of the wakes, so those below it are published."""
+    """Delete the stored wakes below the trim's floor.
+
+    They have all been published, because the floor never passes the cursor of the wakes.
+    """
     db.execute(
         "DELETE FROM log_wakes"
         " WHERE (generation, seq) < ((SELECT generation FROM log_checkpoint), ?)",

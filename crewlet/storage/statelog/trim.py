@@ -1,11 +1,11 @@
 """Decides which old records of a state log no node needs, so that they may be deleted.
 
-The *floor* is the position below which records may be gone. The rows that the decision rests on are
-defined here too.
+The *floor* is the position below which records may be gone. Each reason to keep records is a
+*term*, such as a node that has not applied them yet, and the lowest term sets the floor.
 
-The caller publishes the floor, reads positions and holds again, and only then purges. A node
-registers first and reads the floor second. So either the node sees the floor, or the purge sees the
-node.
+The caller publishes the floor, reads the nodes' positions and holds again, and only then purges. A
+new node first stores its position, and then reads the floor. So either the node sees the floor, or
+the purge sees the node.
 """
 
 from __future__ import annotations
@@ -52,8 +52,9 @@ class NodePosition(Struct, frozen=True, kw_only=True):
 class Floor(Struct, frozen=True, kw_only=True):
     """The published floor: records below `seq`, and barriers below `barriers_below`, may be gone.
 
-    `term` names what holds it, and `blocked` says that this term could not be read. `unsaved`:
-    only one copy has the effect of some trimmed records, and no backup."""
+    `term` names the term that keeps it from rising, and `blocked` says that this term could not be
+    read. `unsaved` says that some trimmed records are in only one copy, and in no backup.
+    """
 
     identity: str = ""
     generation: int = 0
@@ -65,7 +66,7 @@ class Floor(Struct, frozen=True, kw_only=True):
 
     @property
     def explains(self) -> int:
-        """The highest `first` that the trim's own purges can have given the log."""
+        """The highest sequence at which the log may begin as a result of the trim's own purges."""
         return max(self.seq, self.barriers_below, 1)
 
 
@@ -84,13 +85,13 @@ def mark_term(name: str, mark: Mark, generation: int) -> Term:
 
 
 def furthest(positions: Sequence[NodePosition], identity: str) -> NodePosition | None:
-    """The sound copy that has applied most of this log. It knows best which nodes are evicted."""
+    """Return the healthy copy that has applied most of this log. It knows best who is evicted."""
     sound = (row for row in positions if row.identity == identity and not row.finding)
     return max(sound, key=lambda row: (row.generation, row.seq), default=None)
 
 
 def only_copy(positions: Sequence[NodePosition], identity: str) -> NodePosition | None:
-    """The copy of a log that has no second sound one."""
+    """Return the log's only healthy copy, or None if it has none or several."""
     if (newest := furthest(positions, identity)) is None:
         return None
     others = [row for row in positions if row is not newest and row.node not in newest.evicted]
@@ -117,7 +118,7 @@ def node_terms(
 
 
 def least(terms: Sequence[Term]) -> Term:
-    """The term that holds the floor: an unreadable one, else the first of the lowest."""
+    """Return the term that sets the floor: one that is unreadable, else the lowest."""
     return min(terms, key=lambda term: -1 if term.keep_from is None else term.keep_from)
 
 
@@ -131,10 +132,12 @@ def floor_of(published: Floor | None, identity: str) -> Floor:
 def next_floor(
     published: Floor, terms: Sequence[Term], *, generation: int, first: int, barriers_below: int
 ) -> Floor:
-    """The floor to publish. It never falls within a generation.
+    """Return the floor to publish. It never falls within a generation.
 
-    `first` must have been read before `published`. If the trim's purges do not explain it, records
-    were removed by other means, and the floor records that loss."""
+    `first` is the sequence at which the log begins, and must have been read before `published`. If
+    it is higher than the trim's purges explain, records were removed by other means, and the floor
+    rises to record that loss.
+    """
     if published.generation > generation:
         return published
     if 0 < published.generation < generation:  # a restored log may end below the old floor

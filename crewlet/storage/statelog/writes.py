@@ -56,14 +56,21 @@ def ceiling(max_bytes: int, max_record_bytes: int) -> int:
 
 
 def message_id(op_id: str, record: bytes) -> str:
-    """The broker collapses a resend of the same bytes, and never a new decision."""
+    """Return the id by which the broker drops a duplicate.
+
+    A resend of the same bytes has the same id. A new decision on the same operation has another.
+    """
     return f"{op_id}:{hashlib.blake2b(record, digest_size=12).hexdigest()}"
 
 
 def after_conflict(*, expected: int, last: int, generation_start: int, first: int) -> Conflict:
-    """The subject's last sequence is `last`, and not `expected`. The log begins at `first`.
+    """Decide what to do after the broker has refused an append.
 
-    A resend is always safe, because appliers check the bases whatever the broker compared."""
+    The subject's last sequence was `last`, and not `expected`. The log begins at `first`. If the
+    expected record was trimmed, or is from an earlier generation, the record is sent again. That is
+    always safe, because appliers check for races themselves. If there is a newer record, the writer
+    must apply it first.
+    """
     if last == 0 and (expected < first or expected <= generation_start):
         return Resend(0)
     if 0 < last <= generation_start:

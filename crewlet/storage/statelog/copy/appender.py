@@ -36,6 +36,8 @@ BARRIER_BODY: Final = b"{}"
 
 
 class Appender:
+    """Appends barriers, one at a time. Reads that arrive while one is in flight share the next."""
+
     def __init__(self, domain: Domain, logs: StateLogs, applier: Applier) -> None:
         self._domain = domain
         self._logs = logs
@@ -51,14 +53,16 @@ class Appender:
             self._land(self._flying or waiting, Refuse("stalled", "the node is stopping"))
 
     async def barrier(self) -> Mark | Refuse:
-        """A position that is not before any record that was stored when this was called."""
+        """Return a position at or after each record that was stored before this call."""
         reader: asyncio.Future[Mark | Refuse] = asyncio.get_running_loop().create_future()
         if self._flights.join(reader):
             self._task = asyncio.create_task(self._fly(), name=f"barriers of {self._domain.name}")
         return await reader
 
     async def lack_of_room(self, subject: str, body: bytes) -> Refuse | None:
-        """Refuse an ordinary append that would reach into the gate reserve."""
+        """Return a refusal if this record would use the room that is reserved
+        for gates, else None.
+        """
         if self._lack_of_room(subject, body) is None:
             return None
         with contextlib.suppress(LogError):  # a trim or a new capacity may have made room
@@ -86,6 +90,7 @@ class Appender:
         return Refuse("log_full", f"it holds {progress.log_bytes} bytes and takes {ceiling}")
 
     async def _fly(self) -> None:
+        """Append a barrier for each group of waiting readers, until none waits."""
         while readers := self._flights.depart():
             self._flying = readers
             try:

@@ -1,6 +1,8 @@
 """Turns a caller's write into the record to append, from one read of this node's copy.
 
-If the same operation was applied before, it returns that earlier result instead.
+If the same operation was applied before, its earlier result is returned instead. Those results are
+in the copy's *ledger*. A write is refused if it touches what a *retained* record touches: one that
+this node keeps because it cannot apply it yet.
 """
 
 from __future__ import annotations
@@ -47,7 +49,7 @@ EVICT: Final = Command("", own_records.EVICTION, Eviction, _node_scope, _decide_
 
 
 class Operation(Struct, frozen=True):
-    """One write of a caller. `request` is the same for the same command and arguments."""
+    """One write of a caller. `request` is a digest of its command and arguments."""
 
     command: Command[Any]
     args: Any
@@ -57,7 +59,10 @@ class Operation(Struct, frozen=True):
 
 
 class Proposal(Struct, frozen=True):
-    """A record to append. `expect` is None if it has no bases, so that it never races."""
+    """A record to append, and the sequence that its subject's last record must have.
+
+    `expect` is None if the record depends on no earlier one, so that it cannot lose a race.
+    """
 
     record: Envelope
     data: bytes
@@ -65,7 +70,7 @@ class Proposal(Struct, frozen=True):
 
 
 class NoChange(Struct, frozen=True):
-    """A decision to append nothing. It holds only if the copy did not lag at `position`."""
+    """A decision to append nothing. It is right only if the log had nothing after `position`."""
 
     answer: Unchanged | Rejected
     position: Position
@@ -96,7 +101,10 @@ def scope_of(tables: Tables, op: Operation) -> tuple[str, ...] | None:
 
 
 def lock_of(tables: Tables, op: Operation, paths: tuple[str, ...] | None = None) -> str:
-    """The path whose writers take turns on this node. `paths` is as for `decide`."""
+    """Return the path to lock, so that this node's writes to one object take turns.
+
+    `paths` is the command's scope, if the caller has read it.
+    """
     if (paths := paths or scope_of(tables, op)) is None:
         return scope.operation_path(op.id)
     return next(iter(paths), scope.EVERYTHING)
@@ -105,9 +113,11 @@ def lock_of(tables: Tables, op: Operation, paths: tuple[str, ...] | None = None)
 def decide(
     tables: Tables, domain: Domain, node: str, op: Operation, paths: tuple[str, ...] | None = None
 ) -> Decision:
-    """Answer a repeat from the ledger, or ask the command. Raises Rejected and WriteRefused.
+    """Return the record to append, a decision to append none, or the result of an earlier try.
 
-    `paths` is the command's scope, if this transaction has read it."""
+    `paths` is the command's scope, if this transaction has read it. Raises Rejected and
+    WriteRefused.
+    """
     if (known := recall(tables, domain.stream, op)) is not None:
         return known
     generation, seq, retained = schema.head(tables)
@@ -130,7 +140,7 @@ def decide(
 
 
 def recall(tables: Tables, stream: str, op: Operation) -> Written | None:
-    """The answer to an operation whose record this copy has applied or retained."""
+    """Return the result of an operation whose record this copy has applied or retained, or None."""
     entry = schema.ledger(tables, op.id)
     if entry is not None and entry.verdict != "void":
         _check_not_superseded(tables, op, entry)
@@ -146,7 +156,7 @@ def is_voided(tables: Tables, op: Operation) -> bool:
 
 
 def used_up(proposal: Proposal, stream: str) -> NoChange:
-    """The decision on an operation that has already been answered with no effect."""
+    """Reject an operation whose id was voided, because an earlier call with it had no effect."""
     message = (
         f"an earlier call with the operation id {proposal.record.op} was unchanged or rejected, "
         "and the state has changed since; nothing was written, so use a new id if you still want it"
@@ -155,13 +165,16 @@ def used_up(proposal: Proposal, stream: str) -> NoChange:
 
 
 def void(tables: Tables, domain: Domain, node: str, op: Operation) -> Proposal:
-    """The record after which no earlier attempt of an operation can take effect."""
+    """Return a record that keeps all earlier attempts of the operation from taking effect."""
     draft = Draft(kind=own_records.VOID, id="op", scope=(scope.operation_path(op.id),), body=Void())
     return _propose(tables, domain, node, op, draft, schema.head(tables)[:2])
 
 
 def answer_of(entry: LedgerEntry, stream: str, op: Operation) -> Written:
-    """What the ledger says to the writer of an operation. Raises Rejected and WriteRefused."""
+    """Return the result that the ledger has for an operation.
+
+    Raises Rejected if it was rejected then, and WriteRefused if its id was used for another write.
+    """
     position = Position(stream, *entry.mark)
     if entry.request and entry.request != op.request:
         raise WriteRefused("op_reused", f"{op.id} names another write, at {position}")
@@ -186,6 +199,7 @@ def _raise_rejection(stored: bytes) -> NoReturn:
 
 
 def _check_not_superseded(tables: Tables, op: Operation, entry: LedgerEntry) -> None:
+    """Refuse the repeat of an eviction or readmission that a later one has reversed."""
     if op.command is EVICT and entry.request == op.request:
         for mark, node, evicted in schema.evictions(tables):
             if node == op.args.node and mark > entry.mark and evicted != op.args.evicted:

@@ -2,6 +2,10 @@
 
 The domain's rows, the results of the operations and the copy's position change together, so a crash
 applies no record twice.
+
+A *mark* is a record's generation and sequence. A record that this node cannot apply, such as one of
+a newer version, is *retained*: kept aside and tried again later. A *gate* is a record that decides
+whether later ones count, such as an eviction. The applier stops at one that it cannot apply.
 """
 
 from __future__ import annotations
@@ -53,7 +57,7 @@ _RAISE_MARK: Final = (
 
 
 class Outcome(Struct, frozen=True):
-    """The verdict on one record. `entry` is set for `apply` and `copy`."""
+    """What became of one record. `entry` is its result, for the verdicts `apply` and `copy`."""
 
     op: str
     mark: Mark
@@ -62,7 +66,10 @@ class Outcome(Struct, frozen=True):
 
 
 class End(Struct, frozen=True):
-    """The state that a transaction left. It holds while the connection has made `changes`."""
+    """The state after a transaction, cached for the next one.
+
+    It is valid as long as the connection's count of changed rows is still `changes`.
+    """
 
     changes: int
     checkpoint: schema.Checkpoint
@@ -70,10 +77,12 @@ class End(Struct, frozen=True):
 
 
 class Batch(Struct, kw_only=True):
-    """What a transaction did. It took the first `records` entries.
+    """What a transaction did. It has dealt with the first `records` entries.
 
-    `halted` or `foreign` says why it stopped before the next one. `failures` lists the records for
-    which the domain's function raised, and `strays` the messages that are no records."""
+    `halted` or `foreign` says why it stopped before the next one. `failures` has the records for
+    which the domain's function raised an error, and `strays` the messages on the log that are not
+    records.
+    """
 
     checkpoint: schema.Checkpoint
     records: int = 0
@@ -117,11 +126,16 @@ def apply_retained(db: apsw.Connection, domain: Domain) -> Batch:
 def _transaction(
     db: apsw.Connection, domain: Domain, run: Callable[[Fold], None], last: End | None
 ) -> Batch:
-    """Within a transaction of the caller, this is a savepoint."""
+    """Call `run` in a transaction, or in a savepoint if the caller has a transaction open.
+
+    If one record must be undone, all is rolled back and run again, with a savepoint for each
+    record.
+    """
     is_nested = db.in_transaction
     begin, commit, rollback = _NESTED if is_nested else _ALONE
     failures: dict[Mark, Exception] = {}
-    savepoints = False  # they cost a seventh of a batch, and few records need to be undone
+    # No savepoints at first: they cost a seventh of a batch, and few records need to be undone.
+    savepoints = False
     while True:
         db.execute(begin)
         try:
@@ -132,14 +146,15 @@ def _transaction(
             return batch
         except BaseException as error:
             _undo(db, rollback)
-            # Without the caller's transaction, the records before these are missing.
+            # If the caller's own transaction was lost too, its earlier records are gone, so a retry
+            # of only these would be wrong.
             if not isinstance(error, _RolledBack) or (is_nested and not db.in_transaction):
                 raise
             savepoints = True  # a record that raised is in `failures`, and is not run again
 
 
 def _undo(db: apsw.Connection, rollback: str) -> None:
-    """No part of a batch may stay, so if its savepoint fails the whole transaction is undone."""
+    """Roll the batch back. If its savepoint cannot be, roll back the whole transaction."""
     for sql in (rollback, "ROLLBACK"):
         with contextlib.suppress(apsw.Error):  # keep the error that led here
             db.execute(sql)
@@ -179,7 +194,8 @@ class Fold:
 
     def take(self, entry: LogEntry) -> bool:
         """Move the checkpoint to the next record. Return False if the applier must stop at it."""
-        if entry.seq <= self._mark[1]:  # a commit that reported an error had succeeded
+        # The record is applied already, by a commit that reported an error but had succeeded.
+        if entry.seq <= self._mark[1]:
             self._batch.records += 1
             return True
         mark = self._judge(entry, (self._mark[0], entry.seq), again=False)
@@ -233,7 +249,8 @@ class Fold:
         own = own_records.body_of(record) if record.kind in own_records.KINDS else None
         facts = self._facts(record, own, mark, entry.at_us)
         verdict = verdicts.judge(record, facts)
-        # No gate drops a re-anchor: its writer continues in the new generation regardless.
+        # A new generation is never just dropped like another record. Its writer goes on in that
+        # generation anyway, so this copy either follows or stops.
         if isinstance(own, Generation) and own.generation > mark[0] and verdict != "halt":
             if verdict == "apply" and own.after == self._mark:
                 mark = (own.generation, entry.seq)
@@ -252,7 +269,9 @@ class Fold:
             error = self._batch.failures[mark]
             self._retain(entry, mark, record, f"applying it raised {type(error).__name__}")
             verdict = "retain"
-        elif verdict != "raced":  # else two writers with one base could defeat each other for ever
+        # A record that lost a race leaves its bases untouched. Otherwise two writers with the same
+        # base could defeat each other for ever.
+        elif verdict != "raced":
             for path in record.bases:
                 self._touched[path] = mark
         self._batch.outcomes.append(Outcome(record.op, mark, verdict, ledger))
@@ -261,6 +280,7 @@ class Fold:
     def _facts(
         self, record: Envelope, own: own_records.Body | None, mark: Mark, at_us: int
     ) -> Facts:
+        """Read from the copy what `verdicts.judge` needs to know about this record."""
         tables = self._tables
         is_own = record.kind in own_records.KINDS
         deleted = schema.deleted_at(tables, record.subject)
@@ -304,6 +324,10 @@ class Fold:
             self._batch.foreign = f"from {where} on, the log continues another node's copy"
 
     def _retain(self, entry: LogEntry, mark: Mark, record: Envelope | None, reason: str) -> Mark:
+        """Keep a record aside, with the paths that it may change.
+
+        Without `record`, that is all paths.
+        """
         version = 0 if record is None else max(0, min(record.v, 2**31))
         paths = (scope.EVERYTHING,) if record is None else verdicts.footprint(record)
         self._tables.execute(
@@ -346,6 +370,7 @@ class Fold:
     def _effect(
         self, record: Envelope, own: own_records.Body | None, mark: Mark, at_us: int
     ) -> LedgerEntry:
+        """Apply a record, and return its result for the ledger. A rejection changes no rows."""
         if isinstance(own, Void):
             return LedgerEntry(mark, record.subject, record.request, "void", b"{}")
         if own is not None:
@@ -367,6 +392,7 @@ class Fold:
         return LedgerEntry(mark, record.subject, record.request, "applied", result)
 
     def _keep(self, stored: Stored, applied: Applied) -> None:
+        """Store what an applied record has deleted for good, and the wakes that it causes."""
         mark = stored.position.mark
         for kind, id in applied.deletes:
             subject = topics.state_record(self._domain.name, kind, id)
@@ -395,7 +421,10 @@ class Fold:
             )
 
     def _forget(self, at_us: int) -> None:
-        """Expire the ledger by the log's time, but keep what a retained record will ask."""
+        """Delete old results from the ledger, by the log's time and not this node's clock.
+
+        Those that a retained record may still be checked against are kept.
+        """
         if self._retained:
             [(at_us,)] = self._tables.all("SELECT min(?, min(at_us)) FROM log_retained", (at_us,))
         before = verdicts.forget_before(at_us)

@@ -32,9 +32,10 @@ log = structlog.get_logger(__name__)
 
 
 class Adoption:
-    """`state` says what the current attempt does, or why the last one failed.
+    """Fetches another node's snapshot, checks it, and hands it to `swap`, which installs it.
 
-    `swap` installs a snapshot that has passed all checks."""
+    `state` says what the current attempt is doing, or why the last one failed.
+    """
 
     def __init__(
         self,
@@ -56,13 +57,14 @@ class Adoption:
         self._held_until = 0
 
     async def attempt(self) -> bool:
-        """Try each offer, the furthest first. Return whether one was adopted."""
+        """Try the other nodes' copies, the most advanced first. Return whether one was adopted."""
         before = self.state
         try:
             if await self._attempt():
                 self.state = ""
                 return True
-        except Exception as error:  # any error: without further attempts the copy stays unusable
+        # Catch every error, because the copy stays unusable unless further attempts follow.
+        except Exception as error:
             self.state = f"the adoption failed: {error}"
             if self.state != before and not isinstance(error, FAILURES):
                 log.exception("state_log_adoption_failed", domain=self._domain, problem=self.state)
@@ -120,7 +122,11 @@ class Adoption:
         log.info("state_log_adopted", domain=self._domain, source=offer.node, position=position)
 
     async def _hold(self) -> None:
-        """The trim does not wait for the position of an evicted node, but it waits for this."""
+        """Keep the log from being trimmed during the transfer, by storing or renewing a hold.
+
+        This node's position is not enough for that, because the trim ignores it if the node was
+        evicted.
+        """
         now = now_us(self._clock)
         if self._held_until - now < HOLD_US - trim.TRIM_S * 10**6:
             await self._rows.hold(self._domain, Hold(node=self._node, until_us=now + HOLD_US))

@@ -1,4 +1,4 @@
-"""The rows of the trim in the coordination store: positions, floors, holds and backups."""
+"""The rows in the coordination store that decide how far a state log may be trimmed."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ HOLDS: Final = StoreTable(
     erasure="no_text",
     backup="not_restored",
 )
-"""These two describe the nodes' copies, which are gone after a restore."""
+"""POSITIONS and HOLDS are not restored, because the copies that they describe are gone then."""
 
 FLOORS: Final = StoreTable(RETENTION, "floor.{log}", Floor, until="for good", erasure="no_text")
 BACKUPS: Final = StoreTable(

@@ -1,4 +1,8 @@
-"""The singleton `worker:trim`: publishes each log's floor, then purges the records below it."""
+"""Deletes the old records of each state log. One node does this, as the singleton `worker:trim`.
+
+Each reason to keep records is a *term*, such as a node that has not applied them yet. The lowest
+term gives the *floor*. The floor is published first, and then the records below it are purged.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +24,7 @@ from crewlet.storage.statelog.trim import Floor, NodePosition, Term
 DAY_S: Final = 86_400
 
 FIRST_PASS_S: Final = 5.0
-"""Short, or a singleton that restarts more than once a minute would never trim."""
+"""The wait before the first pass. It is short, so that a node that restarts often still trims."""
 
 Cursor: TypeAlias = Callable[[str], Awaitable[Mark | None]]
 """Reads a domain's wake cursor; None if the domain has no wakes."""
@@ -29,10 +33,12 @@ log = structlog.get_logger(__name__)
 
 
 class Trimmer:
-    """Needs no copy of its own. Two at once are safe, because the floor is a conditional write.
+    """Trims logs. It needs no copy of them, and two at once are safe.
 
-    With `wait_for_backup=None` it waits only while a log is the second copy of a single data node,
-    and is not nearly full. `ceiling` gives a domain's usable part of a capacity."""
+    `wait_for_backup` says whether records are kept until a backup has them. With None, they are
+    kept only while a single data node has a copy, and the log is not nearly full. `ceiling(domain,
+    max_bytes)` returns how much of a log's capacity ordinary records may use.
+    """
 
     def __init__(
         self,
@@ -75,7 +81,8 @@ class Trimmer:
         ):
             saved = await self._backup(domain, published, generation)
             if state.bytes < trim.NEARLY_FULL * self._ceiling(domain, state.max_bytes):
-                # Purged text must leave the log, and a log can only be trimmed from its start.
+                # Do not wait for a backup below the last purge. Purged text must leave the log, and
+                # a log can only be trimmed from its start.
                 terms.append(Term("backup", max(saved, own.purged)))
         floor = trim.next_floor(
             published,
@@ -148,6 +155,7 @@ class Trimmer:
         return await self._logs.first_since(stream, max(0, before_us))
 
     async def _backup(self, domain: str, floor: Floor, generation: int) -> int:
+        """Return the last sequence that a backup has of this log and generation, or 0."""
         last = await self._rows.last_backup(domain)
         if last is None or (last.identity, last.generation) != (floor.identity, generation):
             return 0
@@ -162,6 +170,7 @@ def _sealed(positions: list[NodePosition] | None, newest: NodePosition | None) -
 
 
 async def _read(name: str, keep_from: Awaitable[int]) -> Term:
+    """Return a term with the awaited sequence, or with None if it cannot be read."""
     try:
         return Term(name, await keep_from)
     except StoreUnavailable, LogError:

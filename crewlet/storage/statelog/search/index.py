@@ -31,7 +31,11 @@ from crewlet.storage.statelog.search.meaning import DEPTH, Indexed, Similarities
 from crewlet.storage.statelog.search.text import indexed, name_parts, terms
 
 FORMAT: Final = f"3/{unicodedata.unidata_version}"
-"""An index of another format is built again. Folding depends on Python's Unicode tables."""
+"""The index's format. An index of another one is built again.
+
+It includes the version of Python's Unicode tables, on which the folding of case and accents
+depends.
+"""
 
 STEP_ROWS: Final = 500
 STEP_CHARS: Final = 500_000
@@ -41,7 +45,7 @@ SEARCH_CPU_S: Final = 5.0
 """A search that takes longer is given up, because others wait for the index."""
 
 CACHE_KIB: Final = 4096
-"""The index is written in whole segments, so a larger cache only repeats the system's."""
+"""SQLite's cache. It is small, because a larger one would only repeat that of the system."""
 
 _TABLES: Final = """
 CREATE TABLE format (name TEXT NOT NULL);
@@ -206,7 +210,11 @@ class SearchIndex:
         return len(rows) == STEP_ROWS
 
     def _remove_purged(self, db: apsw.Connection, tables: Tables) -> None:
-        """A purged object has no row and therefore no stamp. It shows only in the count."""
+        """Remove the purged objects from the index.
+
+        Such an object has no row, and so no new stamp. It is noticed only because the counts
+        differ.
+        """
         count = tables.one(f"SELECT count(*) FROM ({self.corpus.stamps})")
         if count == db.execute("SELECT count(*) FROM document").fetchone():
             return
