@@ -23,7 +23,11 @@ from crewlet.turns.runs.state_machine import Run
 
 
 async def take(keeper: Keeper, run: Run) -> None:
-    """Give the row the run's verdict, if any. End the run unless the row still needs it."""
+    """Apply the answer of the request `run` to its branch, if it has one.
+
+    The request is then ended, unless the branch still waits for it or for the merge that it
+    approved.
+    """
     asked = requests.merge_of(run)
     if asked is None or run.request is None or run.request.used_in:
         return
@@ -40,7 +44,10 @@ async def take(keeper: Keeper, run: Run) -> None:
 
 
 async def take_all(keeper: Keeper) -> None:
-    """Bring the seat's requests and rows into line. It reads nothing while they agree."""
+    """Apply all new answers, and decline the branches whose request has vanished.
+
+    It reads nothing from the store while the seat's requests and branches agree.
+    """
     waiting = {row.request: row for row in keeper.rows.values() if row.state == "waiting"}
     landing = {row.answered for row in keeper.rows.values() if row.state == "approved"}
     for run in keeper.host.runs.of(keeper.seat):
@@ -52,7 +59,7 @@ async def take_all(keeper: Keeper) -> None:
 
 
 async def _decline_if_unasked(keeper: Keeper, row: Landing) -> None:
-    """The request has ended without a verdict for the row, as by an operator."""
+    """Treat the request as expired if it has ended without an answer, as when it was stopped."""
     run = await keeper.host.runs.find(keeper.seat, row.request)
     if row.effects or (run is not None and not run.told):
         return
@@ -80,7 +87,7 @@ async def take_published(keeper: Keeper) -> None:
 
 
 async def take_from_mail(keeper: Keeper, work: PendingTurn) -> None:
-    """Keep such an answer from starting a turn."""
+    """Apply the answers among a turn's messages, and remove them so that they start no turn."""
     for message in work.messages:
         if (event := event_of(message)).type in ENDS:
             run = await keeper.host.runs.find(keeper.seat, event.value("run_id", str, ""))

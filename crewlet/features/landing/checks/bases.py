@@ -14,11 +14,15 @@ from typing import Final, TypeAlias
 from msgspec import Struct, field
 
 SLOWER: Final = 3
+"""A branch loses its turn after SLOWER times its usual check, plus GRACE_S."""
 GRACE_S: Final = 30.0
 
 
 class Base(Struct):
-    """`lands` is the branch whose turn it is."""
+    """The locks for one base branch. `lands` names the branch whose turn it is.
+
+    `landing` is held during a branch's last check and its push, and `pushing` only during the push.
+    """
 
     landing: asyncio.Lock = field(default_factory=asyncio.Lock)
     pushing: asyncio.Lock = field(default_factory=asyncio.Lock)
@@ -26,9 +30,10 @@ class Base(Struct):
 
     @asynccontextmanager
     async def turn(self, branch: str, usual_s: float) -> AsyncIterator[None]:
-        """One branch at a time, or each merge would void the checks of all others.
+        """Wait for the branch's turn, and hold it during the block.
 
-        A check that takes far longer than `usual_s` goes on, but no longer holds up the next."""
+        If the block takes far longer than `usual_s`, it goes on, but the next branch may begin.
+        """
         await self.landing.acquire()
         self.lands = branch
         with ExitStack() as place:

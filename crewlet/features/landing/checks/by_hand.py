@@ -32,7 +32,10 @@ class MergesByHand:
         self._compared: set[tuple[str, str]] = set()
 
     async def look(self) -> None:
-        """One fetch serves all rows of the seat. Raises as `Keeper` and `Repository`."""
+        """Record each waiting branch that its base now contains as merged.
+
+        One fetch serves all branches of the seat. Raises as `Keeper` and `Repository`.
+        """
         keeper = self._keeper
         rows = list(filter(self._waits, keeper.rows.values()))
         spec = keeper.host.company().workspaces.get(keeper.seat)
@@ -55,7 +58,10 @@ class MergesByHand:
         self._compared = compared
 
     def _waits(self, row: Landing) -> bool:
-        """Other holds are news that the agent has yet to read, so the item must stay open."""
+        """Whether the branch waits for a decision or the end of a pause, and no turn works on it.
+
+        Any other hold means news that the agent has yet to read, so its item must not be closed.
+        """
         turns = self._keeper.host.turns.all_of(row.seat)
         if row.has_pull or any(turn.conversation == row.source.conversation for turn in turns):
             return False
@@ -68,7 +74,7 @@ class MergesByHand:
 
 
 async def is_merged_or_deleted(host: Host, row: Landing) -> bool:
-    """Ask the repository about work that no lander watches. False if it does not answer."""
+    """Ask the repository whether the branch was merged or deleted. False if it does not answer."""
     spec = host.company().workspaces.get(row.seat)
     workspaces = host.workspaces()
     if spec is None or workspaces is None or not is_same_repo(host, spec.repo, row.repo):
@@ -83,6 +89,7 @@ async def is_merged_or_deleted(host: Host, row: Landing) -> bool:
 
 
 async def _merged(repository: Repository, row: Landing, base: str) -> Finding | None:
+    """Return the verdict `merged` if the commit `base` has the work, merged or squashed."""
     if row.check is None or base in ("", row.check.base):
         return None
     with suppress(GitFailed):
@@ -92,7 +99,7 @@ async def _merged(repository: Repository, row: Landing, base: str) -> Finding | 
 
 
 async def squashed(repository: Repository, row: Landing, base: str) -> Finding | None:
-    """Return the verdict on checked work that the base has in other commits."""
+    """Return the verdict `merged` if `base` has the work in other commits, as after a squash."""
     if row.check is None or base == row.check.base:
         return None
     work = MergedWork(repository.clone.path, MergeRecord(row.head, ""), base)

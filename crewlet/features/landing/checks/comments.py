@@ -1,8 +1,10 @@
 """Applies a comment such as `crewlet approve` or "Thanks!" to the work on its item.
 
-Such a comment is for the node, so it starts no turn of the agent. A yes is taken from the comment's
-message, and never from the item's history. Only the message tells a person from their assistant,
-and a comment that was handled before has no message.
+Such a comment is for the node, so it starts no turn of the agent.
+
+A yes is taken from the notification that the comment puts into the seat's mailbox, and never from
+the item's history. Only the notification says whether a person or their assistant wrote it. And an
+old comment has none, so it cannot count a second time.
 """
 
 from __future__ import annotations
@@ -41,6 +43,7 @@ FOR_THE_NODE: Final = "a yes, a no or courtesy about work that waits for its mer
 
 
 async def take_from_mail(keeper: Keeper, work: PendingTurn) -> None:
+    """Apply such comments among a turn's messages, and remove those that need no turn."""
     for message in work.messages:
         if (comment := _comment_in(keeper, event_of(message))) and await comment.take():
             await skip_message(keeper.host, work, message, FOR_THE_NODE)
@@ -64,6 +67,7 @@ async def take_ahead(keeper: Keeper) -> None:
 
 
 def _comment_in(keeper: Keeper, event: Event) -> _Comment | None:
+    """Return the event as a `_Comment` if it reports a person's comment on an item."""
     found = event.value("notification", Notification, None)
     if found is None or found.source != native.TRACKER:
         return None
@@ -73,6 +77,7 @@ def _comment_in(keeper: Keeper, event: Event) -> _Comment | None:
 
 
 async def _record(keeper: Keeper, id: str) -> None:
+    """Note the message as handled, so that it starts no turn when it is delivered."""
     host = keeper.host
     await host.ledger.record(
         keeper.seat, [id], turn_id="", node=host.node_id, at=host.clock.now(), fence=keeper.fence
@@ -80,7 +85,10 @@ async def _record(keeper: Keeper, id: str) -> None:
 
 
 class _Comment:
-    """One message to the keeper's seat. Methods raise CrewletError."""
+    """One notification of a comment, in the mailbox of the keeper's seat.
+
+    Methods raise CrewletError.
+    """
 
     def __init__(self, keeper: Keeper, event: Event, found: Notification) -> None:
         self.key = found.conversation_identity.partition(":")[2]
@@ -92,7 +100,7 @@ class _Comment:
         self._position = start_of(native.position_of(found))
 
     async def take(self) -> bool:
-        """Return whether the message needs no turn."""
+        """Apply the comment to the item's passed branches. Return whether it needs no turn."""
         logs = self._host.state_logs
         logs.raise_floor(Position.parse(native.position_of(self._found)))
         item = await read_item(logs, self.key, stale=True)
@@ -107,6 +115,10 @@ class _Comment:
         return False
 
     async def _take_for(self, row: Landing, *, is_only: bool) -> bool:
+        """Apply the comment to one branch, and return whether it needs no turn.
+
+        `is_only` says that no other branch of the item waits for its merge.
+        """
         post, effect, answers = await self._read(row)
         if post is None:
             return False
@@ -115,6 +127,7 @@ class _Comment:
             return is_only_comment and await self._was_verdict(row)
         if effect == "answer" or not (is_only or post.run_id):
             effect = "words"  # no other request has taken it, or it may mean two branches
+        # An operator who has the name of the work's seat cannot approve that work.
         if effect == "yes" and self._act.namesake_of == row.seat:
             effect = "words"
         if row.seat == self._keeper.seat:
@@ -122,7 +135,7 @@ class _Comment:
             await hints.tell_on_items(self._host, await self._keeper.apply(row))
         if effect == "words" or not is_only_comment:
             return False
-        # A turn of other handlers costs no model, and their code may want each comment.
+        # Courtesy is withheld only from a model. A user's own code may want each comment.
         return effect != "courtesy" or self._host.is_agent_or_program(self._keeper.seat)
 
     async def _read(self, row: Landing) -> tuple[Post | None, CommentEffect, bool]:
@@ -143,12 +156,15 @@ class _Comment:
         return None, "words", False
 
     async def _was_verdict(self, row: Landing) -> bool:
-        """A stored yes or no stands, also if its text is words today."""
+        """Whether this comment was already stored as a yes or a no.
+
+        That stands, even if its text would be read as words today.
+        """
         taken = (one.effect for one in row.taken if one.event_id == self._event.id)
         return next(taken, await self._given(row)) in ("yes", "no")
 
     async def _given(self, row: Landing) -> CommentEffect | None:
-        """Return its answer to the row's request, if an earlier delivery has given one."""
+        """Return the answer that an earlier delivery of this comment gave to the row's request."""
         run = await self._host.runs.find(row.seat, row.request) if row.request else None
         if (verdict := verdict_from(self._event, run)) is None:
             return None
@@ -182,7 +198,10 @@ class _Comment:
         return "words"
 
     async def _answer(self, row: Landing, taken: Taken, verdict: Verdict) -> bool:
-        """False if the request has just ended. The row gets the verdict from its run."""
+        """Answer the row's request with the verdict. Return False if the request has just ended.
+
+        The row then gets the verdict from the request, as for any other answer (answers.py).
+        """
         await self._keeper.apply(row, inputs.Heard(taken))
         try:
             run = await self._host.runs.get(row.seat, row.request)

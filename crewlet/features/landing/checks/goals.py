@@ -1,10 +1,12 @@
 """Tells a person that their comment on a goal keeps its parts from merging by themselves.
 
-A goal is an item that is split into parts. Under `merge: auto`, a comment on it may change their
-task, so each then needs a yes. An approver's `crewlet approve` on the goal frees them again.
+A goal is an item that is split into parts. Under `merge: auto`, a comment on it may change what the
+parts should do, so each then needs a yes. An approver's `crewlet approve` on the goal frees them
+again.
 
-Only the delivery of a comment tells a person from their assistant. So the node notes each such yes
-in a comment of its own, which tracker/reads/surroundings.py finds.
+Only the notification of a comment says whether a person or their assistant wrote it; the item's
+history does not. So the node records each such yes in a comment of its own, where later reads of
+the tracker find it.
 """
 
 from __future__ import annotations
@@ -39,7 +41,11 @@ log = structlog.get_logger(__name__)
 
 
 async def answer(host: Host, delivery: Delivery) -> None:
-    """A log that refuses must not hold up the wakes. The parts then ask, and name the step."""
+    """Handle the notification of a change to an item: set `automerge`, or reply on a goal.
+
+    An error of the tracker is only logged, so that it does not hold up the waking of seats. The
+    parts then ask a person, and their requests say what to do.
+    """
     host.state_logs.raise_floor(Position.parse(delivery.position))
     try:
         await comments.take(host, delivery, delivery.changes[0])
@@ -49,6 +55,7 @@ async def answer(host: Host, delivery: Delivery) -> None:
 
 
 async def _answer(host: Host, delivery: Delivery, change: Change) -> None:
+    """If the item is a goal with parts under `auto`, confirm a yes or explain how to give one."""
     company = host.company()
     if all(spec.merge != "auto" for spec in company.workspaces.values()):
         return
@@ -95,7 +102,7 @@ def _reading(host: Host, goal: Detail, number: str | None) -> Reading:
 
 
 async def _has_request(host: Host, goal: Detail, at: datetime) -> bool:
-    """Whether a yes in that second may be for a call, or for the goal's own work."""
+    """Whether a yes at that time may be meant for a tool call, or for the goal's own branch."""
     return any(map(is_waiting, await LandingStore(host.store).of_item(goal.id))) or any(
         run.origin.conversation_identity == f"{TRACKER}:{goal.key}"
         for run in await host.runs.all()
@@ -104,6 +111,6 @@ async def _has_request(host: Host, goal: Detail, at: datetime) -> bool:
 
 
 def _is_told(goal: Detail) -> bool:
-    """The step is named once, and again after each yes."""
+    """Whether the node has explained how to free the parts, since the last yes on the goal."""
     marks = (one.turn for one in reversed(goal.comments) if one.by == NODE)
     return next((one for one in marks if one.startswith((GOAL_STEP, GOAL_YES))), "") == GOAL_STEP

@@ -46,11 +46,10 @@ from crewlet.turns.contract.turn import SeatView
 
 LOOK_S: Final = 2.0
 LOAD_S: Final = 30.0
-"""How often the rows are read anew, those that wait for no merge are looked at, and the base of
-waiting work is fetched."""
+"""The period of the slower work: to reload the rows, look at idle ones, and fetch bases."""
 
 QUIET_S: Final = 10.0
-"""What ends a hold usually wakes the agent, whose turn comes first."""
+"""The wait after a hold has ended. Its end usually wakes the agent, whose turn goes first."""
 
 AGAIN_S: Final = (5.0, 10.0, 30.0, 60.0, 120.0, *[300.0] * 11)
 """The waits after errors such as an unreachable repository. After that hour a person is asked."""
@@ -92,6 +91,7 @@ class Lander:
             await cancel_and_wait(watching, *self._tasks.values())
 
     async def _watch_bases(self, merges: MergesByHand, leftovers: Leftovers) -> None:
+        """Look for work that a person has merged by hand, and for work that was left over."""
         if self._has_watched:  # not at the start, when the lander may have a merge to end
             with self._logging(), suppress(Fenced):  # the lander is about to be stopped
                 await merges.look()
@@ -100,6 +100,10 @@ class Lander:
             await leftovers.look()
 
     async def _look(self) -> None:
+        """Do one round: take people's answers, and move each open branch on.
+
+        Every LOAD_S the round `is_full`: it reloads the rows, and also looks at the idle ones.
+        """
         rows = self._keeper.rows
         if is_full := self._now() - self._loaded_at >= LOAD_S:
             self._loaded_at = self._now()
@@ -121,6 +125,7 @@ class Lander:
                 task.cancel()  # a person has decided, so its check can tell nothing
 
     async def _look_at(self, row: Landing, *, is_full: bool) -> None:
+        """Do the next step for one branch, or start a task for its check and merge."""
         keeper = self._keeper
         if row.effects:
             row = await keeper.apply(row)
@@ -152,6 +157,7 @@ class Lander:
             self._start(row)
 
     async def _after_moves(self, row: Landing) -> Landing:
+        """Apply the moves of its items back to `todo` or `doing`, except a running turn's own."""
         if row.moves:
             async with self._keeper.alone(row) as apply:
                 row = await apply(None)  # a turn may have claimed it again since the look began
@@ -160,12 +166,16 @@ class Lander:
         return await take_moves(self._keeper, row)
 
     async def _lost(self, row: Landing) -> tuple[str, ...]:
-        """An exact read appends to the tracker's log, so it only confirms."""
+        """Return the keys of the branch's items that were closed or taken from the seat.
+
+        An exact read costs a write to the tracker's log. So it is made only to confirm a cheap one.
+        """
         if not await Holds(self._host, self._seat, exact=False).lost(row):
             return ()
         return await Holds(self._host, self._seat, exact=True).lost(row)
 
     async def _hold(self, row: Landing) -> bool:
+        """If an item holds the work, as with an open question, store that and return True."""
         hold = await Holds(self._host, self._seat, exact=False).on_items(row)
         if hold is not None:
             async with self._keeper.alone(row) as apply:
@@ -174,6 +184,7 @@ class Lander:
         return hold is not None
 
     async def _is_due(self, row: Landing, *, is_full: bool) -> bool:
+        """Whether the lander should check or merge this branch now."""
         if row.state == "approved":
             return not row.in_turn
         turns = self._host.turns.all_of(self._seat)
@@ -199,7 +210,7 @@ class Lander:
         if row.hold is not None and row.hold.code == PAUSED:
             if await self._host.is_paused(self._seat):
                 return False
-            if row.needs_claim:  # words on an item would be a hold; those of a chat are only mail
+            if row.needs_claim:  # a new comment would be a hold; a chat's may wait as mail
                 return True
         if self._now() - since < QUIET_S:
             return False
@@ -225,6 +236,7 @@ class Lander:
             log.error("landing_failed", seat=self._seat, exc_info=error)
 
     async def _keep_trying(self, row: Landing) -> None:
+        """Check and merge the branch, and retry after errors. If they last, ask a person."""
         for wait_s in AGAIN_S:
             try:
                 with suppress(inputs.Stale):
@@ -249,6 +261,7 @@ class Lander:
                 await self._attempt(merger)
 
     async def _attempt(self, merger: Merger) -> None:
+        """Fetch the branch, deal with a missing branch or a new commit, and else check it."""
         tips = await merger.fetch(merger.row.base)
         row = merger.row
         if tips.head and not tips.base and (now := await merger.fetch("")).base:
@@ -277,7 +290,7 @@ class Lander:
 
     @contextmanager
     def _logging(self) -> Iterator[None]:
-        """The next look tries again."""
+        """Log an error of the block and go on. The next round tries again."""
         try:
             with suppress(inputs.Stale):
                 yield

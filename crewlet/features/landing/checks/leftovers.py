@@ -26,11 +26,11 @@ from crewlet.features.work.tracker.lookup import read_item
 from crewlet.framework.feature import Host
 
 WATCHED: Final = timedelta(days=1)
-"""For this long after a branch is named, the node notices that a person merges or deletes it."""
+"""For how long the node checks whether a person has merged or deleted a left-over branch."""
 
 
 class Leftovers:
-    """Methods raise as those of `Keeper`, `Holds` and `Repository`."""
+    """Looks for one seat's left-over branches. Raises as `Keeper`, `Holds` and `Repository`."""
 
     def __init__(self, keeper: Keeper) -> None:
         self._keeper = keeper
@@ -40,6 +40,7 @@ class Leftovers:
         self._compared: set[tuple[str, str]] = set()
 
     async def look(self) -> None:
+        """Offer stranded branches, note those whose task has ended, and clear the gone ones."""
         keeper = self._keeper
         spec = self._host.company().workspaces.get(self._seat)
         if spec is None or not spec.merges or (workspaces := self._host.workspaces()) is None:
@@ -73,12 +74,16 @@ class Leftovers:
         self._is_loaded = True
 
     async def _offer_if_stranded(self, row: Landing) -> None:
-        """The channels are read first: the reply of a closed one is in the mailbox, or was."""
+        """Ask a person about a branch that waits for a colleague's reply which no turn will read.
+
+        The questions are read before the mailbox. A closed question's reply has reached the mailbox
+        by then, so an empty mailbox proves that it is gone.
+        """
         channels = await colleagues.unsettled(self._host, row)
         if not channels or any(one.state != "closed" for one in channels):
             return
         if row.has_pull and any(colleagues.came_during(one, row.source) for one in channels):
-            return  # a review would merge it, and its writer is not shown that reply
+            return  # a review could then merge it, without the reviewer seeing that reply
         if await Holds(self._host, self._seat, exact=False).on_items(row):
             return
         if await is_idle(self._host, row):
@@ -86,6 +91,7 @@ class Leftovers:
             await self._apply(row, inputs.Stranded(ids, self._may_have_guests()))
 
     async def _has_ended(self, row: Landing) -> bool:
+        """Whether the branch's task is over: no item, question or message can lead to a turn."""
         if {"todo", "doing"} & await self._item_states(row):
             return False
         channels = await colleagues.unsettled(self._host, row)
@@ -104,7 +110,7 @@ class Leftovers:
         return {item.state for item in items if item is not None}
 
     def _may_have_guests(self) -> bool:
-        """Only a turn knows whether a guest has written on its item."""
+        """Whether an outsider could have written on an item. Only a turn knows if one did."""
         return any(spec.forge for spec in self._host.company().workspaces.values())
 
     async def _gone(self, repository: Repository, rows: list[Landing]) -> list[Landing]:
@@ -131,7 +137,9 @@ class Leftovers:
 async def is_idle(host: Host, row: Landing) -> bool:
     """Whether no message and no suspended turn can lead to a further turn on the branch.
 
-    A message can become a run, and a run a message, so the runs are read twice."""
+    A message can become a suspended turn, and that can become a message again. So suspended turns
+    are read both before and after the mailbox.
+    """
     if await _is_suspended(host, row) or await has_mail(host, row.seat):
         return False
     return not await _is_suspended(host, row)

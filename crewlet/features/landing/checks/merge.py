@@ -1,7 +1,8 @@
 """Checks a branch on the current base, and pushes its merge if the rules approve it.
 
-A turn does this after the agent's answer, and the lander outside turns. What people have decided is
-read after the check and just before the push, because a check may take long.
+A turn does this after the agent's answer. Outside turns, the seat's background task does (the
+*lander*). `Merger.attempt` is the entry. What people have decided is read after the check and just
+before the push, because a check may take long.
 """
 
 from __future__ import annotations
@@ -39,7 +40,7 @@ from crewlet.features.work.tracker.lookup import read_item
 from crewlet.turns.contract.branch import Branch
 
 LANDINGS: Final = 3
-"""The most checks of one head in the queue, if the base moves during each."""
+"""How often a merge is checked and tried if the base keeps moving. Then a person is asked."""
 
 
 async def _ignore(*_: object) -> None:
@@ -47,10 +48,12 @@ async def _ignore(*_: object) -> None:
 
 
 class Merger:
-    """Works on one `row`, in a turn or for the lander.
+    """Checks and merges one branch, whose stored state is `row`.
 
-    `report` gets what it does now, and `on_ran` each run of the check. `confirm` raises if the job
-    was stopped. Methods raise as those of `Keeper` and `Trials`."""
+    `report` is called with a phrase for the current activity, and `on_ran` after each run of the
+    check's command. `confirm` is called before a verdict is stored, and raises if the turn was
+    stopped. Methods raise as those of `Keeper` and `Trials`.
+    """
 
     def __init__(
         self,
@@ -77,7 +80,10 @@ class Merger:
 
     @property
     def trials(self) -> Trials:
-        """A revision of the company may change the `workspace` between two checks."""
+        """The runner of checks for the seat's current `workspace`, which may change at any time.
+
+        Raises Stale if that no longer has this repository or a check.
+        """
         spec = self._job.spec
         if not is_same_repo(self._host, spec.repo, self.row.repo) or not spec.check:
             raise inputs.Stale("the seat's `workspace` was changed")
@@ -87,14 +93,17 @@ class Merger:
 
     @property
     def _is_decided(self) -> bool:
-        """Whether `auto` needs no findings any more. It does once a review is dismissed."""
+        """Whether a person's yes makes it needless to look for findings in the change.
+
+        A yes by review does not: if the review is dismissed, `auto` needs the findings.
+        """
         return self.row.yes is not None and self.row.yes.review is None
 
     async def apply(self, given: inputs.Input) -> None:
         self.row = await self._keeper.apply(self.row, given)
 
     async def fetch(self, base: str) -> Tips:
-        """Without a `base`, that of the `workspace` counts."""
+        """Fetch the branch and `base` (if empty, the `workspace`'s), and return their commits."""
         tips = await self.trials.fetch(self.row.branch, base)
         # A forge may delete a branch once it is merged, by the node or by a person.
         self._is_deleted = bool(self.row.head) and not tips.head
@@ -111,9 +120,13 @@ class Merger:
         return await work_on(branch, self.row.seat, repository)
 
     async def attempt(self, tips: Tips, earlier: Finding | None) -> Finding:
-        """Take the head as far as the rules let it go. The row lacks only a failure."""
+        """Check the head, and merge it if the rules allow. Return the verdict.
+
+        Each verdict but a failure is stored in the row. The caller stores a failure, because it
+        decides who must mend it. `earlier` is the last verdict, which is reused if it still holds.
+        """
         is_queued = self.row.state == "approved" and not self._in_turn
-        if not is_queued:  # outside the queue, so that a check that hangs holds up no other
+        if not is_queued:  # check before joining the base's queue, so that a hang blocks no other
             found = await self.check(tips, earlier)
             async with self._keeper.alone(self.row) as apply:
                 found = await self._conclude(found, apply)
@@ -127,7 +140,7 @@ class Merger:
 
     async def check(self, tips: Tips, earlier: Finding | None) -> Finding:
         """Return the verdict on the tips. An `earlier` pass is reused while it holds."""
-        tips = self._at_head(tips)  # a replay may have replaced it
+        tips = self._at_head(tips)  # the node may have rebased the head since the fetch
         settings = settings_of(self.trials.spec)
         now = self._host.clock.now()
         holds = earlier and retries.still_holds(earlier, tips.head, tips.base, settings, now)
@@ -165,13 +178,16 @@ class Merger:
         return found.adding("It needed two tries.") if _is_flaky(found, earlier) else found
 
     async def _has(self, passed: Finding) -> bool:
-        """Another node may have made the commit that passed."""
+        """Whether this node's clone has the tested commit, which another node may have made."""
         if passed.tested == self._tested:
             return True
         return await (await self.trials.repository()).has(passed.tested)
 
     async def _conclude(self, found: Finding, apply: Apply) -> Finding:
-        """Give the row a verdict, together with what people have decided until now."""
+        """Store a verdict, together with all that people have decided until now, and return it.
+
+        After a pass, the rules then say whether the row is approved. A failure is not stored here.
+        """
         if found.verdict == "failed":
             return found
         if found.verdict == "merged":
@@ -215,10 +231,12 @@ class Merger:
         return sentences.BRANCH_DELETED if self._is_deleted else await holds.doubt(self.row)
 
     def _may_land(self, found: Finding) -> bool:
+        """Whether the work is approved, and it falls to this caller (turn or lander) to push it."""
         is_mine = self.row.in_turn == self._in_turn
         return found.verdict == "passed" and self.row.state == "approved" and is_mine
 
     async def _land(self) -> Finding:
+        """As the first in the base's queue, push the merge. If the base moves, check again."""
         refusal = f"Not merged: {self.row.base} moved during each of {LANDINGS} checks."
         tips = await self.on_current_base()
         for _ in range(LANDINGS):
@@ -235,7 +253,9 @@ class Merger:
                         return await self._conclude(await self._push(found, tips), apply)
             except GitFailed as error:
                 tips = await self.on_current_base()
-                if merged := await self._if_merged(tips):  # only the answer was lost
+                if merged := await self._if_merged(
+                    tips
+                ):  # the push worked; only its reply was lost
                     await self.apply(inputs.Merged(merged, self._in_turn))
                     return merged
                 if tips.base == found.base:
@@ -257,7 +277,7 @@ class Merger:
         return passed.merged(tips.base_name, commit).adding(said)
 
     async def _with_approval(self, passed: Finding) -> str:
-        """Return a commit with the tree and the parents that passed, which names the person."""
+        """Return a copy of the tested merge commit whose message names the approver."""
         repository = await self.trials.repository()
         author = origin_of(self._job.seat, repository.url, self.row.branch)
         facts = {"NAME": author.name, "EMAIL": author.email}
@@ -283,12 +303,17 @@ class Merger:
         return self._at_head(await self.fetch(self.row.base))
 
     def _at_head(self, tips: Tips) -> Tips:
-        """A commit that another has pushed since was neither claimed nor shown."""
+        """Return `tips` with the branch at the row's head.
+
+        A commit that someone has pushed since was neither claimed nor shown, and must not be
+        merged.
+        """
         return replace(tips, refs={**tips.refs, HEADS + tips.branch: self.row.head})
 
     async def _message(self) -> str:
+        """Return the message for the merge commit."""
         row = self.row
-        if self.trials.spec.forge:  # it only updates the branch, and linters skip this subject
+        if self.trials.spec.forge:  # this merge only updates the branch; commit linters skip it
             return f"Merge {row.base} into {row.branch}"
         keys = row.claims or row.keys
         items = [await read_item(self._host.state_logs, key, stale=True) for key in keys]
@@ -300,10 +325,12 @@ class Merger:
 
 
 def settings_of(spec: WorkspaceSpec) -> str:
+    """Return a digest of the `workspace`. A pass counts only while that stays the same."""
     return hashlib.sha256(repr(spec).encode(errors="replace")).hexdigest()[:16]
 
 
 def _is_flaky(found: Finding, earlier: Finding | None) -> bool:
+    """Whether a check has passed after it failed, with no change that would explain it."""
     if earlier is None or found.verdict != "passed" or earlier.reason not in ("check", "base"):
         return False
     is_mended = earlier.reason == "base" and earlier.base != found.base

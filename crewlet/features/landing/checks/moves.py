@@ -21,7 +21,10 @@ from crewlet.storage.statelog.domain import Rejected
 
 
 async def take_moves(keeper: Keeper, row: Landing, *, exact: bool = False) -> Landing:
-    """Return the row after the moves. Raises as `Keeper` and `moves_of`."""
+    """Apply people's and colleagues' moves to the branch's stored state, and return that.
+
+    Raises as `Keeper` and `moves_of`.
+    """
     if not await moves_of(keeper.host, row, exact=exact):
         return row
     async with keeper.alone(row) as apply:
@@ -45,11 +48,13 @@ async def moves_of(host: Host, row: Landing, *, exact: bool) -> list[Move]:
 
 
 def _is_news(act: Act, item: Item, row: Landing) -> bool:
+    """Whether someone else did it, after the agent last read the item and began its last turn."""
     is_own = bool(act.turn) and act.by in (row.seat, NODE)
     return not is_own and act.position > item.read and act.at > row.source.began
 
 
 def _is_back(act: Act, row: Landing) -> bool:
+    """Whether the act moves the item back, and does not only start work on it."""
     if act.field != "state" or act.new not in UNFINISHED:
         return False
     if act.old == "todo":  # until the work has a verdict, this only says that it has begun

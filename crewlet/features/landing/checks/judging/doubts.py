@@ -1,7 +1,11 @@
 """Finds out why a person should look at work that has passed its check.
 
-Work lands by itself if it passes the tests as they were and its own, does not change how they
-are run, and keeps what the base has gained.
+Such a reason is a *doubt*. Work has none, and so may merge by itself, if it:
+
+- passes the tests as the base has them, and not only its own version of them;
+- neither turns tests off nor shortens them;
+- changes no protected file, such as one that says how the tests are run;
+- undoes nothing that the base has gained meanwhile.
 """
 
 from __future__ import annotations
@@ -29,7 +33,7 @@ from crewlet.turns.contract.branch import listed, shown
 
 NAMED_COMMITS: Final = 3
 MAX_TEST_FILES: Final = 1000
-"""Their names must fit on one command line."""
+"""More changed test files need a person, because their names must fit on one command line."""
 
 
 class Candidate(Struct, frozen=True):
@@ -80,6 +84,7 @@ def _named(undone: Undone) -> str:
 
 
 async def _guarded(trials: Trials, work: Candidate, base: Listing) -> list[str]:
+    """Return the changed paths that need a person: the node's own files, and protected ones."""
     repository = await trials.repository()
     recipes = await texts_of(repository, {path: base[path] for path in filter(has_commands, base)})
     paths = await asyncio.to_thread(protected, work.changes, trials.spec, recipes)
@@ -102,7 +107,10 @@ async def _weakenings(trials: Trials, work: Candidate, tests: Sequence[str]) -> 
 
 
 async def _run_old_tests(trials: Trials, work: Candidate, base: Listing, tests: list[str]) -> Ran:
-    """New tests are left out too, because importing one could switch an old one off."""
+    """Run the check on the work, but with the base's tests. A failure gets a second try.
+
+    New test files are removed too, because importing one could switch an old test off.
+    """
     commit = await restored(await trials.repository(), work.commit, base, tests)
 
     async def run() -> Ran:
@@ -114,7 +122,7 @@ async def _run_old_tests(trials: Trials, work: Candidate, base: Listing, tests: 
 
 
 def _advice(spec: WorkspaceSpec, guarded: Sequence[str], base: Listing) -> str:
-    """The line of the company file with which a changed test would not have needed a person."""
+    """Suggest `workspace.tests` if, with it, a changed test would not have needed a person."""
     if spec.tests is not None or spec.protect is not None:
         return ""
     patterns = patterns_of([*guarded, *base])

@@ -22,10 +22,11 @@ class GitTooOld(Exception):
 
 
 async def restored_by(repository: Repository, base: str, head: str, merge: str) -> set[str]:
-    """Return the files in which `merge` has text that the branch has taken back.
+    """Return the files in which `merge` brings back text that the branch has removed again.
 
-    The branch's own merges count too, except in files that it has changed since. Raises GitFailed
-    and GitTooOld."""
+    Merges that the agent has made on its branch are examined too, except for files that it has
+    changed since. Raises GitFailed and GitTooOld.
+    """
     if not base or await repository.is_straight_ahead(base, head):
         return set()
     clone = _Clone(repository)
@@ -43,9 +44,11 @@ class _Clone:
         self._path = repository.clone.path
 
     async def replay(self, own: str, other: str, merged: str) -> tuple[set[str], set[str]]:
-        """Apply the change from each earlier commit of `own` to `own` onto their merge.
+        """Test whether `merged`, a merge of `own` and `other`, has all changes of `own`.
 
-        The merge should have all of it. Return the files that change, and those that conflict."""
+        For each earlier commit of `own`, the change from there to `own` is applied to `merged` once
+        more. That should change nothing. Return the files that do change, and those that conflict.
+        """
         shared = await self._touched(own, other) & await self._touched(other, own)
         restored: set[str] = set()
         unclear: set[str] = set()

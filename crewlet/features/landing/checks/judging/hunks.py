@@ -24,7 +24,7 @@ _WORD: Final = re.compile(r"[^\W\d]\w*")
 
 
 class Hunk(Struct, frozen=True):
-    """It replaces the lines `old`, which follow the first `start` lines, with `new`."""
+    """A part of a patch. It replaces the lines `old`, after the first `start` lines, with `new`."""
 
     start: int
     old: list[str]
@@ -36,7 +36,7 @@ class Hunk(Struct, frozen=True):
 
 
 class Written(Struct, frozen=True):
-    """Stripped lines: all that the work has `added`, and those with which it `resolved` a merge."""
+    """The lines that the work has `added`, and those that it wrote to resolve a merge; stripped."""
 
     added: Set[str]
     resolved: Set[str]
@@ -61,7 +61,11 @@ def read_hunks(patch: str) -> dict[tuple[str, str], list[Hunk]]:
 def takes_back(
     work: Sequence[Hunk], backwards: Sequence[Hunk], earlier_text: str, written: Written
 ) -> bool:
-    """Whether the work restores lines that the base has replaced, or drops lines that it added."""
+    """Whether the work restores lines that the base has replaced, or drops lines that it added.
+
+    `work` is the patch from the base to the merged work, and `backwards` the patch from the base to
+    its `earlier_text`.
+    """
     usual = _words([earlier_text])
     for back in backwards:
         slide = min(len(back.new[1:]), SLIDE_LINES)
@@ -74,6 +78,7 @@ def takes_back(
 
 
 def _restores(near: Sequence[Hunk], back: Hunk) -> bool:
+    """Whether the work's hunks `near` put back the earlier lines of `back`."""
     if back in near and any(map(str.strip, back.new)):
         return True
     earlier = set(_telling(back.new)) - set(back.old)
@@ -84,7 +89,11 @@ def _restores(near: Sequence[Hunk], back: Hunk) -> bool:
 
 
 def _drops(near: Sequence[Hunk], back: Hunk, usual: Set[str], written: Written) -> bool:
-    """Lines that were moved or rewritten are not dropped. `usual` words show no likeness."""
+    """Whether the work's hunks `near` delete lines that the base has gained.
+
+    Lines that were moved or rewritten do not count. A line counts as rewritten if at least half of
+    its words remain. `usual` words, which the file had before, are ignored for that.
+    """
     gone = [line for line in _removed(near, back) if line.strip() not in written.added]
     replaced = set(_telling(back.new)) - set(back.old)
     if len(gone) <= len(replaced):
@@ -105,7 +114,7 @@ def _removed(near: Sequence[Hunk], back: Hunk) -> list[str]:
 
 
 def _telling(lines: Iterable[str]) -> list[str]:
-    """Blank lines and brackets are equal by chance."""
+    """Leave out lines without a letter or digit, such as brackets, which are equal by chance."""
     return [line for line in lines if any(map(str.isalnum, line))]
 
 

@@ -23,9 +23,12 @@ OLD_GIT: Final = (
 
 
 class Judge:
-    """Methods raise as those of `Trials`. `on_ran` gets each run of the check on the branch.
+    """Checks a branch. Methods raise as those of `Trials`.
 
-    `start` is the commit of the base at which the work began."""
+    `on_ran` is called with each run of the check on the branch. With `is_approved`, a person has
+    said yes, so no reason to ask one is looked for. `start` is the base's commit at which the work
+    began.
+    """
 
     def __init__(
         self,
@@ -43,7 +46,10 @@ class Judge:
         self._is_approved = is_approved
 
     async def check(self, tips: Tips, message: str = "") -> Finding:
-        """`message` is that of the merge commit."""
+        """Merge the head into the base in a fresh checkout, run the check, and return the verdict.
+
+        `message` is that of the merge commit.
+        """
         head = tips.head
         base = f"{tips.base_name} at {tips.base[:7]}" if tips.base else "no base"
         async with self._trials.checkout(tips) as checkout:
@@ -78,6 +84,7 @@ class Judge:
         return structs.replace(found.adding(doubt), tested=commit, doubt=found.doubt or doubt)
 
     async def _failed(self, tips: Tips, ran: Ran, place: str) -> Finding:
+        """Return the failure, after a run on the base alone has shown if the work is to blame."""
         text = f"{CHECK_FAILED}: {ran.failure} {place}."
         found = Finding(verdict="failed", head=tips.head, text=text, output=ran.output)
         found = structs.replace(found, timed_out=ran.timed_out, in_setup=ran.in_setup)
@@ -88,6 +95,7 @@ class Judge:
         return structs.replace(found, reason="check")
 
     async def _changes(self, base: str, commit: str) -> dict[str, str]:
+        """Return git's status letter, such as A or M, for each path that the commit changes."""
         repository = await self._trials.repository()
         start = base or await repository.fork_point(base, commit)
         plain = ("-r", "-z", "--name-status", "--ignore-submodules=none")

@@ -1,4 +1,8 @@
-"""Decides which changes `merge: auto` leaves to a person. No I/O."""
+"""Decides which changed files `merge: auto` leaves to a person. No I/O.
+
+These are files with which an agent could weaken its own check, or get code run elsewhere, such as a
+`Makefile`, a CI workflow or a lock file.
+"""
 
 from __future__ import annotations
 
@@ -57,7 +61,10 @@ _RELEASE_NOTE: Final = re.compile(
     r"(?<![^/])\.(changesets?|changelogs?|changes|nx/version-plans)/(?=[^/]+\.(md|rst|txt)$)"
     r"|(?<![^/])\.(changes/unreleased|yarn/versions)/(?=[^/]+\.ya?ml$)"
 )
-"""The dot folder of a note that a release tool wants with each change."""
+"""Matches the dot folder in the path of a release note, such as `.changeset/`.
+
+Release tools want such a note with each change, so its folder must not make it protected.
+"""
 
 
 def protected(
@@ -65,7 +72,9 @@ def protected(
 ) -> list[str]:
     """Return the paths that need a person. `changes` has git's status letter for each path.
 
-    `files` has the base's text of each file that `has_commands`."""
+    Scripts that `setup` or `check` run need one too. To find those, `files` has the base's text of
+    each file that defines commands, such as a `Makefile`.
+    """
     recipes = files if files and spec.protect is None else {}
     scripts = {path.lower() for path in scripts_of(f"{spec.setup}\n{spec.check}", recipes)}
     return [

@@ -26,10 +26,10 @@ from crewlet.features.landing.checks.judging.hunks import (
 )
 
 MAX_COMMITS: Final = 20
-"""Earlier commits that touch the work's files are compared as one change."""
+"""How many of the base's commits are compared one by one. Earlier ones count as one change."""
 
 MAX_PATH_CHARS: Final = 30_000
-"""For one command line. With more, git compares all files."""
+"""The most characters of paths on one command line. With more, git compares all files."""
 
 _DIFF: Final = ("diff-tree", "-r", "--find-renames", "--ignore-submodules=none")
 _SUBMODULE: Final = "160000"
@@ -50,9 +50,11 @@ class Undone(Struct, frozen=True):
 
 
 async def undone_by(repository: Repository, start: str, base: str, merge: str) -> list[Undone]:
-    """The work began at the base's commit `start`. Each file is named once, the latest first.
+    """Return the commits from `start` to `base` that `merge` undoes, with the files concerned.
 
-    Raises GitFailed and OSError."""
+    `start` is the base's commit at which the work began. The latest commit is first, and each file
+    is named only once. Raises GitFailed and OSError.
+    """
     if not base or start in ("", base) or not await repository.has(start):
         return []
     work = await _changes(repository, base, merge)
@@ -120,6 +122,10 @@ class _Comparison(Struct, frozen=True):
 
 
 def _is_restored(work: Change, back: Change) -> bool:
+    """Whether the work gives a file the content or the mode that it had at the earlier commit.
+
+    `back` is the change from the base back to that commit.
+    """
     is_edited = work.objects[0] != work.objects[1]
     if back.status == "D" and work.status == "R":  # git takes a similar new file for a rename
         return is_edited

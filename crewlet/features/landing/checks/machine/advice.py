@@ -19,10 +19,12 @@ from crewlet.features.landing.checks.machine.row import Landing
 
 
 class Audience(Struct, frozen=True):
-    """Where the advice is read. The comment of one of `approvers` can be a yes there.
+    """Who reads the advice, and where.
 
-    `logins` has people's names on a forge, by handle. With `has_several`, the item has another
-    request or another waiting branch, so a comment must say which it means."""
+    - `approvers` are those whose comment in that place can be a yes.
+    - `logins` maps people's handles to their names on the forge.
+    - `has_several`: the item has another request or waiting branch, so a comment must name its one.
+    """
 
     approvers: Sequence[str]
     logins: Mapping[str, str] = {}
@@ -41,11 +43,11 @@ class Way(Struct, frozen=True, kw_only=True):
     needs_dismissal: bool = False
     """A disabled person has requested changes."""
     reviewers: tuple[str, ...] = ()
-    """They have requested changes, so they must approve."""
+    """These people have requested changes, so each must approve."""
     needs_review: bool = False
     """The protection demands any writer's approving review."""
     needs_approver: bool = False
-    """No such review is a yes, so an approver must use `comment` or else `command`."""
+    """No review would be the yes, so an approver must write `comment` or run `command`."""
     comment: str = ""
     command: str = ""
 
@@ -58,7 +60,11 @@ def way_to_merge(
     has_yes: bool,
     reviewers: Collection[str] = (),
 ) -> Way:
-    """`reviewers` are the writers who would approve, unless a request for changes names others."""
+    """Return what people must do so that the work is merged.
+
+    `reviewers` are the people who might approve, such as the reader. If others have requested
+    changes, those take their place.
+    """
     vetoes = row.pull.vetoes if row.pull else ()
     if vetoes:
         reviewers = [one.by for one in vetoes if one.may_say_yes and not one.is_disabled]

@@ -29,12 +29,17 @@ MAX_USED: Final = 100
 
 
 def with_reviews(row: Landing, seen: Seen, commits: tuple[str, ...]) -> Landing:
-    """Return the row with the yes that stands now. `commits` are the heads with its change."""
+    """Return the row with the yes that the pull request's reviews give it now, if any.
+
+    `commits` are the head and the earlier heads with the same change; a review of any of them
+    counts. An earlier yes by review ends if that review is gone, or an objection stands.
+    """
     pull = row.pull
     assert pull is not None
     current = (one for one in seen.reviews if one.approves and not one.is_agents)
     approvals = {one.id: one for one in _without_words(current, seen)}
-    # One that has ended before it counted is used too, or the thread would wait for it.
+    # An approval that was dismissed before it counted is marked as used too. Otherwise
+    # `thread.is_pending` would expect it to become the yes.
     ended = (one.id for one in seen.past_approvals if one.id not in pull.used_reviews)
     used = (*ended, *pull.used_reviews)[-MAX_USED:]
     row = replace(row, pull=replace(pull, used_reviews=used))
@@ -52,7 +57,7 @@ def with_reviews(row: Landing, seen: Seen, commits: tuple[str, ...]) -> Landing:
     if row.approved_by:
         return row
     outdated_at = row.yes.at if row.yes else row.refused_at
-    # In their order, because one person's approval may count where a later one does not.
+    # Try each, the oldest first: one person's approval may count where a later one does not.
     for review in sorted(unused, key=lambda one: (one.at, one.id)):
         if not row.approved_by and (outdated_at is None or review.at > outdated_at):
             used = (*used, review.id)[-MAX_USED:]
@@ -71,7 +76,10 @@ def _without_words(reviews: Iterable[Review], seen: Seen) -> list[Review]:
 
 
 def _moved_on(row: Landing) -> Landing:
-    """A new yes replaces a claim, the verdict of the seat's `reviewer` and an earlier no."""
+    """If the row has a yes, hand the work to its pull request.
+
+    The yes makes up for a missing claim, the verdict of the seat's `reviewer`, or an earlier no.
+    """
     if row.yes is None or not row.approved_by:
         return row
     row = with_yes(row, row.yes)
@@ -97,6 +105,7 @@ def _yes_of(review: Review, row: Landing) -> Yes:
 
 
 def approvals_in(seen: Seen) -> tuple[Yes, ...]:
+    """Return all approving reviews so far, whether or not they count as a yes."""
     current = (one for one in seen.reviews if one.approves)
     return (*seen.approved, *map(as_approval, current))
 

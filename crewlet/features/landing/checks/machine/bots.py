@@ -39,9 +39,10 @@ def unheard(row: Landing, seen: Seen) -> list[BotReview]:
 
 
 def sent_back(row: Landing, seen: Seen) -> Landing | None:
-    """Send new reviews to the agent. None if there are none, or no round is left.
+    """Send the bots' new reviews to the agent. None if there are none, or no round is left.
 
-    The claim and a yes stay, so an answer without a commit asks no one.
+    The claim and a yes stay. So if the agent answers without a new commit, no person is asked
+    again.
     """
     pull = row.pull
     assert pull is not None
@@ -65,10 +66,10 @@ def sent_back(row: Landing, seen: Seen) -> Landing | None:
 
 
 def after_answer(row: Landing) -> Landing:
-    """Require a person if the agent has changed the work since a bot's review.
+    """Require a person's yes if the agent has changed the work since a bot's review.
 
-    Another turn may answer before the one that reads the review, so the note stays until that one
-    has answered.
+    `heard.commit` is the head at that review. It is cleared only when the turn that read the review
+    has answered, because another turn may answer first.
     """
     pull = row.pull
     if pull is None or not pull.heard.commit:

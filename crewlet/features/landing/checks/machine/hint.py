@@ -35,9 +35,12 @@ READ_LATE: Final = timedelta(days=1)
 
 
 class Hint(Struct, frozen=True):
-    """The `text` for the place of `post`. It is said once for each `way`, `since` the commit
-    passed or had its last yes, also one that did not count. If `follows_words`, the agent is
-    going to reply to the post."""
+    """A reply that says what would merge the work, for the place where `post` was written.
+
+    `text` is the whole reply, and `way` its last sentence, with the action. The same `way` is
+    posted only once after `since`, which is when the commit passed or last had a yes, valid or not.
+    With `follows_words`, the agent is going to reply to the post too.
+    """
 
     post: Post
     text: str
@@ -54,9 +57,11 @@ def hints(
     *,
     has_several: bool = False,
 ) -> list[Hint]:
-    """Return one for each place where a person has written. That of the latest post is the last.
+    """Return a hint for each place (item, issue, pull request) where a person has written.
 
-    The other arguments are those of `Audience`."""
+    The hint for the latest post is last. The list is empty if the work needs nothing from a person.
+    `approvers`, `logins` and `has_several` are as in `Audience`.
+    """
     if thread.merge == "off" or not threads.is_waiting(row):
         return []
     is_asking = row.hold is not None and row.hold.code == "question"  # a comment would answer it
@@ -97,7 +102,10 @@ def for_reply(row: Landing, found: Sequence[Hint]) -> Hint | None:
 
 
 def without_hint(reply: str) -> str:
-    """Take the hint off an item's reply. It names handles, so a forge gets one with logins."""
+    """Return an item's reply without the hint at its end, for a copy on a forge.
+
+    The item's hint names people by handle. The forge gets its own, with their logins.
+    """
     words, _, last = reply.rpartition("\n\n")
     return words if words and last.startswith(NOT_YET) and last.endswith("to merge.") else reply
 
@@ -109,12 +117,12 @@ def _latest_by_place(found: Effects) -> Effects:
 
 
 def _is_writers(post: Post) -> bool:
-    """The item gets no copy of what other people write."""
+    """Whether the post's author may push. Only such people's posts are copied to the item."""
     return bool(post.position) or post.is_approval
 
 
 def _has_place(post: Post) -> bool:
-    """A command is written in no place."""
+    """Whether a reply can go where the post is. A yes by command or button has no such place."""
     return bool(post.place) or not post.is_approval
 
 
@@ -140,6 +148,7 @@ def _what_is_missing(row: Landing, thread: Thread, found: Effects, audience: Aud
 
 
 def _has_failed(post: Post, effect: CommentEffect) -> bool:
+    """Whether an approver's `crewlet approve` did not count as a yes."""
     return post.is_approver and post.meaning == "go-ahead" and effect == "words"
 
 
@@ -151,7 +160,7 @@ def _why_failed(yes: Post, audience: Audience) -> str:
 
 
 def _yeses_since_words(found: Effects) -> tuple[list[Post], str]:
-    """Return the yeses that no person's words follow, or else who has ended the last one."""
+    """Return the yeses that no objection follows, and if there are none, who ended the last."""
     yeses: list[Post] = []
     ended_by = ""
     for post, effect in found:
@@ -179,6 +188,7 @@ def _needs_yes(row: Landing, thread: Thread, found: Effects) -> bool:
 
 
 def _held(way: Way, objections: Objections, audience: Audience) -> str:
+    """Return a sentence on whose comments keep a review from being the yes, or ''."""
     if way.needs_approver and not objections.allow(way.reviewers):
         if objections.needs_approver:
             return f"{who_objects(objections, audience)}, and a review alone does not end that."
@@ -192,7 +202,7 @@ def _held(way: Way, objections: Objections, audience: Audience) -> str:
 
 
 def _in_words(row: Landing, way: Way, post: Post, audience: Audience) -> tuple[str, str]:
-    """Return who may say yes, and the way to merge for the writer of the post."""
+    """Return two sentences: who may say yes, and what the post's writer can do to merge."""
     names = audience.listed(audience.approvers, "or")
     may_comment = post.is_approver and bool(way.comment)
     yes = f"run `{way.command}`"

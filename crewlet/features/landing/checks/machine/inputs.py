@@ -43,12 +43,17 @@ class Input(Struct, frozen=True):
 
 
 class Started(Input, frozen=True):
-    """A turn for `items` gets a checkout with the commits `starts` of the branch `base`.
+    """A turn on `items` begins, and gets the branch's checkout.
 
-    At the start of the turn, the base is at `tip`. `has_tip`: the checkout contains that.
-    `tasks` are the ids that senders gave the turn's tasks. A turn in a `chat` has its first new
-    message from `asked_at`, and people have `said` that there. `place` is its conversation or task.
-    The other fields are the row's."""
+    - `starts` are the commits of the base branch `base` that the checkout was given.
+    - `tip` is the base's commit now, and `has_tip` says that the checkout contains it.
+    - `tasks` are the ids that senders gave the turn's tasks.
+    - `place` names the turn's conversation or task.
+    - For a turn in a `chat`, `asked_at` is the time of its first new message, and `said` is what
+      people have written there.
+
+    The other fields are as in `Landing`.
+    """
 
     base: str
     starts: tuple[str, ...]
@@ -65,13 +70,13 @@ class Started(Input, frozen=True):
 
 
 class Pushed(Input, frozen=True):
-    """The node has read the branch, after a turn for `items` or else before a merge."""
+    """The node has read the branch from git: after a turn on `items`, or else before a merge."""
 
     work: Work
     items: tuple[Item, ...] = ()
     in_turn: bool = True
     new_base: str = ""
-    """The base of the `workspace`, if that of the row is gone."""
+    """The base that the `workspace` names, if the row's base branch no longer exists."""
     has_outsider: bool = False
 
 
@@ -85,7 +90,10 @@ class Replayed(Input, frozen=True):
 
 
 class Read(Input, frozen=True):
-    """The agent has read an item up to `position`. With `had_words`, some of it was for it."""
+    """The agent has read an item's history up to `position`.
+
+    `had_words`: the new part had something for the agent, such as a person's comment.
+    """
 
     key: str
     position: int
@@ -95,7 +103,12 @@ class Read(Input, frozen=True):
 class Answered(Input, frozen=True, kw_only=True):
     """A turn has answered. `items` are those whose claim it has made or taken back.
 
-    `claim` is new if it has called the work finished since its last answer and its last news."""
+    `claim` says what becomes of the statement that the work is finished:
+
+    - `new`: the turn has made it, and has had no news since.
+    - `kept`: an earlier one, if any, stays.
+    - `lapsed`: the turn has taken it back, or has had news since.
+    """
 
     source: Source
     base: str
@@ -104,11 +117,11 @@ class Answered(Input, frozen=True, kw_only=True):
     claim: Claiming = "kept"
     needs_person: str = ""
     offers_help: bool = False
-    """Work for a colleague's item is offered to a person: the seat merges, and has a model."""
+    """The seat merges and has a model, so its work for a colleague's item is offered."""
     has_guest: bool = False
-    """A guest's words on the turn's item limit its tools."""
+    """An outsider has written on the turn's item, which limits the turn's tools."""
     told_at: datetime = NEVER
-    """As in the row, for this turn's briefing."""
+    """This turn was told of `automerge` and of instructions up to this time."""
 
 
 class Passed(Input, frozen=True):
@@ -153,7 +166,7 @@ class Flagged(Input, frozen=True):
 
 
 class Reviewed(Input, frozen=True):
-    """A review has its verdict. The work may go back to its agent in that many `rounds`."""
+    """The seat's reviewer has decided. A no sends the work back at most `rounds` times."""
 
     opinion: Opinion
     rounds: int
@@ -169,7 +182,10 @@ class Failed(Input, frozen=True):
 
 
 class Unchanged(Input, frozen=True):
-    """The branch would add nothing to the base. The parts of the items `goals` did their work."""
+    """The branch would add nothing to the base.
+
+    `goals` are those of its items that need no change of their own, because their parts are done.
+    """
 
     found: Finding
     merge: str
@@ -183,9 +199,11 @@ class Held(Input, frozen=True):
 
 
 class Consented(Input, frozen=True):
-    """The node has read the lineage. With the seat's `merge`, a needless request ends.
+    """The node has read what people did on the items and conversations behind the work.
 
-    At `shown_at`, the words are shown to a person who has said yes."""
+    `merge` is the seat's mode. Only if it is given is a request withdrawn that is no longer needed.
+    `shown_at` is set if the objections are being shown to a person who has tried to say yes.
+    """
 
     consent: Consent
     merge: str = ""
@@ -204,7 +222,10 @@ class Decided(Input, frozen=True):
 
 
 class Heard(Input, frozen=True):
-    """A short comment has been judged. It is `decided` too if it is a yes without a request."""
+    """A command or courtesy in a comment has been judged.
+
+    `decided` has its verdict, if that is to be applied directly and not through a request.
+    """
 
     taken: Taken
     decided: Decided | None = None
@@ -221,7 +242,7 @@ class Merged(Input, frozen=True):
     found: Finding
     in_turn: bool = False
     has_news: bool = False
-    """The agent has yet to read that news, so its items stay open."""
+    """There is news that the agent has yet to read, so its items stay open."""
 
 
 class Withdrawn(Input, frozen=True):
@@ -261,7 +282,7 @@ class LeftOver(Input, frozen=True):
 
 
 class Cleared(Input, frozen=True):
-    """Such work was merged or deleted with git, or its item was dropped."""
+    """Left-over work needs no decision: it was merged or deleted by hand, or its item dropped."""
 
 
 class Adopted(Input, frozen=True):

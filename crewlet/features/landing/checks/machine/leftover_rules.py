@@ -29,24 +29,30 @@ def is_at_rest(row: Landing) -> bool:
 
 
 def was_overlooked(row: Landing) -> bool:
-    """Whether passed work was put aside without a note in the store."""
+    """Whether passed work without an open item was put aside, but not noted as `unmerged`."""
     if row.unmerged or row.check is None or row.check.verdict != "passed" or not row.is_unattended:
         return False
-    is_meant_to_merge = bool(row.check.obstacle)  # `merge: off` names none
+    is_meant_to_merge = bool(row.check.obstacle)  # with `merge: off` there is no obstacle
     return is_meant_to_merge and row.state in ("passed", "withdrawn")
 
 
 def is_help(row: Landing) -> bool:
-    """Whether a colleague has asked for this work on an item, which its author cannot claim."""
+    """Whether the agent did this work at a colleague's request, for the colleague's item.
+
+    It cannot claim that item, so the work would never be offered in the usual way.
+    """
     origin = row.source.origin
     was_asked = bool(origin.chain) and not origin.conversation_identity
     return was_asked and row.needs_claim and row.has_work and not row.items
 
 
 def as_help(row: Landing, *, has_guest: bool) -> Landing:
-    """Part the work from the item, so that it is offered, and can go back after the item's end.
+    """Detach work for a colleague from the colleague's item, and note that item in `helps`.
 
-    Later turns lack the item's limit on tools, so with a guest they count as an outsider's."""
+    The work can then be offered to a person without a claim, and be sent back even after the item
+    is closed. `has_guest` says that an outsider has written on the item. Later turns no longer get
+    the item's limit on tools, so they are then marked as not trusted.
+    """
     source = row.source
     assert source.origin.work_item is not None
     key = source.origin.work_item.id

@@ -15,11 +15,16 @@ from crewlet.features.landing.checks.machine.yes import Remark, Yes, objection
 
 
 def words_in(remarks: Iterable[Remark]) -> list[Remark]:
+    """Return the remarks that may object: all but yeses, and changes of a state or a link."""
     return [one for one in remarks if not (one.is_yes or one.is_drop)]
 
 
 def standing(row: Landing, remarks: Sequence[Remark], approvals: Sequence[Yes]) -> list[Remark]:
-    """Return the words that void each review. `approvals` are all approving reviews so far."""
+    """Return the comments that keep any approving review from being the yes.
+
+    A comment stops counting once its writer has approved after it, or an approver has said yes
+    after it. `approvals` are all approving reviews so far.
+    """
     yeses = [one for one in remarks if one.is_yes]
 
     def stands(words: Remark) -> bool:
@@ -33,7 +38,8 @@ def objections(row: Landing, remarks: Sequence[Remark], approvals: Sequence[Yes]
     """Return who objects, and whose approving review would therefore be needed."""
     words = standing(row, remarks, approvals)
     reviewers = {one.by for one in words}
-    is_unknown = any(one.is_copied and not one.position for one in words)  # their review is no yes
+    # The item has no copy of a comment if its writer is unknown, and their review would be no yes.
+    is_unknown = any(one.is_copied and not one.position for one in words)
     stopped_by = {row.stopped_by} - {""}
     reviews = {one.review for one in approvals} - {None}
     elsewhere = {one.by for one in words if one.review not in reviews}

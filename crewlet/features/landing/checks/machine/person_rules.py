@@ -68,7 +68,7 @@ def heard(row: Landing, given: Heard) -> Landing:
         return row
     verdict = given.decided.verdict
     yes = row.yes if row.approved_by else None
-    if verdict.answer == "no":  # no review ends a refusal
+    if verdict.answer == "no":  # only a later yes that is no review outranks a no
         yes = row.go_ahead
     return row if yes and yes.at > verdict.at else decided(row, given.decided)
 
@@ -82,6 +82,7 @@ def remarked(row: Landing, given: Remarked) -> Landing:
 
 
 def _accepted(row: Landing, given: Decided) -> Landing:
+    """Store a person's yes, and pass the work on to its merge or its pull request."""
     _expect_offer(row, given)
     if row.refused_at is not None and given.verdict.at < row.refused_at:
         raise Stale("a person has said no since")
@@ -94,7 +95,8 @@ def _accepted(row: Landing, given: Decided) -> Landing:
         despite=row.hold.code if row.state == "held" and row.hold else "",
         waives=head_of(row).waiver,
     )
-    if given.verdict.event_id and not given.run_id:  # its writer was shown no hold and no trouble
+    # A comment without a request was shown no hold and no trouble with CI, so it overrides none.
+    if given.verdict.event_id and not given.run_id:
         yes = replace(yes, despite="", waives=row.yes.waives if row.yes else "")
     if row.yes is not None:
         yes = replace(yes, despite=yes.despite or row.yes.despite)
@@ -105,7 +107,10 @@ def _accepted(row: Landing, given: Decided) -> Landing:
 
 
 def _refused(row: Landing, verdict: Verdict) -> Landing:
-    """A no counts in every open state, also if the agent has just pushed another commit."""
+    """Store a person's no. With a reason, the work goes back to the agent.
+
+    A no counts in every open state, even if the agent has just pushed another commit.
+    """
     if row.state in ENDED:
         raise Stale(f"the work is {row.state}")
     row = replace(row, yes=None, refused_at=verdict.at, stopped_by=verdict.by)
@@ -117,7 +122,7 @@ def _refused(row: Landing, verdict: Verdict) -> Landing:
     row = replace(row, unmerged="")
     if row.work.verdict == "passed" and row.state != "pushed":
         return _declined(row, verdict)
-    if row.state == "approved":  # and replayed
+    if row.state == "approved":  # without a pass, because the node has just rebased it
         row = held(row, Hold("check", "a check of its new commit"))
     return posted(row, sentences.declined(row, verdict))
 
@@ -137,6 +142,7 @@ def _sent_back(row: Landing, verdict: Verdict) -> Landing:
 
 
 def _expect_offer(row: Landing, given: Decided) -> None:
+    """Raise Stale unless the answer is about this commit and base, and a yes could merge them."""
     if given.head != row.head:
         raise Stale(f"the branch is at {row.head[:7]} now")
     if given.base != row.base:

@@ -17,6 +17,7 @@ JobState: TypeAlias = Literal["running", "green", "red", "cancelled", "optional"
 
 SetbackKind: TypeAlias = Literal["blocked", "refused", "stopped"]
 Due: TypeAlias = Literal["", "fetch", "check", "merge", "update"]
+"""The node's next step for a pull request. `update` pushes its checked merge with the base."""
 
 
 class PullRequest(Struct, frozen=True, kw_only=True):
@@ -46,7 +47,9 @@ class PullRequest(Struct, frozen=True, kw_only=True):
 class Job(Struct, frozen=True, kw_only=True):
     """One result of CI. `log` is the id of its log, if the list of results names one.
 
-    Without `is_ci`, it is a service of the forge that is waited for, and no sign of any CI."""
+    `is_ci` is False for a service of the forge itself. The node waits for that too, but does not
+    take it as a sign that the repository has CI.
+    """
 
     name: str
     state: JobState
@@ -75,7 +78,10 @@ class Review(Struct, frozen=True, kw_only=True):
 
 
 class Veto(Struct, frozen=True, omit_defaults=True):
-    """A person's request for changes. Their approval ends it, and `may_say_yes` too."""
+    """A person's request for changes. Their approving review ends it.
+
+    With `may_say_yes`, that review can also be the yes to merge.
+    """
 
     by: str
     may_say_yes: bool = True
@@ -83,9 +89,13 @@ class Veto(Struct, frozen=True, omit_defaults=True):
 
 
 class Objections(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The people `by` may have asked to wait. A review is a yes once all `reviewers` have approved.
+    """Whose comments keep an approving review from being the yes to merge.
 
-    With `needs_approver`, not even then. All words of `approving` are in approving reviews."""
+    - `by` are the people who may have asked to wait.
+    - A review is a yes only once all `reviewers` have approved; with `needs_approver`, not even
+      then.
+    - `approving` are those whose only comments are the texts of their approving reviews.
+    """
 
     by: tuple[str, ...] = ()
     reviewers: tuple[str, ...] = ()
@@ -98,7 +108,10 @@ class Objections(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class BotReview(Struct, frozen=True, kw_only=True):
-    """It `objects` while its request for changes stands. `text` includes its comments on lines."""
+    """A review by an installed bot. It `objects` while its request for changes stands.
+
+    `text` includes its comments on lines of code, if it `has_lines`.
+    """
 
     id: int
     by: str
@@ -106,13 +119,15 @@ class BotReview(Struct, frozen=True, kw_only=True):
     objects: bool = False
     has_lines: bool = False
     is_first: bool = False
-    """No review of this bot has gone back yet."""
+    """The agent has not been sent any review of this bot yet."""
 
 
 class ReviewRequest(Struct, frozen=True):
-    """Of the logins that the node has `tried`, the forge has `asked` these to review `commit`.
+    """The node's request for reviews of `commit`.
 
-    `after` is the id of their latest review at that time."""
+    It has `tried` to ask these logins, and the forge has accepted those in `asked`. `after` is the
+    id of their latest review at that time.
+    """
 
     commit: str
     after: int
@@ -121,11 +136,15 @@ class ReviewRequest(Struct, frozen=True):
 
 
 class MergeResult(Struct, frozen=True):
-    """`behind`: the forge demands that the branch contain the newest base.
+    """The forge's answer when the node has asked it to merge.
 
-    `later`: the forge is still working out whether it can merge. `rebase`: it cannot rebase the
-    commits. `unapproved`: it counts too few approvals. `request` names the request to enter its
-    merge queue."""
+    - `queued`: the pull request has entered the forge's own merge queue, by `request`.
+    - `behind`: the branch must first contain the newest base.
+    - `later`: the forge is still working out whether it can merge.
+    - `rebase`: it merges by a rebase, and cannot rebase these commits.
+    - `unapproved`: it counts too few approvals.
+    - `refused`: any other refusal, with its `reason`.
+    """
 
     outcome: Literal["merged", "queued", "behind", "later", "rebase", "unapproved", "refused"]
     reason: str = ""
@@ -143,7 +162,12 @@ class Comparison(Struct, frozen=True, kw_only=True):
 
 
 class Place(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A place in the node's queue. `tried` has the base's commits since it became the first."""
+    """A pull request's place in the node's queue of merges (queue.py).
+
+    It was taken at `since`, and ends at `until` unless it is renewed. `first_since` is when it
+    reached the front, and `tried` has the commits that the base has had since. From
+    `undecided_since` on, the forge could not say whether it can merge.
+    """
 
     since: datetime
     until: datetime
@@ -153,10 +177,12 @@ class Place(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Setback(Struct, frozen=True):
-    """Why a head has left the node's queue. It returns when its `signs` change.
+    """Why a pull request has lost its place in the node's queue.
 
-    A `blocked` one also returns when the forge allows its merge. The forge is not asked to merge a
-    `stopped` one."""
+    `signs` is a digest of its reviews, CI results and yes. It may queue again when those change,
+    and a `blocked` one also when the forge allows its merge. Until then, the forge may still be
+    asked to merge it, unless it is `stopped`.
+    """
 
     kind: SetbackKind
     why: str
@@ -164,9 +190,11 @@ class Setback(Struct, frozen=True):
 
 
 class Heard(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The bots' `reviews` that went back, and whether one had comments on `lines`.
+    """The bots' `reviews` that were sent to the agent, and whether one had comments on `lines`.
 
-    Until its answer, `turn` is the one that got the last of them, at the head `commit`."""
+    When the last was sent, the head was `commit`, and `turn` was the id of the row's turn. Both are
+    cleared when that turn has answered without a new commit.
+    """
 
     reviews: tuple[int, ...] = ()
     lines: bool = False
@@ -190,8 +218,9 @@ class Head(Struct, frozen=True, kw_only=True, omit_defaults=True):
     is_foreign: bool = False
     """No turn has pushed it."""
     was_returned: bool = False
+    """This commit has failed on the forge once, so another failure goes to a person."""
     was_blocked: bool = False
-    """By GitHub's last verdict, although CI was green."""
+    """GitHub last said that the merge is blocked, although CI was green."""
     waiver: str = ""
     """The troubles with CI about which a person was asked, and which their yes waives."""
     earlier: tuple[str, ...] = ()
@@ -208,17 +237,17 @@ class Pull(Struct, frozen=True, kw_only=True, omit_defaults=True):
     url: str = ""
     merge: str = "off"
     title: str = ""
-    """The last that the node has given it."""
+    """The last title that the node has given it."""
     review_request: ReviewRequest | None = None
     closed_claim: str = ""
     """The commit that was claimed as done when a person closed it."""
     was_closed: bool = False
-    """It goes on with a closed one, whose holds still count."""
+    """The branch's pull request was closed once. What held the merge then still counts."""
     replaced: tuple[int, ...] = ()
-    """The closed ones that could not be reopened. Their requests for changes still stand."""
+    """Earlier pull requests that could not be reopened. Their requests for changes stand."""
 
     tries: int = 0
-    """The requests to open it. Each is stored before it is sent."""
+    """How often the node has asked the forge to open it. Each try is stored beforehand."""
     first_try: datetime | None = None
     last_try: datetime | None = None
 
@@ -232,27 +261,30 @@ class Pull(Struct, frozen=True, kw_only=True, omit_defaults=True):
     ignores_stale: bool = False
     """The forge has refused to count stale approvals. It shows that setting only to admins."""
     needs_review: str = ""
+    """Why only a review on the forge can let it merge, or ''."""
     needs_yes: bool = False
-    """Why no comment can merge it, and whether `auto` will ask. Both are known while CI runs."""
+    """Whether the node will ask a person. This is known while CI still runs."""
     vetoes: tuple[Veto, ...] = ()
     objections: Objections = Objections()
-    """Both as of the last read. They serve only the advice."""
+    """This and `vetoes` are as of the last read. Only advice to people uses them."""
     is_rebased: bool = False
     """The forge merges by a rebase, so a merge commit cannot resolve a conflict."""
     heard: Heard = Heard()
 
     has_ci: bool = False
     rounds: int = 0
+    """How often CI or a review has sent it back to the agent since a person last wrote."""
     conflicts: int = 0
+    """How often a conflict or a failed check outside a turn has done so."""
     spoken: int = 0
-    """Grows with each comment of a person on its items."""
+    """The tracker's position of the last comment of a person on its items."""
     used_reviews: tuple[int, ...] = ()
-    """The approvals that have been its yes."""
+    """The ids of the approving reviews that were judged. Each can be a yes only once."""
 
     @property
     def is_followed(self) -> bool:
         return self.state in ("wanted", "open")
 
     def may_count(self, review: Review) -> bool:
-        """Whether the base's protection may count it as an approval."""
+        """Whether the base's protection may count this review as an approval."""
         return review.approves and not (review.is_stale and self.ignores_stale)

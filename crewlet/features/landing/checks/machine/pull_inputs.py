@@ -44,7 +44,10 @@ class Opened(Input, frozen=True):
 
 
 class Reopened(Input, frozen=True):
-    """The item of a closed pull request is open again. It `has_news` for the agent, or none."""
+    """The item of a closed pull request is open again.
+
+    With `has_news`, the item has something that the agent must read first.
+    """
 
     found: PullRequest
     has_news: bool = False
@@ -74,10 +77,12 @@ class Unreachable(Input, frozen=True):
 
 
 class Ended(Input, frozen=True):
-    """The pull request is merged or closed. The node has merged it if there is a `by_node`.
+    """The pull request is merged or closed.
 
-    `work` is what was merged, if that is not the row's. `late` is a head of the branch that the
-    merge lacks, and `note` says so."""
+    - `by_node` is set if the node has merged it: it is the read that allowed the merge.
+    - `work` is what was merged, if that differs from the row's work.
+    - `late` is a commit that was pushed too late for the merge, and `note` says so to people.
+    """
 
     found: PullRequest
     by_node: Seen | None = None
@@ -88,10 +93,16 @@ class Ended(Input, frozen=True):
 
 
 class Seen(Input, frozen=True, kw_only=True):
-    """One read of the open pull request, outside a turn. `base` is the base's commit.
+    """One read of the open pull request, outside a turn.
 
-    `reviews` are those that count. `logs` has the ends of the red jobs' logs. `is_checked`: the
-    row's pass holds for `base`. `doubt` says why `auto` must ask."""
+    - `base` is the base's current commit, and `base_jobs` are the CI results of the base.
+    - `logs` has the ends of the logs of the failed `jobs`.
+    - `reviews` are the reviews that count.
+    - `is_checked`: the node's own check has passed on this `base`.
+    - `doubt` says why `auto` must ask a person, or is empty.
+    - `spoken` is the tracker's position of the last comment of a person.
+    - `retries` is how often the work may be sent back to the agent.
+    """
 
     at: datetime
     found: PullRequest
@@ -101,9 +112,9 @@ class Seen(Input, frozen=True, kw_only=True):
     logs: str = ""
     reviews: tuple[Review, ...] = ()
     past_approvals: tuple[Review, ...] = ()
-    """Those of people that may count no more, as after a dismissal."""
+    """People's earlier approvals that may no longer count, as after a dismissal."""
     approved: tuple[Yes, ...] = ()
-    """All approving reviews so far, also those that do not count. `by` is the item's name."""
+    """All approving reviews so far, counting or not. `by` is the person's name on the item."""
     is_checked: bool = False
     hold: Hold | None = None
     remarks: tuple[Remark, ...] = ()
@@ -115,7 +126,7 @@ class Seen(Input, frozen=True, kw_only=True):
     has_new_settings: bool = False
     bots: tuple[BotReview, ...] = ()
     approvals: int = 0
-    """Those that the forge may count, also of agents and of earlier commits."""
+    """How many approvals the forge may count, including agents' and those of earlier commits."""
     required_approvals: int = 0
     demands: tuple[str, ...] = ()
     """What else may keep the forge from merging, by the base's rules."""
@@ -131,7 +142,7 @@ class Seen(Input, frozen=True, kw_only=True):
 
 
 class Fetched(Input, frozen=True):
-    """The branch as git has it, while the row was at the commit `old`."""
+    """The node has fetched the branch, which is now `work`. The row's head was `old` then."""
 
     old: str
     work: Work

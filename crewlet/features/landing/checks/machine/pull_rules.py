@@ -62,7 +62,7 @@ from crewlet.features.landing.checks.machine.yes import CLOCK_ERROR
 from crewlet.sources.native import TRACKER
 
 JUDGED: Final[tuple[State, ...]] = ("submitted", "waiting", "declined", "failed")
-"""The states in which all that the forge shows counts, and not only a review."""
+"""The states in which a read of the forge acts on CI and all else, and not only on reviews."""
 
 MAX_EARLIER: Final = 100
 
@@ -100,7 +100,11 @@ def passed(row: Landing, given: Passed) -> Landing:
 
 
 def described(row: Landing) -> Landing:
-    """Keep the answer of the first claim that passes, because later ones tell only of repairs."""
+    """Keep the agent's answer as the pull request's description, if it has none yet.
+
+    The answer with the first claim that passes describes the change. Later ones tell only of
+    repairs.
+    """
     was_opened = pull_of(row).state in ("open", "closed")
     if row.description or was_opened or not (row.is_claimed and row.answer.strip()):
         return row
@@ -108,7 +112,7 @@ def described(row: Landing) -> Landing:
 
 
 def _wanting_pull(row: Landing) -> Landing:
-    """A closed pull request is opened again, and work after a merge gets a new one."""
+    """Note that the work needs a pull request: the closed one again, or after a merge a new one."""
     pull = pull_of(row)
     if pull.is_followed:
         return row
@@ -124,12 +128,19 @@ def _wanting_pull(row: Landing) -> Landing:
 
 
 def without_pull(row: Landing) -> Landing:
-    """Drop the pull request and its yes: a push would wait for neither CI nor reviews."""
+    """Drop the pull request from the row, and the yes that was given for it.
+
+    That yes relied on CI and reviews, for which a direct push to the base would not wait.
+    """
     return replace(row, pull=None, yes=None if row.has_pull else row.yes)
 
 
 def counted_failure(row: Landing, given: Failed) -> tuple[Landing, Failed]:
-    """Bound how often the base's moves send work back. A person mends their own commits."""
+    """Count a check that has failed outside a turn, as after a move of the base.
+
+    Return the row and the failure. That goes to a person in place of the agent after MAX_CONFLICTS,
+    or if a person has pushed the commit and the failure is no conflict.
+    """
     conflicts = pull_of(row).conflicts
     if given.mender != "agent":
         return row, given
@@ -155,7 +166,8 @@ def _filed(row: Landing, given: pull_inputs.Filed) -> Landing:
     row = replace(row, items=(given.item,), source=source)
     if row.is_claimed or pull_of(row).merge == "auto":
         return row
-    # Here each answer offers its work, but a later change to `auto` must not merge it.
+    # Under `ask`, work outside an item gets a pull request without being called finished. If the
+    # mode is later changed to `auto`, that work must still wait for a person.
     return replace(doubted(row, sentences.OPENED_EARLY), claim=row.head)
 
 
@@ -174,6 +186,7 @@ def _opened(row: Landing, given: pull_inputs.Opened) -> Landing:
 
 
 def _replacing(row: Landing) -> Landing:
+    """Add the current pull request's number to `replaced`, because another takes its place."""
     pull = pull_of(row)
     if not pull.number:
         return row
@@ -181,7 +194,11 @@ def _replacing(row: Landing) -> Landing:
 
 
 def _reopened(row: Landing, given: pull_inputs.Reopened) -> Landing:
-    """Without news, a claim counts again. A yes has ended with the closing."""
+    """Resume work whose closed pull request is open again.
+
+    Its claim counts again, unless the item has news for the agent. A yes does not: the closing has
+    ended it.
+    """
     _expect(row, "withdrawn")
     found = given.found
     if found.state != "open" or found.head != row.head or row.work.verdict != "passed":
@@ -205,6 +222,7 @@ def _requested(row: Landing, given: pull_inputs.Requested) -> Landing:
 
 
 def _left(row: Landing, given: pull_inputs.Left) -> Landing:
+    """Drop the pull request. Work that was left to it needs a new check."""
     row = without_pull(row)
     if row.state not in ("submitted", "waiting"):
         return row
@@ -212,8 +230,9 @@ def _left(row: Landing, given: pull_inputs.Left) -> Landing:
 
 
 def _unreachable(row: Landing, given: pull_inputs.Unreachable) -> Landing:
+    """Note that the forge has failed, and call off the step that was due."""
     due = pull_of(row).due
-    # It may fail each time, for this branch alone.
+    # The step may fail each time for this branch alone, which must not hold up the queue.
     if due in ("check", "update") or (due == "merge" and given.is_lasting):
         row = with_head(row, place=None)
     wait = for_person if given.is_lasting else for_forge
@@ -224,7 +243,7 @@ def _unreachable(row: Landing, given: pull_inputs.Unreachable) -> Landing:
 
 
 def is_read(row: Landing) -> bool:
-    """Whether more counts of its pull request than that it is open."""
+    """Whether the node reads the pull request's reviews and CI, and not only if it is open."""
     return row.pull is not None and (row.state in JUDGED or row.is_mergeable)
 
 
@@ -279,7 +298,10 @@ def _fetched(row: Landing, given: pull_inputs.Fetched) -> Landing:
 
 
 def _updated(row: Landing, new: Landing) -> Landing:
-    """`new` has the node's own merge with the base as its head, which is the commit that passed."""
+    """Carry the state over to `new`, whose head is the node's own merge with the base.
+
+    The change is the same, so the claim, the yes and the place in the queue stay.
+    """
     old = head_of(row)
     head = Head(
         commit=new.head,
@@ -302,7 +324,10 @@ def _postponed(row: Landing, given: pull_inputs.Postponed) -> Landing:
 
 
 def _not_rebased(row: Landing, *, can_mend: bool) -> Landing:
-    """Fail work that the forge cannot rebase. The node's check merges, so it has missed that."""
+    """Fail work that the forge cannot rebase, and send it to the agent or a person.
+
+    The node's own check cannot find this, because it tests a merge and not a rebase.
+    """
     head = head_of(row)
     conflicts = pull_of(row).conflicts
     text = f"The forge merges by a rebase, and {row.head[:7]} then has a conflict with {row.base}."
@@ -347,7 +372,11 @@ def _ended(row: Landing, given: pull_inputs.Ended) -> Landing:
 
 
 def _closed_at(row: Landing, given: pull_inputs.Ended) -> datetime | None:
-    """A closing is a no to each earlier approval, also to one that the node has not read."""
+    """Return the time to store as the refusal, for a pull request that was closed.
+
+    It is no earlier than any approval so far, including one that the node has not read yet. So none
+    of those can merge the work after a reopening.
+    """
     approved_at = row.yes.at if row.yes else None
     noticed_at = max(given.at - CLOCK_ERROR, row.opened_at or NEVER) if given.at else None
     return max(filter(None, (row.refused_at, approved_at, noticed_at)), default=None)

@@ -9,6 +9,8 @@ checked again after each merge, ten would need 45 further checks. So they go one
 4. The follower asks the forge to merge it. If the forge demands an up-to-date branch, the follower
    pushes the checked merge, and the pull request stays the first while CI tests that.
 
+The *follower* is the background task that reads pull requests and acts on them (forge/pulls/).
+
 No list is stored. Each row has its own place, so all seats and nodes find the same order.
 
 One pull request must not hold up the rest. It loses its place if it fails or needs a person. If
@@ -45,10 +47,10 @@ from crewlet.features.landing.checks.machine.snapshot import (
 from crewlet.features.landing.checks.machine.transitions import owing
 
 MAX_TRIES: Final = 3
-"""On how many commits of the base the first is checked or updated."""
+"""On how many commits of the base the first in the queue is tried, before a person is asked."""
 
 PLACE_HOLDS: Final = timedelta(minutes=12)
-"""Reads renew a place, so it ends if its seat has no node or cannot reach the forge."""
+"""How long a place lasts unless a read renews it. So a seat that has stopped blocks no other."""
 
 UNDECIDED_FOR: Final = timedelta(minutes=10)
 """How long the first waits for the forge to work out whether it can merge."""
@@ -72,7 +74,10 @@ def _has_place(row: Landing, now: datetime) -> bool:
 
 
 def _rank(row: Landing, now: datetime) -> tuple[datetime, datetime, str]:
-    """The first stays the first, also if an older place is renewed. The rest go by their age."""
+    """Return the sort key in the queue: the oldest place goes first.
+
+    A row that has reached the front stays there, even if an older place is renewed.
+    """
     if (place := head_of(row).place) is None:
         return _LAST, _LAST, row.id
     first_since = place.first_since if now < place.until else None
@@ -80,7 +85,7 @@ def _rank(row: Landing, now: datetime) -> tuple[datetime, datetime, str]:
 
 
 def after_reading(row: Landing, seen: Seen) -> Landing:
-    """Hold back the merge that snapshot.py finds due, until the row is first and checked."""
+    """Apply one read of the forge. A merge stays due only if the row is first, and checked."""
     if seen.left_queue:
         why = f"a person: {seen.left_queue}"
         row = _set_back(with_head(row, queued_since=None), "stopped", why, seen)
@@ -94,10 +99,13 @@ def after_reading(row: Landing, seen: Seen) -> Landing:
 
 
 def _not_ready(row: Landing, seen: Seen) -> Landing:
-    """More than the merge is missing, so the place ends, unless CI tests the first's update."""
+    """Give up the place, because the work needs more than its merge.
+
+    The first keeps its place while it goes on without a person, as when CI tests its update.
+    """
     head = head_of(row)
     pull = pull_of(row)
-    if pull.due == "fetch":  # the read after the fetch decides
+    if pull.due == "fetch":  # the read after the fetch decides about the place
         return row
     is_first = bool(head.place and head.place.first_since) and not seen.waits_in_queue
     has_failed = any(job.state == "red" for job in seen.jobs)
@@ -192,7 +200,7 @@ def _undecided(row: Landing, now: datetime, seen: Seen | None, said: str = "") -
 
 
 def must_leave(row: Landing, seen: Seen | None = None) -> bool:
-    """Whether the forge's queue would make a merge that has lost its reason."""
+    """Whether to take the pull request out of the forge's queue, because it may no longer merge."""
     if head_of(row).queued_since is None:
         return False
     if row.state != "submitted" or row.check is None:
@@ -204,7 +212,7 @@ def must_leave(row: Landing, seen: Seen | None = None) -> bool:
 
 
 def after_dequeuing(row: Landing, given: Dequeued) -> Landing:
-    """The follower has tried to take it out. People are told of a failure once."""
+    """Note the try to take it out of the forge's queue. People hear of a failure only once."""
     head = head_of(row)
     if head.queued_since is None or (given.failure and head.is_stuck):
         return row
@@ -237,12 +245,17 @@ def _waiting_for_person(row: Landing, setback: Setback) -> Landing:
 
 
 def _resting(row: Landing, setback: Setback, seen: Seen) -> Landing:
-    """Stay out of the queue. While its check holds, it costs nothing to ask the forge again."""
+    """Keep a row with a setback out of the queue.
+
+    Its merge stays due if it is checked, no other waits, and it is not `stopped`: to ask the forge
+    again then costs nothing.
+    """
     may_ask = setback.kind != "stopped" and seen.is_checked and not seen.waits_in_queue
     return _waiting_for_person(row if may_ask else _idle(row), setback)
 
 
 def _still_stands(setback: Setback, row: Landing, seen: Seen) -> bool:
+    """Whether nothing has changed that could make another try succeed."""
     if setback.kind == "blocked" and seen.found.mergeability in ("clean", "unstable"):
         return False
     return setback.signs == _signs(row, seen)

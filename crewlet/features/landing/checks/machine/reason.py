@@ -22,9 +22,14 @@ from crewlet.features.landing.checks.machine.verdict import Finding
 
 
 class Facts(Struct, frozen=True, kw_only=True):
-    """`found` is the verdict on the current base, and `merge` the seat's `workspace.merge`.
+    """What the node has just read, besides the branch's stored state.
 
-    `doubt` is a finding besides that of the check. `consent` is what its lineage says."""
+    - `merge` is the seat's `workspace.merge`, and `found` the check's verdict on the current base.
+    - `hold` is what the work must wait for, such as an open question.
+    - `doubt` is a reason to ask a person that the check itself has not found, or is empty.
+    - `consent` has people's objections and `automerge`.
+    - `on_forge`: the work is merged through a pull request.
+    """
 
     merge: str
     found: Finding
@@ -42,7 +47,11 @@ class Merge(Struct, frozen=True):
 
 
 class Offer(Struct, frozen=True):
-    """Ask a person: only a yes is missing. With `is_lasting`, no later claim takes its place."""
+    """Ask a person, because only a yes is missing.
+
+    With `is_lasting`, the branch keeps needing a yes or `automerge`, even if the agent calls it
+    finished again.
+    """
 
     why: str = ""
     is_lasting: bool = True
@@ -55,7 +64,7 @@ class Keep(Struct, frozen=True):
 
 
 class Tell(Struct, frozen=True):
-    """Wake the agent with these `words`, and all up to `at`.
+    """Wake the agent with the instructions `words`. It has then been told all up to the time `at`.
 
     `automerge` merges only work that the agent has called finished after it has read them.
     """
@@ -91,14 +100,20 @@ def ruling(row: Landing, facts: Facts) -> Ruling:
 
 
 def outranks(row: Landing, hold: Hold, *, on_forge: bool) -> bool:
-    """Whether a person's yes overrides the hold. On a forge, only one that they saw."""
+    """Whether a person's yes overrides the hold.
+
+    On a pull request, it overrides only a hold that was shown to them with the request.
+    """
     if row.yes is None or not row.approved_by:
         return False
     return not on_forge or hold.code == row.yes.despite
 
 
 def has_doubt(row: Landing, facts: Facts) -> bool:
-    """Whether a request has a cause that `automerge` never ends, and no later read may find."""
+    """Whether the reason to ask must be stored, so that only a yes can merge the branch.
+
+    `automerge` never ends such a reason, and a later read might not find it again.
+    """
     return bool(facts.doubt) or row.foreign == row.head
 
 
@@ -125,7 +140,10 @@ def _doubt(row: Landing, facts: Facts) -> Offer | None:
 
 
 def _is_refused(row: Landing, consent: Consent) -> bool:
-    """Whether a no that `automerge` has ended was about this very change."""
+    """Whether a person has refused this very commit, and has set `automerge` since.
+
+    `automerge` ends the refusal only for a new commit.
+    """
     if consent.words or consent.refused_at is None:
         return False
     has_passed = row.passed is not None and row.passed.at <= consent.refused_at
@@ -133,10 +151,13 @@ def _is_refused(row: Landing, consent: Consent) -> bool:
 
 
 def _instruction(row: Landing, facts: Facts) -> Hold | Tell | None:
-    """Have the agent read what the giver of `automerge` wrote, if only its claim is missing."""
+    """With `automerge`, have the agent read its giver's instructions and claim the work again.
+
+    Return None if there is nothing to read, or if a person must decide anyway.
+    """
     consent = facts.consent
-    is_persons = consent.words or consent.doubt or facts.found.doubt or row.is_stopped
-    if is_persons or not _is_auto(facts) or "review" in row.claims.values():
+    needs_person = consent.words or consent.doubt or facts.found.doubt or row.is_stopped
+    if needs_person or not _is_auto(facts) or "review" in row.claims.values():
         return None
     if consent.has_unread:
         return Hold("unread", f"{row.seat} to read a new message")
@@ -150,9 +171,9 @@ def _instruction(row: Landing, facts: Facts) -> Hold | Tell | None:
 def _need_for_a_yes(row: Landing, facts: Facts) -> Offer | None:
     """Ask a person, unless the mode is `auto` and the agent's claim is enough.
 
-    An objection is not put into `why`, because the request quotes it. One on a goal is read anew
-    each time, so its offer does not last: a yes on the goal, or a person's closing of its blocker,
-    frees the work again.
+    An objection is not put into `why`, because the request quotes it anyway. If all objections are
+    on a goal, the offer is not lasting: a later yes on the goal frees the work again. So does a
+    person's closing of the goal's blocker.
     """
     consent = facts.consent
     if row.claims and (row.is_stopped or not row.is_claimed):

@@ -18,7 +18,7 @@ PASS_HOLDS: Final = timedelta(days=1)
 MAX_CONFLICTS: Final = 10
 
 SETUP_WAITS: Final = tuple(timedelta(minutes=minutes) for minutes in (1, 4, 10))
-"""After `setup` has failed on the base too, as in a registry's outage."""
+"""The waits before each new try, if `setup` fails on the base too, as in a registry's outage."""
 
 
 def still_holds(found: Finding, head: str, base: str, settings: str, now: datetime) -> bool:
@@ -40,9 +40,12 @@ def is_new_conflict(found: Finding, note: CheckNote) -> bool:
 
 
 def goes_back(found: Finding, earlier: Finding | None, note: CheckNote, retries: int) -> bool:
-    """Whether a failure goes back to the agent in its turn. A new conflict uses no retry.
+    """Whether a failure goes back to the agent in its turn, to be mended.
 
-    A red base goes back once, because mending it may be the agent's task."""
+    That happens at most `retries` times, and a conflict with a new commit of the base is not
+    counted. If the base itself fails the check, that goes back only once, because mending it may be
+    the agent's task.
+    """
     if found.reason not in ("check", "conflict", "base") or is_repeated(found, earlier):
         return False
     knows_red_base = note.found is not None and note.found.reason == "base"
@@ -65,6 +68,7 @@ def needs_second_try(found: Finding, earlier: Finding | None) -> bool:
 
 
 def is_setup_due(row: Landing, now: datetime) -> bool:
+    """Whether the wait is over before the next try of a `setup` that has failed."""
     if row.state != "failed" or row.mender != "node" or not row.check or not row.check.at:
         return False
     return now >= row.check.at + SETUP_WAITS[row.rechecks]

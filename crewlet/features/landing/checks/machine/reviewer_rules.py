@@ -22,7 +22,10 @@ from crewlet.features.landing.checks.machine.transitions import entered, judged,
 
 
 def held_back(row: Landing, given: Passed) -> Landing | None:
-    """Return the row of a pass that lacks the reviewer's yes; None if it may go on."""
+    """Hold passed work that lacks the reviewer's yes, and return the new row.
+
+    Return None if the work needs no review now, or has the reviewer's yes.
+    """
     if not given.reviewer or row.approved_by or not row.is_offered or given.hold is not None:
         return None
     found = given.found
@@ -49,7 +52,10 @@ def _asking(row: Landing, reviewer: str) -> Landing:
 
 
 def reviewed(row: Landing, given: Reviewed) -> Landing:
-    """Send the work back after a no. Otherwise the base and the holds get one more look."""
+    """Apply the reviewer's verdict. A no sends the work back, while rounds are left.
+
+    Otherwise the lander checks the work once more, and `held_back` then acts on the verdict.
+    """
     opinion = given.opinion
     if row.open_review is None or row.open_review.commit != opinion.commit:
         raise Stale(f"{opinion.commit[:7]} is not under review")

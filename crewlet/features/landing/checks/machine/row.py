@@ -61,9 +61,10 @@ NEVER: Final = datetime.fromtimestamp(0, UTC)
 
 
 class Item(Struct, frozen=True, omit_defaults=True):
-    """An item that the branch is for. `claim` is the state that the agent has asked for.
+    """An item that the branch is for. `claim` is the state that the agent has asked for, or ''.
 
-    The agent has `read` the item's history up to this packed position."""
+    `read` is the position in the tracker's log up to which the agent has read the item.
+    """
 
     key: str
     id: str
@@ -79,7 +80,10 @@ class Hold(Struct, frozen=True):
 
 
 class Move(Struct, frozen=True, omit_defaults=True):
-    """A move of the item `key` back to `todo` or `doing`. `step` names the seat's own turn."""
+    """A move of the item `key` back to `todo` or `doing`.
+
+    If the seat itself made it, `step` identifies that turn, as in `Source`.
+    """
 
     key: str
     by: str
@@ -89,9 +93,11 @@ class Move(Struct, frozen=True, omit_defaults=True):
 
 
 class Opinion(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The review of `commit` for which `reviewer` is asked on the item `key`.
+    """The review of `commit` by the seat's `reviewer`, an agent that is asked on the item `key`.
 
-    Its `verdict` is empty while it is open. It is given `by` the reviewer or a person."""
+    `verdict` is empty while the review is open. `by` is the reviewer, or a person who answered for
+    it.
+    """
 
     reviewer: str
     key: str
@@ -102,12 +108,17 @@ class Opinion(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Source(Struct, frozen=True, kw_only=True):
-    """The last turn that answered for the branch, and the name of its `conversation`.
+    """The last turn that answered for the branch.
 
-    `step` is equal in all attempts of that turn. `is_trusted`: only insiders woke it. `posts`: its
-    answer is posted. `sent_back` counts the failures that it got. `verdict` is the text of its
-    verdict, if the row has that on other work. `given_up` has the channels whose reply no turn
-    has taken up, so that a person decides."""
+    - `conversation` names its item, conversation or task.
+    - `step` identifies the turn, and is the same in all its attempts.
+    - `is_trusted`: no outsider's message woke it.
+    - `posts`: its answer is posted in its conversation.
+    - `sent_back` counts the failed checks that it was sent.
+    - `verdict` is the text of its own verdict, if the row's `check` is about other work.
+    - `given_up` has its questions to colleagues whose reply no turn has taken up. A person then
+      decides.
+    """
 
     origin: Origin = Origin(turn_id="")
     conversation: str = ""
@@ -211,7 +222,7 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     state: State = "pushed"
     base: str = ""
     starts: tuple[str, ...] = ()
-    """The commits of the base that the work was given. The unmerged work began at the first."""
+    """The base's commits that the checkout was given. The unmerged work began at the first."""
     merges: tuple[MergeRecord, ...] = ()
     """The latest merges of the branch's earlier work."""
     late: str = ""
@@ -219,7 +230,7 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     made_for: str = ""
     """The id of the item whose conversation has made the branch."""
     is_aside: bool = False
-    """A colleague of that item's assignee has made it, so no new assignee takes it over."""
+    """The seat is not that item's assignee, so a new assignee does not take the branch over."""
     items: tuple[Item, ...] = ()
     helps: str = ""
     """The key of the item for which a colleague has asked for this work. It is not in `items`."""
@@ -234,28 +245,30 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The commit that the agent has called finished. News for the agent clears it."""
     passed: Pass | None = None
     taken: tuple[Taken, ...] = ()
-    """The latest commands and courtesy. No later state changes the effect of one."""
+    """What the latest commands and courtesy in comments have done. That never changes."""
     chat: str = ""
+    """For work that began outside an item: its conversation."""
     asked_at: datetime = NEVER
+    """The time of the message in `chat` that ordered the work."""
     said: tuple[Remark, ...] = ()
-    """Work that began outside an item: its conversation, its task's time, and later words there."""
+    """Each person's last message in `chat` after that."""
     places: tuple[str, ...] = ()
     """The conversations whose turns have had its checkout, since the unmerged work began."""
     words: tuple[Words, ...] | None = None
-    """Those that stood in its lineage at the last read."""
+    """The objections that stood at the last read of its lineage (see consent.py)."""
     automerge: str = ""
-    """Who had set it for this work at that read."""
+    """Who had set `automerge` for this work at that read, or ''."""
     told_at: datetime = NEVER
-    """The agent was told of `automerge`, and of the words from elsewhere, up to this time."""
+    """The agent was told of `automerge`, and of its giver's instructions, up to this time."""
     has_outsider: bool = False
     """An outsider's turn could write to the checkout."""
     yes: Yes | None = None
     last_yes: Yes | None = None
-    """It may have ended, or be for an earlier change. It merges nothing."""
+    """The most recent yes, even one that has ended. It merges nothing."""
     go_ahead: Yes | None = None
     """The last yes that was no review. It has ended all earlier holds, also for later commits."""
     yes_ended: str = ""
-    """Which words have ended the last yes to this change."""
+    """A sentence that says whose comment has ended the last yes to this change, or ''."""
     refused_at: datetime | None = None
     """The time of the last no, move back, or closing of its pull request. No earlier yes counts."""
     stopped_by: str = ""
@@ -263,11 +276,11 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     refused: str = ""
     """The head at the last no."""
     moves: tuple[Move, ...] = ()
-    """Those of the agent's running turn. They hold the merge until it answers or ends."""
+    """Items that the agent's running turn has moved back. They hold the merge until it ends."""
     is_deleted: bool = False
     """The branch was gone at the last pass."""
     foreign: str = ""
-    """The last head that no turn has pushed."""
+    """The last head that someone other than a turn has pushed."""
     reason: str = ""
     """Why the work is being merged, or was."""
 
@@ -280,17 +293,17 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     needs_person: str = ""
     """Why `auto` asks. It stays until the branch is merged."""
     is_only_asked: bool = False
-    """That has no cause but requests and the acts of people, which `automerge` can end."""
+    """`needs_person` comes only from requests and acts of people, so `automerge` can end it."""
     tasks: tuple[str, ...] = ()
     """The ids of the latest tasks that have had its checkout since its last merge."""
 
     request: str = ""
-    """The run that asks, or has asked, about this head."""
+    """The id of the request that asks, or has asked, a person to merge this head."""
     requests: int = 0
     outdated: tuple[str, ...] = ()
-    """The latest requests after which words were found. No yes to one of them counts."""
+    """Recent requests that miss a later objection. No yes to one of them counts."""
     answered: str = ""
-    """The last run whose verdict the row has."""
+    """The id of the last request whose answer has been applied to this row."""
     send_backs: int = 0
     in_turn: bool = False
     """The turn that checked the work lands it too, and not the lander."""
@@ -362,8 +375,9 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     def is_stopped(self) -> bool:
         """Whether the work was refused, set back or closed since its pull request opened.
 
-        That may be a person's hold, so the agent can claim neither this commit nor a later one.
-        A go-ahead frees the later ones, and so does `automerge`."""
+        A person may have meant to hold it. So no claim of the agent merges this commit or a later
+        one. Later commits are freed by a yes that is no review, or by `automerge`.
+        """
         if self.refused_at is None or self.pull is None or self.pull.state == "merged":
             return False
         if self.stopped_by and self.is_freed:
@@ -377,16 +391,18 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def is_freed(self) -> bool:
-        """Whether `automerge` has ended what `needs_person` says.
+        """Whether `automerge` is set, and overrides `needs_person`.
 
-        A check after a yes looks for no findings, so a commit that has had one stays a person's."""
+        It does not for a commit that once had a yes. Its check after that yes has not looked for
+        findings, such as a changed protected file, so only a person may merge it.
+        """
         has_had_yes = self.last_yes is not None and self.last_yes.commit == self.head
         has_no_doubt = self.is_only_asked or not self.needs_person
         return bool(self.automerge) and has_no_doubt and not has_had_yes
 
     @property
     def needs_approver(self) -> bool:
-        """Whether no review is a yes, because of a stop before or after the opening."""
+        """Whether the work was stopped, so that an approving review is not enough to merge it."""
         if self.go_ahead and self.refused_at and self.go_ahead.at > self.refused_at:
             return False
         return self.is_stopped or bool(self.stopped_by)
@@ -408,12 +424,15 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def conversations(self) -> set[str]:
-        """Those in which a turn may change or claim the work."""
+        """The conversations in which a turn may change or claim the work."""
         return {self.source.conversation, *(f"{TRACKER}:{key}" for key in self.keys)}
 
     @property
     def needs_claim(self) -> bool:
-        """Outside the tracker, each answer offers its work to a person."""
+        """Whether the work is for an item, and so is offered only once the agent claims it.
+
+        Outside the tracker, each answer offers its work to a person.
+        """
         item = self.source.origin.work_item
         return item is not None and item.backend == TRACKER
 
@@ -439,6 +458,7 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def is_offered(self) -> bool:
+        """Whether the work is put forward for a merge: an item is claimed, or none need be."""
         return bool(self.claims) or not self.needs_claim
 
     @property
@@ -467,7 +487,7 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def is_open(self) -> bool:
-        """Whether the lander looks at it."""
+        """Whether the background task that moves landings on (the lander) has to look at it."""
         is_idle = self.state in ("pushed", "passed") and not self.items
         return bool(self.effects) or self.has_pull or not (is_idle or self.state in ENDED)
 
@@ -499,7 +519,7 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def reviewers(self) -> tuple[str, ...] | None:
-        """The logins that were asked on the forge to review this commit. None if it needs none."""
+        """The logins that the forge has asked to review this commit, or None if none is needed."""
         request = None if self.pull is None else self.pull.review_request
         return request.asked if request and request.commit == self.head else None
 

@@ -1,8 +1,11 @@
 """The state machine of a branch on its way to a merge: `step` applies one input. No I/O.
 
-The state is a `Landing`, and `RULES` at the end names the function for each input. Those for the
-agent's work, the check and the merge are here; the others are in the files beside this one.
-docs/internals/landing.md shows all transitions as a table.
+The state is a `Landing`, called `row` here. `given` is the input, and `RULES` at the end names the
+function for each. Those for the agent's work, the check and the merge are here; the others are in
+the files beside this one.
+
+__init__.py explains the terms (claim, yes, words, hold, lander), and docs/internals/landing.md
+shows all transitions as a table.
 """
 
 from __future__ import annotations
@@ -76,7 +79,10 @@ MAX_PLACES: Final = 20
 
 
 def step(row: Landing, given: Input) -> Landing:
-    """Return the row after the input, with the effects that it owes. Raises Stale."""
+    """Return the row after the input. Its `effects` say what the caller must do next.
+
+    Raises Stale if the input is about another commit or state.
+    """
     return renewed(RULES[type(given)](row, given))
 
 
@@ -91,7 +97,8 @@ def _started(row: Landing, given: inputs.Started) -> Landing:
         row = replace(row, late="")
     first = [given.tip] if given.tip and begins_anew else []
     starts = tuple(dict.fromkeys([*first, *row.starts, *given.starts]))
-    if len(starts) > MAX_STARTS:  # the later ones contain those between, unless they were lost
+    # Drop the middle. The newest commits contain those, unless the base was rewritten.
+    if len(starts) > MAX_STARTS:
         starts = (*starts[: MAX_STARTS // 2], *starts[-MAX_STARTS // 2 :])
     for item in given.items[:1]:
         is_aside = given.is_aside and (row.is_aside or not (row.made_for or row.head))
@@ -106,6 +113,11 @@ def _started(row: Landing, given: inputs.Started) -> Landing:
 
 
 def _in_place(row: Landing, place: str) -> Landing:
+    """Add a conversation to those whose turns have had the checkout.
+
+    The list starts anew if the branch has no unmerged changes. If it grows too long to follow, a
+    person must approve the merge.
+    """
     earlier = (row.places or (row.source.conversation, row.chat)) if row.has_edits else ()
     places = tuple(dict.fromkeys(filter(None, (*earlier, place))))
     if len(places) > MAX_PLACES:
@@ -114,9 +126,10 @@ def _in_place(row: Landing, place: str) -> Landing:
 
 
 def _in_chat(row: Landing, given: inputs.Started) -> Landing:
-    """Note who has written in the chat since the message that began the work.
+    """Note who has written in the chat since the message that ordered the work.
 
-    That first message is the task, and no objection. Of the others, each writer's last matters.
+    That first message is no objection, but each later one may be. Only each writer's last is kept.
+    A branch without unmerged changes takes the turn's first message as its new order.
     """
     if given.asked_at and not row.has_edits:
         later = (one for one in row.said if one.read_at and one.read_at > given.asked_at)
@@ -128,7 +141,10 @@ def _in_chat(row: Landing, given: inputs.Started) -> Landing:
 
 
 def _pushed(row: Landing, given: inputs.Pushed) -> Landing:
-    """Take over the branch as it is now. A new commit needs a new check."""
+    """Update the row to the branch as git has it now. A new commit needs a new check.
+
+    A new commit that is found outside a turn was pushed by someone else, and is noted as `foreign`.
+    """
     work = given.work
     row = replace(row, has_outsider=row.has_outsider or given.has_outsider)
     is_known = work.head in ("", row.head, row.late) or (row.state == "merged" and not work.files)
@@ -166,6 +182,7 @@ def _replayed(row: Landing, given: inputs.Replayed) -> Landing:
 
 
 def _read(row: Landing, given: inputs.Read) -> Landing:
+    """Note how far the agent has read an item. If that was news for it, its claim ends."""
     items = tuple(
         replace(item, read=max(item.read, given.position)) if item.key == given.key else item
         for item in row.items
@@ -176,14 +193,15 @@ def _read(row: Landing, given: inputs.Read) -> Landing:
 def _answered(row: Landing, given: inputs.Answered) -> Landing:
     """Store the turn's answer, and whether it has called the work finished."""
     row = stops.after_answer(row, given)
-    if row.state == "withdrawn":  # only an open row is told what a turn reads
+    if row.state == "withdrawn":  # it got no `Read` inputs during the turn, so catch up
         for item in given.items:
             row = _read(row, inputs.Read(item.key, item.read, had_words=False))
     is_decided = row.state not in ENDED and row.yes is not None
     claims = {item.id: item.claim for item in given.items if item.claim or not is_decided}
     items = _with_items(row, given.items).items
     claimed = row.claim if row.is_stopped else row.head
-    kept = row.claim if given.told_at <= row.told_at else ""  # it has read instructions since
+    # An earlier claim ends if the agent has been given new instructions since.
+    kept = row.claim if given.told_at <= row.told_at else ""
     new = replace(
         doubted(row, given.needs_person),
         source=given.source,
@@ -206,6 +224,7 @@ def _answered(row: Landing, given: inputs.Answered) -> Landing:
 
 
 def _flagged(row: Landing, given: inputs.Flagged) -> Landing:
+    """Require a person's yes, because the model's provider has stopped a turn as unsafe."""
     return replace(row, needs_person=sentences.FLAGGED, is_only_asked=False)
 
 
@@ -213,7 +232,7 @@ def _flagged(row: Landing, given: inputs.Flagged) -> Landing:
 
 
 def _passed(row: Landing, given: inputs.Passed) -> Landing:
-    """Pass the work on: to its reviewer, to a pull request, or to the rule for a merge."""
+    """Send work that has passed on: to its reviewer, to a pull request, or to reason.py."""
     found = given.found
     _expect_check(row, found, in_turn=given.in_turn)
     if row.state == "merged":  # by the lander, during the turn's check
@@ -265,7 +284,7 @@ def _as_ruled(row: Landing, given: inputs.Passed) -> Landing:
 
 
 def _failed(row: Landing, given: inputs.Failed) -> Landing:
-    """Hand the failure to the agent, the node or a person.
+    """Store a failed check, and pass it to the `mender`: the agent, the node or a person.
 
     The claim and a yes stay, in case the same commit passes later.
     """
@@ -297,6 +316,11 @@ def _failed(row: Landing, given: inputs.Failed) -> Landing:
 
 
 def _unchanged(row: Landing, given: inputs.Unchanged) -> Landing:
+    """Handle a branch that adds nothing to the base, so that there is nothing to merge.
+
+    If the seat merges, its claimed items go to `review`, for a person to accept. A goal whose parts
+    have done the work gets the state that the agent has claimed.
+    """
     found = given.found
     _expect_head(row, found.head)
     if row.state not in ENDED:
@@ -308,7 +332,7 @@ def _unchanged(row: Landing, given: inputs.Unchanged) -> Landing:
 
 
 def _for_the_turn(row: Landing, found: Finding) -> Landing:
-    """Record a verdict that may not be about the row's work."""
+    """Record a verdict as the turn's result, without making it the verdict on the row's work."""
     source = replace(row.source, verdict="" if found == row.check else found.text)
     return owing(replace(row, source=source), Record(found))
 
@@ -322,12 +346,16 @@ def _held(row: Landing, given: inputs.Held) -> Landing:
 
 
 def _withdrawn(row: Landing, given: inputs.Withdrawn) -> Landing:
+    """Withdraw the work, because its items were closed or taken from the seat.
+
+    If none of those was claimed and the branch has other items, it only loses those.
+    """
     if row.state in ENDED:
         return row
     others = tuple(item for item in row.items if item.key not in given.keys)
     if given.keys and others and row.claims.keys().isdisjoint(given.keys):
         return replace(row, items=others)
-    if others or not (row.needs_claim or row.made_for):  # the branch goes on, for other work
+    if others or not (row.needs_claim or row.made_for):  # later work will include these commits
         row = doubted(row, sentences.HAS_WITHDRAWN_WORK)
     return withdrawn(row)
 
@@ -375,7 +403,10 @@ def _adopted(row: Landing, given: inputs.Adopted) -> Landing:
 
 
 def _expect_check(row: Landing, found: Finding, *, in_turn: bool) -> None:
-    """The lander's check is void if a turn or a person has acted meanwhile."""
+    """Raise Stale if the verdict is outdated.
+
+    It is if the head has changed. The lander's is also if a turn or a person has changed the state.
+    """
     _expect_head(row, found.head)
     if not in_turn:
         _expect(row, "approved", "held", "reviewing", "failed", "submitted")

@@ -1,7 +1,9 @@
 """Decides what to do next with a pull request, from one read of its CI and reviews. No I/O.
 
+`row` is the branch's stored state, and `seen` that read of the forge (GitHub or Gitea).
+
 `LINES` is an ordered list of obstacles, such as a draft, new commits, red CI or a request for
-changes. Each returns the new state of the branch, or None if it does not apply. The first that
+changes. Each is a function that returns the new row, or None if it does not apply. The first that
 applies decides. If none does, the forge is ready, and reason.py decides. A merge then still waits
 for its turn and for a check on the current base: see queue.py.
 """
@@ -56,15 +58,19 @@ from crewlet.features.landing.checks.machine.verdict import Finding
 from crewlet.turns.contract.branch import listed
 
 GREEN_FOR: Final = timedelta(seconds=30)
-"""Between the two green reads, in which a job that starts late can appear."""
+"""How long CI must stay green before it counts, because a job may start late."""
 
 SILENT_AFTER: Final = timedelta(minutes=15)
+"""If CI has reported nothing for this long, a person is asked whether to merge without it."""
 SLOW_AFTER: Final = timedelta(hours=2)
+"""If CI or the forge's merge queue has not finished after this long, a person must act."""
 
 
 def after_reading(row: Landing, seen: Seen) -> Landing:
+    """Return the row after one read. Its `pull.due` says what the node does next."""
     row = with_reviews(_noted(row, seen), seen, (row.head, *head_of(row).earlier))
-    # Or each move of the base would request the review anew.
+    # `_protected` sets `lacks_approval` again if it still applies. But after a move of the base an
+    # earlier line decides, so it is kept then. Otherwise each move would request the review anew.
     has_base_moved = seen.found.head == row.head and seen.base != pull_of(row).compared.base
     lacks_approval = pull_of(row).lacks_approval and has_base_moved and not seen.found.is_draft
     row = with_pull(row, due="", lacks_approval=lacks_approval, is_rebased=seen.is_rebased)
@@ -78,6 +84,7 @@ def after_reading(row: Landing, seen: Seen) -> Landing:
 
 
 def _as_ruled(row: Landing, seen: Seen) -> Landing:
+    """The forge is ready to merge: do what reason.py decides."""
     assert row.check is not None
     facts = facts_of(row, seen)
     match ruling(row, facts):
@@ -101,7 +108,7 @@ def _offer(row: Landing, why: str) -> str:
 
 
 def with_needs(row: Landing, seen: Seen) -> Landing:
-    """Note what the advice needs to know of this read."""
+    """Note what the merge still needs from people, so that advice.py can tell them."""
     against = [one for one in seen.reviews if not one.approves and not one.is_agents]
     why = ""
     if against and against[0].is_disabled:
@@ -119,6 +126,10 @@ def with_needs(row: Landing, seen: Seen) -> Landing:
 
 
 def _noted(row: Landing, seen: Seen) -> Landing:
+    """Note since when CI has been green on this head, and whether the repository has CI at all.
+
+    A new comment of a person also resets the counts of how often the work was sent back.
+    """
     pull = pull_of(row)
     if seen.spoken > pull.spoken:
         row = with_pull(row, spoken=seen.spoken, rounds=0, conflicts=0)
@@ -140,6 +151,7 @@ def _noted(row: Landing, seen: Seen) -> Landing:
 
 
 def _set_aside(row: Landing, seen: Seen) -> Landing | None:
+    """Wait for a person who has made the pull request a draft, or changed its base."""
     if seen.found.is_draft:
         return for_person(row, "a person to mark the draft as ready")
     if seen.found.base != row.base:
@@ -148,6 +160,7 @@ def _set_aside(row: Landing, seen: Seen) -> Landing | None:
 
 
 def _new_commits(row: Landing, seen: Seen) -> Landing | None:
+    """Fetch first, if the forge has a head or a base that the node has not compared yet."""
     compared = pull_of(row).compared
     is_known = row.head == seen.found.head == compared.head and seen.base == compared.base
     return None if is_known else with_pull(row, due="fetch")
@@ -165,6 +178,7 @@ def _failed(row: Landing, seen: Seen) -> Landing | None:
 
 
 def _held(row: Landing, seen: Seen) -> Landing | None:
+    """Wait for a hold, such as an open question, unless a person has said yes in spite of it."""
     if seen.hold is None or outranks(row, seen.hold, on_forge=True):
         return None
     return row if row.state == "declined" else held(row, seen.hold)
@@ -194,12 +208,14 @@ def _red_ci(row: Landing, seen: Seen) -> Landing | None:
 
 
 def _agents_review(row: Landing, seen: Seen) -> Landing | None:
+    """Send the work back if an agent has requested changes to this head."""
     if not (said := _agents_objections(row, seen)):
         return None
     return _returned(row, seen, f"An agent requests changes to {_place(row)}.", said)
 
 
 def _unfinished_ci(row: Landing, seen: Seen) -> Landing | None:
+    """Wait until CI has been green for a while. If it never gets there, ask a person."""
     head = head_of(row)
     waited = seen.at - (head.since or seen.at)
     if head.green_since is not None:
@@ -226,6 +242,7 @@ def _hidden_check(row: Landing, seen: Seen) -> Landing | None:
 
 
 def _needless_waiver(row: Landing, seen: Seen) -> Landing | None:
+    """Stop asking whether to merge without CI, once CI is green after all."""
     head = head_of(row)
     if not head.waiver or head.green_since is None:
         return None
@@ -235,15 +252,18 @@ def _needless_waiver(row: Landing, seen: Seen) -> Landing | None:
 
 
 def _changes_requested(row: Landing, seen: Seen) -> Landing | None:
+    """Wait for each person who has requested changes."""
     people = [one.by for one in seen.reviews if not one.approves and not one.is_agents]
     return for_person(row, f"a new review by {listed(people)}") if people else None
 
 
 def _asked(row: Landing, seen: Seen) -> Landing | None:
+    """Change nothing while a person has been asked, and has not said yes."""
     return row if row.state != "submitted" and not row.approved_by else None
 
 
 def _queued(row: Landing, seen: Seen) -> Landing | None:
+    """Wait while the pull request is in the forge's own merge queue."""
     if (since := head_of(row).queued_since) is None:
         return None
     if seen.at - since < SLOW_AFTER:
@@ -252,7 +272,10 @@ def _queued(row: Landing, seen: Seen) -> Landing | None:
 
 
 def _new_settings(row: Landing, seen: Seen) -> Landing | None:
-    """Work in the queue keeps its place, because the queue checks it when it is the first."""
+    """Check the work again if the seat's `workspace` has changed since its check.
+
+    Work with a place in the node's queue is skipped, because the queue checks it in its turn.
+    """
     is_due = seen.has_new_settings and head_of(row).place is None
     return _doing(row, "check", "its check") if is_due else None
 
@@ -261,7 +284,7 @@ def _protected(row: Landing, seen: Seen) -> Landing | None:
     """Wait for what the branch's protection demands. Until then, a yes could merge nothing."""
     if seen.lacks_approval:
         facts = facts_of(row, seen)
-        # That review is a yes, so no request will say it.
+        # That review will count as the yes, so no request follows. Any doubt must be shown now.
         doubt = facts.doubt or facts.consent.doubt or facts.found.doubt
         what = f"an approving review. {doubt}" if doubt else "an approving review"
         return with_pull(for_person(submitted(row), what), lacks_approval=True)
@@ -313,6 +336,7 @@ def facts_of(row: Landing, seen: Seen) -> Facts:
 
 
 def blocked_by(seen: Seen) -> str:
+    """Say what the branch's protection needs. The text completes the words "waits for"."""
     demands = " or ".join(seen.demands) or "an approval, a check or a resolved conversation"
     return f"the forge to allow its merge: the branch's protection needs {demands}"
 
@@ -331,6 +355,7 @@ def pull_of(row: Landing) -> Pull:
 
 
 def head_of(row: Landing) -> Head:
+    """Return what is known about the current head on the pull request; blank for a new head."""
     head = pull_of(row).head
     return head if head.commit == row.head else Head(commit=row.head)
 
@@ -347,26 +372,33 @@ def with_head(row: Landing, **changes: Any) -> Landing:
 
 
 def for_forge(row: Landing, what: str) -> Landing:
+    """Note that the work waits for `what`, which needs no act of a person."""
     return _waiting(row, Hold("forge", what))
 
 
 def for_person(row: Landing, what: str) -> Landing:
+    """Note that the work waits for `what`, which a person must do."""
     return _waiting(row, Hold("review", what))
 
 
 def _waiting(row: Landing, hold: Hold) -> Landing:
-    """An open request or question stays, so that a person is asked only once."""
+    """Set the hold of submitted work.
+
+    In any other state the row stays as it is, so that an open request is not ended and made again.
+    """
     return replace(row, hold=hold) if row.state == "submitted" else row
 
 
 def _doing(row: Landing, due: Due, what: str) -> Landing:
+    """Make `due` the node's next step. Meanwhile people see that the work waits for `what`."""
     return with_pull(for_forge(submitted(row), what), due=due)
 
 
 def _unless_waived(row: Landing, *troubles: Trouble) -> Landing | None:
-    """Ask a person whether to merge without CI. None if they have said yes to just that.
+    """Ask a person whether to merge in spite of these troubles with CI.
 
-    If CI recovers, all is as it was.
+    Return None if they have said yes to just these. The request leaves `needs_person` and the yes
+    as they were, so that `auto` can still merge if CI recovers.
     """
     assert row.check is not None
     why = "; ".join(one.text for one in troubles)

@@ -22,7 +22,11 @@ from crewlet.features.landing.checks.machine.transitions import (
 
 
 def taking_back(row: Landing, given: TakingBack) -> Landing:
-    """The agent's own move only holds the merge at first, because its turn may claim again."""
+    """Note that the agent's running turn has moved its own item back.
+
+    For now that only holds the merge, because the same turn may claim the item again. Moves that
+    earlier turns have left become final.
+    """
     move = given.move
     for earlier in row.moves:
         if earlier.step != move.step:
@@ -31,7 +35,7 @@ def taking_back(row: Landing, given: TakingBack) -> Landing:
 
 
 def after_answer(row: Landing, given: Answered) -> Landing:
-    """Decide the agent's own moves. Only a claim in the same turn undoes one."""
+    """Make the agent's own moves final, except those whose item the same turn has claimed again."""
     claimed = {item.key for item in given.items if item.claim}
     for move in row.moves:
         if move.step != given.source.step or move.key not in claimed:
@@ -42,7 +46,7 @@ def after_answer(row: Landing, given: Answered) -> Landing:
 
 
 def moved_back(row: Landing, given: MovedBack) -> Landing:
-    """End the claim and an earlier yes. The row may get the same move many times."""
+    """End the claim, and a yes from before the move. It is safe to repeat with the same move."""
     move = given.move
     row = replace(row, moves=tuple(one for one in row.moves if one != move))
     if row.state == "withdrawn" and row.pull is not None:  # a person has reopened the item
@@ -58,7 +62,9 @@ def moved_back(row: Landing, given: MovedBack) -> Landing:
     if move.by != row.seat:
         row = replace(row, stopped_by=move.by)
     row = replace(row, automerge="")
-    held_for = asked if move.is_persons else doubted  # the lineage has a person's move as words
+    # A person's move is an objection that their `automerge` can end. After an agent's, only a yes
+    # merges the work.
+    held_for = asked if move.is_persons else doubted
     if row.yes is not None:
         row = replace(held_for(row, sentences.moved_after_yes(move, row.yes.by)), yes=None)
     elif move.key in row.claims:
@@ -70,6 +76,7 @@ def moved_back(row: Landing, given: MovedBack) -> Landing:
 
 
 def _at_rest(row: Landing, move: Move) -> Landing:
+    """Take the work off the way to its merge, after one of its items was moved back."""
     if row.state in ("pushed", "failed", "declined"):
         return row
     if row.claims or row.check is None:  # the lander then asks a person about the other items
@@ -78,7 +85,10 @@ def _at_rest(row: Landing, move: Move) -> Landing:
 
 
 def with_branch(row: Landing, *, is_deleted: bool) -> Landing:
-    """Require a person once the branch is found deleted. Git does not say when that happened."""
+    """Note whether the branch exists. If it is newly found deleted, a new yes is needed.
+
+    Git does not say when it was deleted, so any claim or yes so far may be older.
+    """
     if is_deleted and not row.is_deleted:
         row = replace(row, claim="", yes=None, needs_person=sentences.BRANCH_DELETED)
         row = replace(row, is_only_asked=False)

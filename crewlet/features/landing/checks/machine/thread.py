@@ -1,9 +1,11 @@
 """Decides what each comment on waiting work is: a yes, a no, mere courtesy, or words. No I/O.
 
 An item, its issue and its pull request count as one thread. Only an approver's command, such as
-`crewlet approve`, is a yes or a no, and a yes only for a commit that they could see. Courtesy, such
-as "Thanks!", does nothing. All else is *words*, which end a yes. No comment's meaning depends on
-another.
+`crewlet approve` (a *go-ahead*), is a yes or a no, and a yes only for a commit that they could see.
+Courtesy, such as "Thanks!", does nothing. All else is *words*: a possible objection, which ends an
+earlier yes. No comment's meaning depends on another.
+
+`row` is the stored state of the branch that waits.
 """
 
 from __future__ import annotations
@@ -21,14 +23,17 @@ from crewlet.features.landing.checks.machine.row import MERGEABLE, Landing
 from crewlet.features.landing.checks.machine.yes import CommentEffect, Remark, Yes
 
 TAKEN_WITHIN: Final = timedelta(minutes=10)
-"""A go-ahead or an approval that is not the row's yes after this time will not become it."""
+"""How long a yes in the thread may take to reach the row. After that, it never will."""
 
 
 class Post(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A comment or review of a person. It was written in the second `at`.
+    """A comment or review of a person. `at` is when it was written, cut to the second.
 
-    `position` is the tracker's, or 0 if the item has no copy. `place` is the number of the issue
-    or pull request, or 0 for the item. The node has learnt of a forge's post at `read_at`."""
+    - `position` is its place in the tracker's log, or 0 if the item has no copy of it.
+    - `place` is the number of the issue or pull request that it is on, or 0 for the item.
+    - `read_at` is when the node learnt of it, if it is from a forge.
+    - `meaning` is what its text says, and `run_id` the request that the text names, if any.
+    """
 
     by: str
     at: datetime
@@ -41,22 +46,26 @@ class Post(Struct, frozen=True, kw_only=True, omit_defaults=True):
     reason: str = ""
     is_approver: bool = False
     is_asked: bool = False
-    """It goes to a question that the item has recorded."""
+    """It answers a question that is recorded on the item."""
     is_approval: bool = False
-    """It is a yes that is no comment: a writer's approving `review`, a command or a button."""
+    """It is a yes that is no comment: a command, a button, or the approving review `review`."""
     review: int | None = None
     commit: str = ""
     """The commit that a review approves, also if that review is no yes."""
 
     @property
     def as_approval(self) -> Yes | None:
+        """The post as a `Yes` if it is an approving review, whether or not that counts."""
         if self.review is None or not (self.is_approval or self.commit):
             return None
         return Yes(by=self.by, commit=self.commit, at=self.at, review=self.review)
 
 
 class Asked(Struct, frozen=True, kw_only=True):
-    """A request to the people `of`. Unless it `is_here`, it is posted in another conversation."""
+    """A request that was open to the people `of` from `since`, and has ended at `until` if at all.
+
+    `is_here` is False if it was posted in another conversation than this thread.
+    """
 
     run_id: str
     of: tuple[str, ...]
@@ -65,6 +74,7 @@ class Asked(Struct, frozen=True, kw_only=True):
     is_here: bool = True
 
     def is_open_for(self, post: Post) -> bool:
+        """Whether the request was open to the post's writer when they wrote."""
         has_ended = self.until is not None and self.until < post.at
         return post.by in self.of and second_of(self.since) <= post.at and not has_ended
 
@@ -77,14 +87,17 @@ class Thread(Struct, frozen=True, kw_only=True):
     requests: tuple[Asked, ...] = ()
     merge: str = "ask"
     edits: tuple[Remark, ...] = ()
-    """Their changes of the item's title or description."""
+    """People's changes of the item's title or description."""
 
 
 Effects: TypeAlias = Sequence[tuple[Post, CommentEffect]]
 
 
 def effects(row: Landing, thread: Thread) -> Effects:
-    """Return each post with what it does, oldest first. What the row has `taken` stays so."""
+    """Return each post with what it does, the oldest first.
+
+    A post that the row has already handled (`taken`) keeps the effect that it had then.
+    """
     taken = {one.position: one.effect for one in row.taken}
     found: list[tuple[Post, CommentEffect]] = []
     for post in sorted((*thread.posts, *_last_yes(row)), key=_order):
@@ -96,14 +109,14 @@ def effects(row: Landing, thread: Thread) -> Effects:
 
 
 def _effect(row: Landing, thread: Thread, post: Post) -> CommentEffect:
-    """The first situation that applies decides."""
+    """Decide what one comment does. The first case that applies decides."""
     if post.meaning == "courtesy":
         return "words" if post.is_asked else "courtesy"
     if post.meaning not in ("go-ahead", "no") or not post.is_approver:
         return "words"
     names_own_request = post.run_id and post.run_id == row.request
     if not names_own_request and _has_other_request(row, thread, post):
-        return "answer"  # as for a tool call
+        return "answer"  # it goes to that other request, such as one to approve a tool call
     if post.run_id not in ("", row.request) or thread.merge == "off" or not _was_waiting(row, post):
         return "words"  # it names another request, or there was nothing to merge
     if post.meaning == "no":
@@ -133,6 +146,7 @@ def is_waiting(row: Landing) -> bool:
 
 
 def _was_waiting(row: Landing, post: Post) -> bool:
+    """Whether the work had passed and was not yet merged when the post was written."""
     if row.passed is None or post.at < second_of(row.passed.at):
         return False
     return is_waiting(row) or (row.state == "merged" and post.at <= row.changed_at)
@@ -145,7 +159,7 @@ def was_shown(row: Landing, at: datetime) -> bool:
 
 
 def objections_in(row: Landing, thread: Thread, found: Effects) -> Objections:
-    """The thread can be ahead of the row, which learns of words only at its next read."""
+    """Return who objects, by the thread itself. The row learns of words only at its next read."""
     approvals = [*filter(None, (post.as_approval for post in thread.posts))]
     return objections(row, (*remarks_in(thread, found), *row.said), approvals)
 
@@ -153,13 +167,14 @@ def objections_in(row: Landing, thread: Thread, found: Effects) -> Objections:
 def is_yes(post: Post, effect: CommentEffect) -> bool:
     """Whether the post is a yes to the merge or to a tool call, and so no objection.
 
-    A yes that takes the place of a question's answer is words.
+    `crewlet approve` as the answer to an agent's question is neither, and counts as words.
     """
     is_for_call = effect == "answer" and post.meaning == "go-ahead"
     return effect == "yes" or (is_for_call and not post.is_asked)
 
 
 def remarks_in(thread: Thread, found: Effects) -> list[Remark]:
+    """Return the comments and edits whose order with a yes matters, in the form for yes.py."""
     written = (
         Remark(
             by=post.by,
@@ -177,7 +192,10 @@ def remarks_in(thread: Thread, found: Effects) -> list[Remark]:
 
 
 def is_pending(row: Landing, thread: Thread, yes: Post) -> bool:
-    """Whether the row is about to get this yes. Comments and reviews reach it by different ways."""
+    """Whether this yes is in the thread and has yet to reach the row, but is expected to.
+
+    A comment has reached it once it is in `row.taken`, and a review once it is in `used_reviews`.
+    """
     if thread.now - (yes.read_at or yes.at) > TAKEN_WITHIN or not was_shown(row, yes.at):
         return False
     if row.refused_at is not None and yes.at <= row.refused_at:
@@ -193,7 +211,7 @@ def is_pending(row: Landing, thread: Thread, yes: Post) -> bool:
 
 
 def _last_yes(row: Landing) -> list[Post]:
-    """A yes in a comment is in the thread already."""
+    """Return the row's last yes as a post, unless it was a comment, which the thread has."""
     yes = row.yes or row.last_yes
     return [] if yes is None or yes.is_comment else [_post_of(yes)]
 
@@ -204,7 +222,10 @@ def _post_of(yes: Yes) -> Post:
 
 
 def _order(post: Post) -> tuple[datetime, int, bool]:
-    """Within one second, an approving review is first, and a command follows what it has heard."""
+    """Sort by time. In one second, an approving review comes first, and then by position.
+
+    A yes by command follows the last change that was stored before it.
+    """
     is_review = post.is_approval and post.review is not None
     return post.at, -1 if is_review else post.position, post.is_approval
 

@@ -70,7 +70,10 @@ def judged(row: Landing, found: Finding) -> Landing:
 
 
 def stamped(row: Landing, now: datetime) -> Landing:
-    """Note the time of a change, because the rules have no clock. Comments are judged by it."""
+    """Put the current time into a changed row, because the rules have no clock.
+
+    It also notes when the work first passed and was first shown. A yes from before that is void.
+    """
     passed = row.passed
     if passed is None and row.work.verdict == "passed":
         passed = Pass(at=now)
@@ -106,9 +109,9 @@ def asked(row: Landing, why: str) -> Landing:
 
 
 def with_consent(row: Landing, consent: Consent) -> Landing:
-    """Store the objections that stand. If an open request does not quote one, it is outdated.
+    """Store the objections that stand. An open request that does not quote one becomes outdated.
 
-    `renewed` then asks anew, so that no one says yes without having seen it.
+    `renewed` then replaces that request, so that no one says yes without having seen the objection.
     """
     known = {one.key: one for one in row.words or ()}
     words = tuple(
@@ -142,7 +145,10 @@ def _naming_words(row: Landing, found: Finding) -> Finding:
 
 
 def telling(row: Landing, tell: Tell) -> Landing:
-    """Wake the agent once. If it does not claim again, the lander asks a person."""
+    """Wake the agent once with people's instructions, and wait for its new claim.
+
+    If it does not claim the work again, the lander asks a person.
+    """
     row = held(replace(row, told_at=tell.at), Hold("unread", f"{row.seat} to call it finished"))
     advice = sentences.told_to_claim(row, tell.words)
     text = f"{sentences.instructed(tell.words)}\n\n{advice}".strip()
@@ -154,13 +160,13 @@ def unclaimed(row: Landing) -> Landing:
 
 
 def with_yes(row: Landing, yes: Yes) -> Landing:
-    """A yes to work that the agent has not claimed is for all its items."""
+    """Store a yes. If the agent has claimed no item, the yes marks all items as done."""
     items = row.items if row.claims else tuple(replace(one, claim="done") for one in row.items)
     return replace(row, items=items, yes=yes, yes_ended="")
 
 
 def after_remarks(row: Landing, remarks: Sequence[Remark]) -> Landing:
-    """A person's later words end a yes, and only another yes merges the work then."""
+    """End the yes if a person has written after it. Only another yes merges the work then."""
     if (yes := row.yes) is None or row.state in ENDED:
         return row
     if later := objection(yes, remarks):
@@ -178,14 +184,18 @@ def carried_over(old: Landing, new: Landing) -> Landing:
 
 
 def settled(row: Landing, state: str = "", *, but: tuple[str, ...] = ()) -> Landing:
-    """Give each claimed item this state. Without one, or if it is in `but`, it gets its claim."""
+    """Move each claimed item to `state`, and clear the claims.
+
+    If `state` is empty, or the item's key is in `but`, it gets the state that the agent has
+    claimed.
+    """
     claims = row.claims.items()
     changes = (SetState(key, claim if key in but else state or claim) for key, claim in claims)
     return unclaimed(owing(row, *changes))
 
 
 def posted(row: Landing, text: str) -> Landing:
-    """Say it where the turn's answer went."""
+    """Post the text where the turn's answer went: on its item, or in its conversation."""
     kind, _, key = row.source.conversation.partition(":")
     if kind == TRACKER:
         return owing(row, Comment(key, text.strip()))
@@ -213,7 +223,7 @@ def _offered(row: Landing, found: Finding) -> Landing:
 
 
 def asking(row: Landing, found: Finding, offer: Offer, *, has_doubt: bool = False) -> Landing:
-    """Offer the work as reason.py has ruled. A request that is open stays."""
+    """Ask a person to merge, as reason.py has decided. A request that is already open is kept."""
     if row.state == "waiting" and row.check is not None:
         row = judged(row, found.held_by(row.check.obstacle))
     else:
@@ -224,7 +234,7 @@ def asking(row: Landing, found: Finding, offer: Offer, *, has_doubt: bool = Fals
 
 
 def approved(row: Landing, reason: str = "", *, in_turn: bool) -> Landing:
-    """Mark the work as ready for its merge. A request with a yes stays until then."""
+    """Mark the work as ready for its merge. A request that got the yes stays open until then."""
     if row.request != row.answered or row.open_review:
         row = entered(row, "approved")
     return replace(row, state="approved", hold=None, in_turn=in_turn, reason=reason, left_at=None)
@@ -240,6 +250,7 @@ def submitted(row: Landing) -> Landing:
 
 
 def merged(row: Landing, found: Finding, *, in_turn: bool) -> Landing:
+    """Record the merge, close the claimed items, and clear what applied only to this change."""
     # A request has shown the pass, so only the merge is news.
     shown = row.check.outcome if row.requests and row.check and not found.skipped else ""
     row = replace(row, pull=row.pull and replace(row.pull, state="merged"))

@@ -21,6 +21,7 @@ MAX_NAMES: Final = 50
 """A waiver for more jobs of one kind covers all of that kind."""
 
 _BOTH_OF_E80F399E: Final = "slow and red"
+"""How an earlier release stored a waiver of both kinds."""
 
 
 class Trouble(Struct, frozen=True):
@@ -38,7 +39,10 @@ def named(jobs: Iterable[Job], state: JobState) -> list[str]:
 
 
 def troubles_of(jobs: Sequence[Job], base: str) -> Iterator[Trouble]:
-    """Name each job that has not passed. CI is overdue, or else its red jobs fail on `base` too."""
+    """Yield a trouble for each kind of job that has not passed.
+
+    Call it only if CI is overdue, or its red jobs fail on `base` too: the texts say so.
+    """
     red = named(jobs, "red")
     if running := named(jobs, "running"):
         yield Trouble("slow", f"CI has not finished in two hours: {listed(running)}", running)
@@ -57,11 +61,15 @@ def troubles_of(jobs: Sequence[Job], base: str) -> Iterator[Trouble]:
 
 
 def waiver_of(troubles: Iterable[Trouble]) -> str:
-    """Return a line for each job, or only the kind of a trouble that was stored without jobs."""
+    """Return the waiver to store: a line such as "slow build" for each job.
+
+    A trouble without jobs, or with more than MAX_NAMES, gets one line with only its kind.
+    """
     return "\n".join(line for one in troubles for line in _lines(one))
 
 
 def covers(waiver: str, troubles: Iterable[Trouble]) -> bool:
+    """Whether the stored waiver names each of these troubles."""
     waived = {"slow", "red"} if waiver == _BOTH_OF_E80F399E else set(waiver.split("\n"))
     return all(one.kind in waived or waived.issuperset(_lines(one)) for one in troubles)
 

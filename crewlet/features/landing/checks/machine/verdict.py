@@ -37,14 +37,18 @@ class Quote(Struct, frozen=True):
 
 
 class Finding(Struct, frozen=True, kw_only=True):
-    """The verdict on the branch at `head`. `text` says it in a line, and `output` is the check's.
+    """The result of checking the branch at the commit `head`.
 
-    `merge` is the commit with which the base got the work. `reason` is that of `WorkChecked`.
-    `obstacle` is the part of `text` that says why a pass was not merged, and `doubt` the part
-    that says why it needs a person. It is `skipped` if its command is known not to have run.
-
-    The check ended `at` that time, after `seconds`. It ran on the merge commit `tested` of `head`
-    and `base`, with a `workspace` whose digest is `settings`."""
+    - `text` says it in a line for people, and `output` is what the check printed.
+    - `obstacle` is the part of `text` that says why work that passed was not merged.
+    - `doubt` is the part of `text` that says why the change needs a person.
+    - `reason` is the kind of failure, as in the event `WorkChecked`.
+    - `merge` is the commit with which the base got the work.
+    - `skipped`: the check's command is known not to have run.
+    - `tested` is the commit that the check ran on: the merge of `head` into the commit `base`.
+    - `settings` is a digest of the seat's `workspace` at that time.
+    - The check ended `at` that time, and took `seconds`.
+    """
 
     verdict: Outcome
     head: str
@@ -65,15 +69,15 @@ class Finding(Struct, frozen=True, kw_only=True):
     on_forge: bool = False
     """The failure is that of CI or of a review, and not of the node's check."""
     quotes: tuple[Quote, ...] = ()
-    """They are no part of `text`, which also reaches people who may not read the code."""
+    """Changed lines of protected files. Not in `text`, whose readers may lack access to code."""
 
     @property
     def reported(self) -> Outcome:
-        """The verdict for readers. In a row, a skipped check has `passed`."""
+        """The verdict to show. A skipped check is stored as `passed`, but shown as not checked."""
         return NOT_CHECKED if self.skipped and self.verdict == "passed" else self.verdict
 
     def held_by(self, obstacle: str) -> Finding:
-        """Say why the pass was not merged, in place of an earlier reason."""
+        """Return the finding with this reason for not merging, in place of any earlier one."""
         bare = structs.replace(self, text=self.text.removesuffix(self.obstacle).strip())
         return structs.replace(bare.adding(obstacle), obstacle=obstacle)
 
@@ -93,13 +97,16 @@ class Finding(Struct, frozen=True, kw_only=True):
 
 
 class CheckNote(Struct, kw_only=True, omit_defaults=True):
-    """A note of the conversation's log, about the turn that began at the row `start`.
+    """What one turn remembers of its claims and checks. The turn began at the log's row `start`.
 
-    It has the turn's `claims` by item, what it had `heard` at each, and those `taken_back`.
-    `sent_back` counts its failures, `found` is the last, and `conflicts` has the base's commits
-    with which it had one. It was `reminded` to claim again.
-
-    `needs_person` outlasts the turn. It counts until the conversation `has_row`.
+    - `claims` has the state that the agent has asked for, by item.
+    - `heard` has how much the agent had read of each item when it made that claim.
+    - `taken_back` are the items that it has moved back since.
+    - `sent_back` counts the failures that it was sent, and `found` is the last.
+    - `conflicts` has the commits of the base with which it had a conflict.
+    - `reminded`: the node has asked it to claim again.
+    - `needs_person` says why a person must approve. It outlasts the turn, and counts until the
+      branch has a stored state of its own (`has_row`).
     """
 
     start: int = 0
@@ -121,6 +128,7 @@ class CheckNote(Struct, kw_only=True, omit_defaults=True):
 
     @classmethod
     def of(cls, log: ConversationLog) -> CheckNote:
+        """Return the current turn's note. A new turn's has only what outlasts turns."""
         noted = msgspec.json.decode(log.note(NOTE) or "{}", type=cls)
         if noted.start == log.start:
             return noted

@@ -19,7 +19,7 @@ from typing import Final, Literal, TypeAlias
 from msgspec import Struct
 
 CLOCK_ERROR: Final = timedelta(seconds=3)
-"""A forge tells its time in whole seconds, and the answer takes a while."""
+"""How far a forge's time may be off: it comes in whole seconds, over a network."""
 
 CommentEffect: TypeAlias = Literal["yes", "no", "courtesy", "words", "answer"]
 """What a comment does. Courtesy does nothing, and an `answer` goes to another request."""
@@ -37,22 +37,23 @@ class Yes(Struct, frozen=True, kw_only=True, omit_defaults=True):
     review: int | None = None
     """The forge's id of the approving review, if it is one."""
     despite: str = ""
-    """The code of the hold that the person saw."""
+    """The code of the hold that the person saw, and has overridden with this yes."""
     waives: str = ""
-    """The trouble with CI that its request named."""
+    """The problems with CI that the request named. This yes merges in spite of them."""
 
 
 class Pass(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A change has first passed its check `at` that time.
+    """When a change first passed its check (`at`), and when people could first see it.
 
-    At `shown_at` it was offered, or on its pull request."""
+    `shown_at` is when a person was asked to merge it, or when it appeared on its pull request.
+    """
 
     at: datetime
     shown_at: datetime | None = None
 
 
 class Taken(Struct, frozen=True, array_like=True):
-    """What the command or courtesy at this position has done. `event_id` is that of its message."""
+    """What a handled command or courtesy has done. `position` and `event_id` name the comment."""
 
     position: int
     effect: CommentEffect
@@ -60,13 +61,18 @@ class Taken(Struct, frozen=True, array_like=True):
 
 
 class Remark(Struct, frozen=True, kw_only=True):
-    """A person's comment on an item or in a chat, their change of a task, or the drop of a goal.
+    """An act of a person whose order with a yes matters.
 
-    `at` is cut to the second. If it `is_copied` from a forge, `at` is when it was written there,
-    perhaps in a `review`. Words that are not on the item have the position 0, and the node has
-    found them at `read_at`. In a chat, they are the message `event_id`.
+    It is a comment on an item or in a chat, an edit of the item, or the dropping of a goal.
 
-    One that `is_drop` changes a state or a link. It ends a yes, but stands against no review."""
+    - `at` is its time, cut to the second. If it `is_copied` from a forge, that is by the forge's
+      clock.
+    - `position` is its place in the tracker's log. It is 0 if it is not on the item, and `read_at`
+      then says when the node found it.
+    - `review` is the id of the forge's review that it is part of, and `event_id` its chat message.
+    - `is_drop`: it changes a state or a link. That ends a yes, but keeps no later review from being
+      one.
+    """
 
     by: str
     position: int
@@ -86,7 +92,7 @@ def objection(yes: Yes, remarks: Sequence[Remark]) -> Remark | None:
 
 
 def _is_later(remark: Remark, yes: Yes, own: Remark | None) -> bool:
-    """`own` is the comment that is the yes, if it is one."""
+    """Whether the remark came after the yes. `own` is the comment that is the yes, if any."""
     if yes.review is not None:
         return _follows_review(remark, yes.at, yes.review)
     if own is not None and own.is_copied:
@@ -99,16 +105,20 @@ def _is_later(remark: Remark, yes: Yes, own: Remark | None) -> bool:
 
 
 def _follows_review(remark: Remark, at: datetime, review: int) -> bool:
-    """A review has no position, so times decide."""
+    """Whether the remark came after an approving review. That has no position, so times decide."""
     if remark.review is None:
         return remark.at >= at.replace(microsecond=0)
     if remark.review == review:
-        return True  # they may be a condition
+        return True  # the review's own text may be a condition
     return (remark.at, remark.review) > (at, review)  # the forge's ids break a tie
 
 
 def _follows_copy(remark: Remark, own: Remark) -> bool:
-    """The node copies one thread of the forge after the other, so times decide before positions."""
+    """Whether the remark came after a yes that was copied from a forge.
+
+    Times decide before positions, because the node copies one thread after the other, and so not in
+    the order of writing.
+    """
     if remark.at == own.at:
         return not remark.position or remark.position > own.position
     return remark.at > own.at

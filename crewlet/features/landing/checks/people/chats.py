@@ -25,7 +25,7 @@ from crewlet.framework.feature import Host
 from crewlet.sources.native import TRACKER
 
 MAX_READ: Final = 1000
-"""Messages of a mailbox. Each costs a request to the broker."""
+"""The most messages that are read of one mailbox. Each costs a request to the broker."""
 
 
 class Mail(Struct, frozen=True):
@@ -39,7 +39,7 @@ class Mail(Struct, frozen=True):
 
 
 async def mail_of(host: Host, seat: str) -> Mail:
-    """Raises BrokerError."""
+    """Read the seat's waiting messages without taking them. Raises BrokerError."""
     events = []
     count = 0
     async with aclosing(waiting_in(host.broker, topics.inbox_of(seat), MAX_READ + 1)) as mail:
@@ -51,7 +51,10 @@ async def mail_of(host: Host, seat: str) -> Mail:
 
 
 async def in_mailbox(host: Host, row: Landing) -> list[Remark]:
-    """Return the words that wait for the seat. Those on an item are read from the tracker."""
+    """Return the possible objections that wait in the mailbox, from the branch's chat.
+
+    Comments on an item are not included, because they are read from the tracker.
+    """
     if not row.chat or row.chat.startswith(f"{TRACKER}:"):
         return []
     events = (await mail_of(host, row.seat)).of(row.chat)

@@ -14,7 +14,7 @@ from crewlet.features.landing.checks.machine.thread import Post
 
 
 class OnForge(Struct, frozen=True):
-    """`login` is the node's account there."""
+    """An item's posts, with those of its issue and pull request. `login` is the node's there."""
 
     posts: Sequence[Post]
     login: str = ""
@@ -23,6 +23,8 @@ class OnForge(Struct, frozen=True):
 class ForgeThreads(ABC):
     @abstractmethod
     async def complete(self, item_id: str, posts: Sequence[Post]) -> OnForge:
-        """Give each copy its original's time and place, and add the posts that have no copy.
+        """Return the item's `posts`, completed from its issue and pull request.
 
-        Raises StoreUnavailable."""
+        A post that was copied from the forge gets its original time and place. Posts on the forge
+        that the item has no copy of are added. Raises StoreUnavailable.
+        """

@@ -1,7 +1,9 @@
 """Finds why passed work must wait for its merge: an unread comment, a question or a blocker.
 
-It reads the branch's items from the tracker. It also finds what people have written about the work,
-and the items that no longer ask for it.
+Such a reason is a *hold*. This reads the branch's items from the tracker. It also finds what people
+have written about the work, and the items that no longer ask for it.
+
+`row` is the branch's stored state, and a *position* is the place of a change in the tracker's log.
 """
 
 from __future__ import annotations
@@ -53,7 +55,9 @@ from crewlet.turns.runs.request import Verdict
 class Holds:
     """Reads the items of one seat. Methods raise LogRefusal, Rejected and StoreUnavailable.
 
-    With `exact`, they see every confirmed write, and else those that this node knows of."""
+    With `exact`, a read sees every confirmed write. Without, it is cheaper, but sees only the
+    writes that this node knows of.
+    """
 
     def __init__(self, host: Host, seat: str, *, exact: bool) -> None:
         self._host = host
@@ -70,7 +74,11 @@ class Holds:
         return tuple(lost)
 
     async def doubt(self, row: Landing) -> str:
-        """Say why the company may not want the row's items, or return ''."""
+        """Return why a person must decide whether the work is still wanted, or ''.
+
+        Its task may have been stopped or its goal dropped, an outsider may have asked for it, or an
+        unknown person may have written on its pull request.
+        """
         if await self._has_stopped_task(row):
             return sentences.TASK_STOPPED
         if asker := await colleagues.cancelled_asker(self._host, row.source.conversation):
@@ -87,12 +95,14 @@ class Holds:
         return ""
 
     async def around(self, key: str) -> Surroundings:
+        """Return facts about the items around this one, such as the assignees of its parts."""
         return await self._read(SURROUNDINGS, OneItem(key=key))
 
     async def trail(self, key: str) -> Trail:
         return await self._read(TRAIL, OneItem(key=key))
 
     async def last_change(self, item_ids: Iterable[str]) -> int:
+        """Return the position of the last change to any of these items, or 0."""
         ids = tuple(item_ids)
         return await self._read(LAST_ACT, Names(names=ids)) if ids else 0
 
@@ -102,14 +112,17 @@ class Holds:
             worked = await self._host.ledger.with_result(row.seat, task)
             if worked and worked.result and worked.result.outcome == STOPPED:
                 return True
-        return await has_cancelled(self._host.store, row.seat, tasks)  # it outlasts the ledger
+        return await has_cancelled(self._host.store, row.seat, tasks)  # this is kept for longer
 
     async def finished_goals(self, row: Landing) -> tuple[str, ...]:
         """Return the keys of the claimed items whose parts have done their work."""
         return tuple([key for key in row.claims if await self._is_finished_goal(key)])
 
     async def _is_finished_goal(self, key: str) -> bool:
-        """A part that the seat itself has closed had no check, and so proves nothing."""
+        """Whether all parts are closed, and someone other than this seat has marked one as done.
+
+        A part that the seat itself has closed had no check, and so proves nothing.
+        """
         item = await read_item(self._host.state_logs, key, stale=not self._exact)
         if item is None or any(part.state not in CLOSED for part in item.children):
             return False
@@ -140,10 +153,14 @@ class Holds:
         return {one.field: one for one in page.changes if start_of(one.position) == position}
 
     async def first(self, row: Landing) -> Hold | None:
-        """The items are read last, because a merge follows at once."""
+        """Return the first thing that the work must wait for, or None.
+
+        The items are read last, so that the least time passes between that read and the merge.
+        """
         return await self._colleague(row) or await self.on_items(row)
 
     async def on_items(self, row: Landing) -> Hold | None:
+        """Return the first hold on a claimed item: an open question, a blocker, or unread news."""
         for known in (one for one in row.items if one.claim):
             item = await self._read(SHOW, Show(key=known.key))
             if hold := next(_open_on(item, self._seat), None):
@@ -166,6 +183,10 @@ class Holds:
         return found
 
     async def on_item(self, row: Landing, key: str, after: int = 0) -> list[Remark]:
+        """Return people's comments and edits on the item after the position `after`.
+
+        With 0, they begin after the item was first given to an agent.
+        """
         changes = await self._changes(key, after)
         start = after or end_of_task(self._host.company(), changes)
         changes = [one for one in changes if start_of(one.position) > start]
@@ -179,7 +200,11 @@ class Holds:
         return [replace(remark_of(one), is_drop=True) for one in changes[:1]]
 
     async def since_yes(self, row: Landing) -> tuple[Remark, ...]:
-        """Return the remarks that end the yes. Only its follower can date a pull request's."""
+        """Return what people have written after the row's yes, which ends that yes.
+
+        With an open pull request this is empty. The order then depends on the forge's times, so the
+        code that reads the forge decides it.
+        """
         if row.yes is None or (row.pull is not None and row.pull.state == "open"):
             return ()
         remarks = await self.remarks(row, row.yes.heard)
@@ -188,7 +213,11 @@ class Holds:
         return (*(one for one in remarks if one.position and not one.is_yes), *later)
 
     async def heard_before(self, row: Landing, verdict: Verdict) -> int:
-        """Return `Yes.heard`. A yes in a comment may be taken only after further comments."""
+        """Return the position of the last change before this yes, for `Yes.heard`. 0 for a no.
+
+        For a yes in a comment, that is the comment's own position. The node may handle it only
+        after further comments have come, and those must still count as later.
+        """
         if verdict.answer != "yes":
             return 0
         if taken := [one for one in row.taken if one.event_id == verdict.event_id]:
@@ -212,6 +241,7 @@ class Holds:
         return max([read, *(one for one in words if not unread or one < unread[0])])
 
     async def position_at(self, key: str, moment: datetime) -> int:
+        """Return the position of the item's last change up to that moment, or 0."""
         earlier = [one for one in await self._changes(key, 0) if _time(one) <= moment]
         return start_of(earlier[-1].position) if earlier else 0
 
@@ -241,7 +271,7 @@ class Holds:
         return {post.position for one in judged for post, does in one.values() if does != "words"}
 
     async def _unread(self, words: Sequence[int]) -> list[int]:
-        """A running turn gets a person's words as notes."""
+        """Return those of these positions that no turn was given as a note while it ran."""
         if not words:
             return []
         notes = await self._host.ledger.worked(self._seat, [*map(note_id, words)])
@@ -279,7 +309,10 @@ def _remarks(changes: Sequence[Entry], judged: Effects) -> Iterator[Remark]:
 
 
 def _of_unknown_people(judged: Effects) -> list[Remark]:
-    """Return the words of people who may be writers. The item has no copy of them."""
+    """Return the comments on a forge by people who may or may not have the right to push.
+
+    The item has no copy of these.
+    """
     return [
         Remark(
             by=one.by, position=0, at=one.at, is_copied=True, read_at=one.read_at, review=one.review
@@ -296,9 +329,12 @@ def _unwanted_goal(item: Standing) -> DroppedGoal | None:
 
 
 def _open_on(item: Detail, seat: str) -> Iterator[Hold]:
-    """A question stops holding once the one who was asked has commented, in any words.
+    """Yield a hold for each open question of the seat, and one for the item's open blockers.
 
-    A person who answers in their place can close only one question, which counts for all."""
+    A question stops holding once the one who was asked has commented, in any words. Another person
+    can answer only one question at a time, so their answer counts for all that the seat has put to
+    the same addressee.
+    """
     for question in (one for one in item.questions if one.by == seat):
         later = (one for one in item.comments if one.number > question.comment)
         alike = {one.number for one in item.comments if (one.by, one.ask) == (seat, question.ask)}
@@ -309,13 +345,20 @@ def _open_on(item: Detail, seat: str) -> Iterator[Hold]:
 
 
 def _is_for_another(comment: CommentView, comments: Sequence[CommentView], seat: str) -> bool:
-    """Only a colleague's comment can be. All that a person writes is for the agent too."""
+    """Whether an agent's comment is addressed only to others, so the seat need not read it.
+
+    A person's comment is always for the seat too.
+    """
     askers = (one.by for one in comments if one.number == comment.answers)
     addressed = {comment.ask, *askers, *map(str.lower, mentions(comment.text))} - {""}
     return bool(comment.turn and addressed) and seat not in addressed
 
 
 def _is_reply(comment: CommentView, asked: str, questions: set[int], seat: str) -> bool:
+    """Whether the comment answers a question to `asked`. `questions` are their numbers.
+
+    A person who only mentions someone else has passed the question on, and not answered it.
+    """
     if comment.turn:
         return comment.by == asked
     is_passed_on = bool({name.lower() for name in mentions(comment.text)} - {seat})

@@ -30,14 +30,20 @@ TASK_FIELDS: Final = ("title", "body")
 
 
 class Record(Struct, frozen=True):
-    """What the tracker has of an item. Its `changes` were read first, so no comment is missing."""
+    """An item's history, and the item with its comments.
+
+    `changes` are read first, so each comment among them is also in `item`.
+    """
 
     changes: Sequence[Entry]
     item: Detail
 
 
 async def thread_of(host: Host, row: Landing, record: Record) -> Thread:
-    """Raises StoreUnavailable."""
+    """Return what people wrote after an agent got the item, with the meaning of each text.
+
+    Raises StoreUnavailable.
+    """
     company = host.company()
     item = record.item
     comments = _by_position(company, record)
@@ -65,7 +71,7 @@ async def thread_of(host: Host, row: Landing, record: Record) -> Thread:
             return post
         read = read_comment(comments[post.position].text, names, item.key, company.projects)
         if read.automerge and read.meaning == "courtesy" and not post.is_approver:
-            return post
+            return post  # `crewlet automerge` from someone without the right stays words
         return replace(post, meaning=read.meaning, run_id=read.run_id, reason=read.reason)
 
     start = end_of_task(company, record.changes)
@@ -84,16 +90,21 @@ async def thread_of(host: Host, row: Landing, record: Record) -> Thread:
 
 
 def handed_over_at(company: Company, changes: Sequence[Entry]) -> int:
-    """Return the position at which an agent first got the item. Up to it, all is the task.
+    """Return the position in the tracker's log at which an agent first got the item, or 0.
 
-    A seat that has left the company may have been an agent."""
+    Any assignee who is not a person counts, because a seat that has left the company may have been
+    an agent.
+    """
     assigned = (one for one in changes if one.field == "assignee")
     given = (one for one in assigned if one.new and not is_person(company, one.new))
     return next((start_of(one.position) for one in given), 0)
 
 
 def end_of_task(company: Company, changes: Sequence[Entry]) -> int:
-    """`changes` are all of an item's. Its filing is the task in any case."""
+    """Return the position up to which the item's changes are the order, and no objection.
+
+    That is its hand-over to an agent, or else its creation. `changes` must be its whole history.
+    """
     return max([handed_over_at(company, changes), *(start_of(one.position) for one in changes[:1])])
 
 
@@ -104,7 +115,7 @@ def remark_of(change: Entry) -> Remark:
 
 
 def is_words(company: Company, change: Entry) -> bool:
-    """For a comment, its text decides the rest."""
+    """Whether a person's change may be an objection. For a comment, the text then decides."""
     is_notice = change.by == NODE or (change.field == "comment" and is_nodes(company, change))
     return not (change.turn or is_notice) and declared.of_field(change.field) != "harmless"
 
@@ -114,7 +125,7 @@ def is_persons(company: Company, written: CommentView | Entry) -> bool:
 
 
 def is_nodes(company: Company, written: CommentView | Entry) -> bool:
-    """The node posts a request and its reminders in the seat's name, outside any turn."""
+    """Whether the node wrote it. It posts requests and reminders in a seat's name too."""
     return written.by == NODE or (not written.turn and is_agent(company, written.by))
 
 
@@ -130,7 +141,10 @@ def _by_position(company: Company, record: Record) -> dict[int, CommentView]:
 
 
 def _to_questions(comments: Sequence[CommentView]) -> set[int]:
-    """Return the answers, and the next comment of each person to whom a question is open."""
+    """Return the numbers of the comments that answer a question.
+
+    The next comment of a person to whom a question is open counts as its answer.
+    """
     numbers = {one.number for one in comments if one.answers}
     questions = (one for one in comments if one.ask)
     for question in (one for one in questions if not one.answered_in):
@@ -140,7 +154,11 @@ def _to_questions(comments: Sequence[CommentView]) -> set[int]:
 
 
 async def _requests(host: Host, row: Landing, key: str) -> tuple[Asked, ...]:
-    """A request that has ended matters if the row does not know the comment that answered it."""
+    """Return the requests that a command on this item could be meant for.
+
+    A request that has ended is included if a comment answered it that the row has not handled. That
+    comment must not be taken for a yes to the merge.
+    """
     taken = {one.event_id for one in row.taken}
     found = []
     for run in await host.runs.all():

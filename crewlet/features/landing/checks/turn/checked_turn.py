@@ -1,7 +1,7 @@
 """Wraps a turn with a git checkout: records its branch, and checks the work of each answer.
 
-A failed check goes back to the agent in the same turn. The answer is a draft in the log until its
-verdict, so a turn that is run again pays for no model.
+A failed check goes back to the agent in the same turn. Until the verdict, the answer is kept in the
+conversation's log as a draft. So after a crash during the check, the model is not called again.
 """
 
 from __future__ import annotations
@@ -57,14 +57,17 @@ class CheckedTurn:
         return await reviewed(self._with_new_deadline, turn, self._review, self._host.runs.programs)
 
     async def _with_new_deadline(self, turn: Turn) -> Outcome | Stopped:
-        """The check does not count towards `timeout_s`."""
+        """Run the handler with a fresh deadline, so that checks do not use up `timeout_s`."""
         context = node_context(turn)
         assert context is not None
         deadline = self._host.clock.now() + timedelta(seconds=turn.timeout_s)
         return await self._recorded(structs.replace(turn, deadline=deadline).at(context))
 
     async def _recorded(self, turn: Turn) -> Outcome | Stopped:
-        """A failure to record must not run a finished handler again."""
+        """Run the handler, and then record its branch.
+
+        A failure to record is only logged, because it must not make a finished handler run again.
+        """
         state = state_of(turn)
         state.branch = None
         outcome = await self._call(turn)
@@ -90,7 +93,7 @@ class CheckedTurn:
         key = item_of(turn)
         item = await read_item(self._host.state_logs, key, stale=True) if key else None
         items = (Item(key, item.id),) if item else ()
-        # A merge during the turn has ended the mark from its start.
+        # `has_outsider` was stored at the turn's start, but a merge since then has cleared it.
         has_edited = bool(branch.unpushed) or branch.head not in ("", row.head)
         has_outsider = has_edited and lets_outsider_write(self._host.company(), turn, self._spec)
         if has_edited and (asked := asked_on_item(turn)):

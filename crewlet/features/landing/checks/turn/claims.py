@@ -43,6 +43,8 @@ WITHOUT_CHANGE: Final = " If no file has changed and no part is done, a person m
 
 
 class Claims(StateGate):
+    """Implements the tracker's `StateGate`, which describes the methods."""
+
     def __init__(self, host: Host) -> None:
         self._host = host
 
@@ -85,7 +87,7 @@ class Claims(StateGate):
         return work
 
     async def moved_back(self, turn: Turn, key: str) -> None:
-        """Tell each row of the item, because the turn may be about another branch."""
+        """Note the agent's move on each of its branches for the item, not only on this turn's."""
         handle = turn.seat.handle
         keepers = self._host.find(Keepers)
         if keepers is None or handle not in _checked(self._host.company()):
@@ -160,12 +162,13 @@ async def note_claim(host: Host, turn: Turn, key: str, state: str | None) -> Non
 
 
 def _checked(company: Company) -> Mapping[str, WorkspaceSpec]:
+    """Return the workspaces of the seats whose work is checked, by handle."""
     specs = company.workspaces.items()
     return {handle: one for handle, one in specs if one.check and has_checkout(company, handle)}
 
 
 def has_checkout(company: Company, handle: str) -> bool:
-    """A model without the tools of its workspace gets none, and has nothing to be checked."""
+    """Whether the seat's turns get a git checkout. A model without workspace tools gets none."""
     spec = company.workspaces.get(handle)
     seat = company.seat(handle)
     if spec is None or seat is None or not spec.repo:
@@ -182,7 +185,11 @@ def can_mend(company: Company, handle: str) -> bool:
 
 
 def _authors(item: Detail, work: Sequence[Work], company: Company) -> list[str]:
-    """The seats whose work the item waits for. An agent cannot shed one by reassigning the item."""
+    """Return the seats whose check the item must pass before it is finished.
+
+    That is its assignee. If an agent has reassigned the item, or it has no assignee, it is also
+    each seat with unmerged work on it. So an agent cannot escape the check by passing the item on.
+    """
     assigner = company.seat(assigner_of(item))
     is_by_agent = not item.assignee or (assigner is not None and assigner.is_agent)
     return [item.assignee or "", *(one.seat for one in work if is_by_agent)]
@@ -193,7 +200,10 @@ def _is_colleagues(work: Work, handle: str) -> bool:
 
 
 def _refuse_over_colleagues(key: str, handle: str, work: Sequence[Work]) -> None:
-    """Only the assignee's branch is merged, so `done` would leave another seat's behind."""
+    """Refuse `done` while a colleague's passed work on the item is unmerged.
+
+    Only the assignee's branch would be merged, and the colleague's would be left behind.
+    """
     for one in work:
         if _is_colleagues(one, handle):
             why = f"{key} has passed work of {one.seat} on {one.branch}, which is not merged"

@@ -40,13 +40,20 @@ FINISH: Final = Tool(
 
 
 def asked_on_item(turn: Turn) -> str:
-    """Return the key of the item about which a colleague has asked, or ''. Only a yes merges."""
+    """If the turn works on a colleague's question about an item, return its key, else ''.
+
+    Such work cannot be called finished. Only a person's yes merges it.
+    """
     item = turn.work_item or state_of(turn).helped_item
     return item.id if item is not None and item.backend == TRACKER and _was_asked(turn) else ""
 
 
 async def helped_item(host: Host, turn: Turn) -> WorkItem | None:
-    """Help that is sent back has lost its item, as have its questions. Raises StoreUnavailable."""
+    """Return the item behind a colleague's question, for a turn that does not carry it.
+
+    That is so for work that a person has sent back, and for questions that such a turn asks. Raises
+    StoreUnavailable.
+    """
     if turn.work_item is not None or not _was_asked(turn):
         return None
     task = (await origin_of(host.store, turn)).conversation

@@ -15,7 +15,10 @@ from crewlet.turns.contract.turn import Turn, state_of
 async def find_help_branch(
     keeper: Keeper, workspaces: Workspaces, turn: Turn, spec: WorkspaceSpec
 ) -> None:
-    """Lead asks Dev for a draft on ENG-1, and then for a correction. Raises SeatBlocked."""
+    """Set the turn's branch if it works for a colleague's item. Raises SeatBlocked.
+
+    Lead asks Dev for a draft on ENG-1, and then for a correction. Both turns get the same branch.
+    """
     if spec.per == "seat" or conversation_in(turn):
         return
     handle = turn.seat.handle

@@ -30,7 +30,7 @@ POLL_S: Final = 0.2
 
 
 class Ownership:
-    """Methods raise as those of `Keeper` and `Repository`."""
+    """Chooses one turn's branch. Methods raise as those of `Keeper` and `Repository`."""
 
     def __init__(self, keeper: Keeper, turn: Turn, spec: WorkspaceSpec, item: Detail) -> None:
         self._keeper = keeper
@@ -42,7 +42,11 @@ class Ownership:
         self._workspaces = workspaces_of(turn)
 
     async def branch(self) -> str:
-        """A colleague of the assignee gets a branch of its own."""
+        """Return the name of the branch for this seat's work on the item.
+
+        That is its own earlier branch, one that it takes over from a former assignee, or a new one.
+        Only the assignee takes a branch over, so a colleague gets its own.
+        """
         rows = await self._rows()
         if former := self._handed_over(rows):
             await self._wait_for({row.seat for row in former})
@@ -57,7 +61,7 @@ class Ownership:
         return row.branch
 
     async def _rows(self) -> list[Landing]:
-        """Also those for records that no row has adopted."""
+        """Return the branches that were made for the item, including those in older records."""
         rows = await self._keeper.store.of_item(self._item.id)
         for work in await read_work(self._keeper.host.store, self._item.key):
             spec = self._keeper.host.company().workspaces.get(work.seat, self._spec)
@@ -68,7 +72,7 @@ class Ownership:
         return list(filter(self._was_made_for_item, rows))
 
     def _was_made_for_item(self, row: Landing) -> bool:
-        """The branch of another conversation may have claimed the item."""
+        """Whether the branch is the item's own. Another conversation's may only claim it."""
         if row.has_pull:  # its reviews reach the agent in the item's turns
             return True
         if row.made_for:
@@ -80,6 +84,7 @@ class Ownership:
         return {self._item.assignee, *former}
 
     def _handed_over(self, rows: list[Landing]) -> list[Landing]:
+        """Return the branches of former assignees that this seat may take over."""
         if self._item.assignee != self._seat:
             return []
         others = (row for row in rows if row.seat != self._seat and not row.is_aside)
@@ -95,7 +100,7 @@ class Ownership:
             self._turn.checkpoint()
 
     async def _pushed(self, rows: list[Landing]) -> list[Landing]:
-        """A row learns of a push only at the end of the turn."""
+        """Return those whose branch exists. Ask git, because a row lags until its turn ends."""
         repository = await self._workspaces.repository(self._spec)
         existing = await repository.existing([row.branch for row in rows])
         return [row for row in rows if row.branch in existing]
@@ -119,7 +124,10 @@ class Ownership:
         return row is not None and bool(row.made_for or row.items)
 
     def _has_worked_on(self, branch: str) -> bool:
-        """A branch from before the rows has none, although a turn has used it."""
+        """Whether this seat has used the branch for this item, although no row records that.
+
+        Older releases stored no rows.
+        """
         turns = (one for one in self._item.turns if one.seat == self._seat)
         if any(one.tokens or one.outcome == "ack" for one in turns):
             return True

@@ -29,7 +29,7 @@ def began(log: ConversationLog) -> datetime:
 
 
 async def item_for(host: Host, turn: Turn, log: ConversationLog, key: str) -> tuple[Item, ...]:
-    """Return the item as the turn knows it, or nothing if there is none."""
+    """Return the item with how far the turn has read it, as a tuple that is empty without one."""
     if not key or (item := await read_item(host.state_logs, key, stale=True)) is None:
         return ()
     holds = Holds(host, turn.seat.handle, exact=False)
@@ -37,15 +37,20 @@ async def item_for(host: Host, turn: Turn, log: ConversationLog, key: str) -> tu
 
 
 async def heard_by(host: Host, turn: Turn, log: ConversationLog, key: str) -> tuple[int, ...]:
-    """It changes when the turn gets a further message, or reads further words on the item.
+    """Return a value that changes whenever the turn gets a message or reads a new comment.
 
-    The reminder to push is such a message, because it leads to a commit that was not claimed."""
+    A claim lapses if this has changed since it was made. The node's reminder to push counts as a
+    message, because it leads to a commit that was not claimed.
+    """
     items = await item_for(host, turn, log, key)
     return (len(log.state.event_ids) + was_sent_back(log), *(item.read for item in items))
 
 
 async def note_reading(keeper: Keeper, turn: Turn, log: ConversationLog) -> None:
-    """Tell each row of the turn's item, also one whose branch belongs to a chat."""
+    """Store how far the turn has read its item, on each of the seat's branches for that item.
+
+    That includes a branch that was made in a chat.
+    """
     await confirm(turn)  # this records the notes that it has read
     holds = Holds(keeper.host, keeper.seat, exact=False)
     for row in list(keeper.rows.values()):

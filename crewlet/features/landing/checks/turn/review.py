@@ -1,7 +1,9 @@
 """Checks the work behind one answer of an agent, and returns what goes back to the agent.
 
-It stores what the turn has called finished, and has the branch checked. A failure, or a reminder to
-call new work finished, is new input for the same turn.
+It stores what the turn has called finished (its *claims*), and has the branch checked. A failure,
+or a reminder to call new work finished, is new input for the same turn.
+
+`row` is the branch's stored state, and `note` is what this turn remembers across a crash.
 """
 
 from __future__ import annotations
@@ -54,7 +56,7 @@ CLAIM_AFTER_LOSS: Final = (
 
 
 class AnswerReview:
-    """A crash may repeat each step. Methods raise as those of `Merger`."""
+    """Handles one answer. Each step is safe to repeat. Methods raise as those of `Merger`."""
 
     def __init__(self, keeper: Keeper, turn: Turn, log: ConversationLog, row: Landing) -> None:
         context = node_context(turn)
@@ -82,7 +84,10 @@ class AnswerReview:
         return self._merger.row
 
     async def run(self, branch: Branch) -> str:
-        """Return what goes back to the agent, or ''."""
+        """Store the claims and check the branch. Return the next message for the agent, or ''.
+
+        With '', the answer is accepted, even if the check has failed for good.
+        """
         tips = await self._merger.fetch("")
         if tips.head != self._row.head:
             work = await self._merger.work_at(tips, branch.unpushed)
@@ -116,7 +121,7 @@ class AnswerReview:
         return await self._accept(found)
 
     def _is_due(self) -> bool:
-        """A turn that only talks about judged work needs no verdict."""
+        """Whether this answer needs a verdict. One that only talks about checked work does not."""
         row = self._row
         if self._note.claims or ({NO_ITEM, *row.claims} & self._note.taken_back):
             return True
@@ -126,8 +131,12 @@ class AnswerReview:
     # -- the claims ---------------------------------------------------------------------
 
     async def _end_claims_after_loss(self) -> str:
-        """A claim may be for edits that a power cut has taken. So may one that was made after the
-        boot, from a logged answer. Return the request for a new claim, once for each loss."""
+        """If a power cut has lost edits, end the turn's claims and ask the agent for new ones.
+
+        A claim may be about the lost edits. That is so even for one made after the restart, which
+        may come from an answer in the log. Return the message for the agent, once for each loss, or
+        ''.
+        """
         note = self._note
         loss = loss_in(self._turn, self._log)
         if loss in ("", note.loss) or not note.claims or not self._can_mend:
@@ -170,13 +179,18 @@ class AnswerReview:
         )
 
     def _told_at(self) -> datetime:
-        """Only a model is briefed, and a retry may not show it what came after the turn's start."""
+        """Return the time of the last instruction or `automerge` that this turn was told of.
+
+        Only a model is told. Anything after the turn's start is left out, because a retry of the
+        turn may not show it.
+        """
         consent = consent_at_start(self._host, self._turn)
         times = (*(one.at for one in consent.instructions), consent.given_at or NEVER)
         told = (at for at in times if self._can_mend and at <= began(self._log))
         return max(told, default=NEVER)
 
     async def _claim(self) -> inputs.Claiming:
+        """Return what this answer does to the claim; `inputs.Answered` explains the values."""
         row = self._row
         note = self._note
         if not self._can_mend and not self._merger.trials.spec.merges:
@@ -195,6 +209,7 @@ class AnswerReview:
         return "lapsed" if row.is_claimed and not item_of(self._turn) else "kept"
 
     async def _needs_person(self, tips: Tips) -> str:
+        """Return why this turn's work may be merged only by a person's yes, or ''."""
         if not self._row.work.files or self._row.state == "merged":
             return ""
         if self._note.needs_person and not self._note.has_row:
@@ -214,7 +229,11 @@ class AnswerReview:
         return await self._left_behind(tips) if self._row.made_for else await self._split_off()
 
     async def _split_off(self) -> str:
-        """A handler without a model gets a new branch for each reply of a colleague."""
+        """Return a reason to ask a person if another branch has a part of this task's work, or ''.
+
+        That happens to a handler without a model, which gets a new branch for each colleague's
+        reply.
+        """
         row = self._row
         others = [one for one in self._keeper.rows.values() if one.id != row.id and one.has_work]
         if not others or not (task := await earlier_task(self._host.store, self._turn)):
@@ -224,7 +243,10 @@ class AnswerReview:
         return sentences.lacks_work_on(parts[0]) if parts else ""
 
     async def _left_behind(self, tips: Tips) -> str:
-        """On another node, a former assignee may have pushed only after the hand-over."""
+        """Return a reason to ask a person if a former assignee's work is missing here, or ''.
+
+        On another node, the former assignee may have pushed only after the item was handed over.
+        """
         row = self._row
         repository = await self._merger.trials.repository()
         for other in await self._keeper.store.of_item(row.made_for):
@@ -238,7 +260,10 @@ class AnswerReview:
         return ""
 
     async def _must_remind(self) -> bool:
-        """Whether this turn has outdated a claim. After earlier news, its briefing reminds it."""
+        """Whether to ask the agent to claim again, because this turn has outdated its claim.
+
+        If earlier news ended the claim, the turn's briefing has already said so.
+        """
         row = self._row
         if row.is_claimed or row.approved_by or self._note.reminded or not self._can_mend:
             return False
@@ -258,7 +283,7 @@ class AnswerReview:
     # -- the verdict --------------------------------------------------------------------
 
     def _earlier_verdict(self) -> Finding | None:
-        """Only the note has the pass that came before a reminder."""
+        """Return the last verdict. A pass just before a reminder is only in the turn's note."""
         noted = self._note.found
         return noted if noted is not None and noted.verdict == "passed" else self._row.check
 
@@ -281,7 +306,10 @@ class AnswerReview:
         return None
 
     async def _after_failure(self, found: Finding, told: Finding | None) -> str:
-        """`told` is the verdict that the agent has had last."""
+        """Return the failure as a message for the agent, or '' if it does not go back.
+
+        `told` is the last verdict that the agent was shown.
+        """
         note = self._note
         limit = self._merger.trials.spec.check_retries
         if self._can_mend and retries.goes_back(found, told, note, limit):
@@ -304,7 +332,7 @@ class AnswerReview:
         return await self._accept(found)
 
     async def _accept(self, found: Finding) -> str:
-        """Put the verdict beside the answer."""
+        """Accept the answer, and attach the verdict to it. Return '': nothing goes to the agent."""
         row = self._row
         self._note.found = found
         await self._stage_note()

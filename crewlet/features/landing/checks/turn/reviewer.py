@@ -63,6 +63,7 @@ async def _row_before(host: Host, handle: str, key: str) -> Landing | None:
 
 
 async def told(host: Host, turn: Turn) -> Told:
+    """Return the briefing of a reviewer's turn: its instructions, the answer and the diff."""
     row = await _row_before(host, turn.seat.handle, item_of(turn))
     if row is None or row.head != state_of(turn).reviews or (opinion := row.open_review) is None:
         return Told()
@@ -89,7 +90,11 @@ async def told(host: Host, turn: Turn) -> Told:
 
 
 async def verdict_on(host: Host, row: Landing, asked: Opinion) -> Opinion | None:
-    """None while the reviewer may still give one. An exact read only confirms."""
+    """Return the review with its verdict, or None while the reviewer may still give one.
+
+    An overdue review gets the verdict `none`. An exact read of the tracker is dear, so it only
+    confirms what a cheap one has found.
+    """
     known = await Holds(host, row.seat, exact=False).thread(asked.key)
     is_overdue = await _is_overdue(host, row, asked.reviewer)
     if verdict_in(known.comments, asked) is None and not is_overdue:
@@ -100,7 +105,10 @@ async def verdict_on(host: Host, row: Landing, asked: Opinion) -> Opinion | None
 
 
 def verdict_in(comments: Sequence[CommentView], asked: Opinion) -> Opinion | None:
-    """A person's own words send the work back, unless they are a plain yes."""
+    """Return the review with the verdict in these comments, or None if it is not answered.
+
+    If a person answers in their own words, anything but a plain yes counts as a no.
+    """
     if (question := _question(asked, comments)) is None or not question.answered_in:
         return None
     replies = reviews.replies_to(question, comments)
@@ -121,7 +129,10 @@ def _question(opinion: Opinion, comments: Sequence[CommentView]) -> CommentView 
 
 
 async def _is_overdue(host: Host, row: Landing, reviewer: str) -> bool:
-    """A reviewer that is busy, paused or held still has the question in its mailbox."""
+    """Whether the review has taken too long, and the reviewer's mailbox is empty.
+
+    A reviewer that is busy, paused or held still has the question in its mailbox, and may answer.
+    """
     waited_s = (host.clock.now() - row.changed_at).total_seconds()
     if not 0 < host.company().approvals.stalled_after_s <= waited_s:
         return False
@@ -133,6 +144,7 @@ async def _is_overdue(host: Host, row: Landing, reviewer: str) -> bool:
 
 
 async def skip_needless(host: Host, work: PendingTurn) -> None:
+    """Remove from a turn's messages the notifications about a review that need no turn."""
     seat = work.seat.handle
     for message in work.messages:
         event = event_of(message)

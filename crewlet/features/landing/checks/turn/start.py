@@ -55,7 +55,11 @@ async def find_branches(keeper: Keeper, turn: Turn, spec: WorkspaceSpec) -> None
 async def _merge_of(
     keeper: Keeper, turn: Turn, spec: WorkspaceSpec, branch: str, base: str
 ) -> MergeRecord | None:
-    """A person may squash the work and comment on it before the lander has looked."""
+    """Return the record of the branch's merge, or None if it is not merged.
+
+    It first looks for a squash by hand. A person may squash the work and comment on it, so that
+    this turn begins before the node has noticed the squash.
+    """
     with suppress(inputs.Stale):  # another seat has the branch
         row = await upgrade.row_of_branch(keeper, branch, item_of(turn), spec.repo)
         if spec.merges and row.work.verdict == "passed" and not row.has_pull:
@@ -67,9 +71,11 @@ async def _merge_of(
 
 
 async def _blocker(keeper: Keeper, item: Detail) -> Blocker:
-    """Merged work comes with the base, unless a person has taken it off again.
+    """Describe a blocking item, with the unmerged branches that a checkout may build on.
 
-    That of a pull request comes only so, because a squashed branch is no ancestor of the base."""
+    Merged work needs no branch, because it comes with the base. The branch of a pull request is
+    left out too: the forge may squash it, and it would then be no ancestor of the base.
+    """
     rows = await keeper.store.of_item(item.id)
     work = await work_of(keeper.host, item)
     unmerged = (one for one in work if one.files and one.verdict != "merged")
@@ -82,7 +88,11 @@ async def _blocker(keeper: Keeper, item: Detail) -> Blocker:
 
 
 async def _help_on(keeper: Keeper, item: Detail) -> list[Blocker]:
-    """Refused help counts as dropped: no checkout starts with it, and one that has it is held."""
+    """Return the unmerged branches that colleagues have made for the blocking item.
+
+    One that is no longer open counts as dropped: no checkout starts with it, and one that has it is
+    held.
+    """
     rows = await keeper.store.help_for(item.key)
     return [
         Blocker(item.key, item.state if row.is_open else "dropped", (row.branch,), row.starts)
@@ -93,7 +103,10 @@ async def _help_on(keeper: Keeper, item: Detail) -> list[Blocker]:
 
 @asynccontextmanager
 async def starting(keeper: Keeper, turn: Turn, spec: WorkspaceSpec) -> AsyncIterator[None]:
-    """The row is written before the turn can push, so that a crash cannot lose these facts."""
+    """Open the checkout for the block, and record in the branch's row how the turn starts.
+
+    The row is written before the turn can push, so that a crash cannot lose these facts.
+    """
     item = await _item(keeper, turn, spec)
     async with workspace_for(turn) as workspace:
         assert workspace is not None
@@ -118,7 +131,10 @@ async def starting(keeper: Keeper, turn: Turn, spec: WorkspaceSpec) -> AsyncIter
 
 
 async def _note_consent(keeper: Keeper, turn: Turn, row: Landing) -> None:
-    """The agent must know of `automerge`. A plain chat has none, which costs no read."""
+    """Read people's objections and `automerge`, so that the agent can be told of `automerge`.
+
+    For a chat without any stored marks, there is nothing to read.
+    """
     recorder = keeper.host.find(Recorder)
     if recorder is None or (running := recorder.running.get(turn.turn_id)) is None:
         return
@@ -134,7 +150,10 @@ async def _note_consent(keeper: Keeper, turn: Turn, row: Landing) -> None:
 async def _with_chat(
     keeper: Keeper, turn: Turn, row: Landing, started: inputs.Started
 ) -> inputs.Started:
-    """The turn's messages leave the mailbox when it ends, so the row must keep their words."""
+    """Add the turn's chat, and who has written there since the work was ordered.
+
+    The turn's messages leave the mailbox when it ends, so the branch's row must remember them.
+    """
     if not (chat := conversation_in(turn)):
         return started
     messages = [one.timestamp for one in turn.events if one.type not in FOLLOW_UPS]
@@ -148,13 +167,17 @@ async def _with_chat(
 
 
 def lets_outsider_write(company: Company, turn: Turn, spec: WorkspaceSpec) -> bool:
-    """Only the model loop withholds tools. A follow-up continues a turn that was judged so."""
+    """Whether an outsider's message woke the turn, and the turn can write to the checkout.
+
+    Only the node's own model loop can withhold tools from an outsider. A follow-up, such as a
+    colleague's reply, does not count, because the turn that it continues was already judged.
+    """
     has_tools = spec.tools == "all" or not runs_model(turn)
     return has_tools and not from_insiders(turn.events, company, origin_was=True)
 
 
 async def _tell_if_taken_out(turn: Turn, spec: WorkspaceSpec, row: Landing, base: str) -> None:
-    """Here the base is what may undo the branch, as after `git revert`."""
+    """Tell the agent if the base has undone its merged work since, as with `git revert`."""
     repository = await workspaces_of(turn).repository(spec)
     with suppress(GitFailed):  # a new clone lacks a branch that was squashed and deleted
         undone = await undone_by(repository, row.work.start, row.head, base)
