@@ -1,4 +1,8 @@
-"""Posts in Mattermost. The marker is in a post's `props`, and is its `pending_post_id`."""
+"""Posts in Mattermost.
+
+A post's marker, by which crewlet finds it again, is stored in its `props`. It is also sent as the
+`pending_post_id`.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +20,7 @@ from crewlet.sources import chat, fields
 from crewlet.sources.mattermost.posts import body_of, of_post
 
 TYPING_EVERY_S: Final = 4.0
-"""By default, Mattermost shows typing for five seconds."""
+"""How often the typing signal is repeated. By default, Mattermost shows it for five seconds."""
 
 _ID: Final = re.compile(r"[\w-]*", re.ASCII)
 
@@ -71,7 +75,10 @@ class MattermostThread:
         return PostFailed("permanent", str(failure)) if failure.status == 403 else failure
 
     async def _find_root(self) -> str:
-        """An outgoing webhook names only the post, which may be a reply."""
+        """Return the id of the thread's first post, or '' outside a thread.
+
+        It is looked up, because an outgoing webhook names only its own post, which may be a reply.
+        """
         if self._post and not self._root:
             post = await self._api.get(f"/api/v4/posts/{self._post}")
             self._root = fields.text(post, "root_id") or self._post

@@ -1,6 +1,7 @@
-"""Tells a thread that has asked a model that no answer will come.
+"""Tells a thread at a vendor that the agent has failed, and that no answer will come.
 
-The notice is stored before it is posted, so a node that starts goes on with those that are owed.
+The notice is stored before it is posted. So after a crash, a node that starts posts those that are
+still owed.
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ from crewlet.turns.running import waker_of
 from crewlet.turns.runs.events import resumed_turn
 
 NO_ANSWER: Final = "I could not finish this, and a part may be done. `crewlet report` says why."
-"""It has no reason, because strangers may read the thread."""
+"""The notice. It gives no reason, because strangers may read the thread."""
 
 
 log = structlog.get_logger(__name__)
@@ -53,7 +54,7 @@ TOLD: Final = StoreTable(UNFINISHED, "told.{id}", MARK, erasure="no_text")
 
 
 class Unanswered:
-    """The methods may be repeated."""
+    """Stores and posts these notices. Each method is safe to repeat."""
 
     def __init__(self, host: Host, poster: Poster) -> None:
         self._host = host
@@ -68,13 +69,17 @@ class Unanswered:
         yield
 
     async def after_turn(self, ending: Ending) -> None:
-        """An `ended` hook. A framework's agent is known by its phases."""
+        """Post a notice if a model's turn has failed. Runs after each turn.
+
+        A Python handler counts as a model if the turn has phases, as that of an agent framework
+        does.
+        """
         has_failed = ending.has_given_up or isinstance(ending.outcome, Nak)
         if has_failed and (ending.has_model or ending.state.phases):
             await self._retrying.run(partial(self._owe, ending.turn, ending.events))
 
     def hear(self, topic: str, event: Event) -> None:
-        """A listener, for a dead letter whose last turn has died with its process."""
+        """Post a notice for a new dead letter, in case its last turn died before `after_turn`."""
         if event.type == types.DEAD_LETTER_STORED:
             stored = event.read(DeadLetterStored)
             handle = stored.agent_role
@@ -89,9 +94,11 @@ class Unanswered:
             await self._owe(bare_turn(handle, resumed_turn(event), [event]), (event,))
 
     async def _owe(self, turn: Turn, events: tuple[Event, ...]) -> None:
+        """Store a notice for the turn's thread and start to post it, unless it has had one."""
         handle = turn.seat.handle
         place = await answer_place(self._host, turn)
-        if place is None or place.vendor == TRACKER:  # an item is chased
+        # An item needs no notice: the node follows up on stalled items anyway.
+        if place is None or place.vendor == TRACKER:
             return
         sender = self._host.company().seat(waker_of(turn, self._host.company()))
         from_agent = sender is not None and sender.is_agent
@@ -122,7 +129,11 @@ class Unanswered:
 
 
 def asks(event: Event, *, from_agent: bool) -> bool:
-    """Whether its thread expects an answer. Two failing agents must not wake each other."""
+    """Whether the event's thread expects an answer.
+
+    An agent's message that only matches a route does not. Otherwise two failing agents could wake
+    each other for ever with these notices.
+    """
     if event.type != types.EXTERNAL_NOTIFICATION:  # it continues an earlier turn
         return True
     why = event.value("why", str, "")

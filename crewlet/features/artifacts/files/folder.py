@@ -1,4 +1,8 @@
-"""Reads the files of a folder for publishing. It follows no link, also if one appears meanwhile."""
+"""Reads the files of a folder for publishing.
+
+It never follows a symbolic link, not even one that appears while it reads. So each entry is opened
+relative to its folder's descriptor, and never by a path.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +17,7 @@ from crewlet.features.artifacts.files import names
 from crewlet.storage.statelog.domain import Rejected
 
 MAX_ENTRIES: Final = 1000
-"""Files and folders that are looked at."""
+"""The most files and folders that are looked at."""
 
 
 def read_folder(root: Path, folder: str) -> dict[str, bytes]:
@@ -47,6 +51,7 @@ class _Reader:
         self._entries = 0
 
     def add(self, opened: int, parts: Sequence[str]) -> None:
+        """Read the open file, or all below the open folder. `parts` is its path in the result."""
         if not _is_folder(opened):
             names.check_count(len(self.files) + 1)
             with open(opened, "rb", closefd=False) as file:
@@ -67,6 +72,7 @@ class _Reader:
 
 
 def _open(folder: int, name: str, shown: str) -> int:
+    """Open a file or folder inside the open `folder`. Errors call it `shown`."""
     mode = os.lstat(name, dir_fd=folder).st_mode
     if not (stat.S_ISREG(mode) or stat.S_ISDIR(mode)):
         kind = "a symbolic link" if stat.S_ISLNK(mode) else "not a regular file"

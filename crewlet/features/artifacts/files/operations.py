@@ -54,7 +54,10 @@ class FilePart(Struct, frozen=True):
 
 
 async def publish(access: Access, args: Publish) -> Written:
-    """The bytes are stored first, so a version never names any that are missing."""
+    """Publish a new version of an artifact, and return it with any warnings.
+
+    The files' bytes are stored before the version's record, so a version never names missing bytes.
+    """
     key = names.checked_key(args.key)
     title = " ".join(args.title.split())
     names.check_paths([file.path for file in args.files])
@@ -88,7 +91,7 @@ async def publish(access: Access, args: Publish) -> Written:
 
 
 async def _losses(access: Access, new: AddVersion, written: Written) -> list[str]:
-    """Say what the new version lacks of the one before it."""
+    """Warn of what the new version loses of the one before: files, or another author's changes."""
     before = written.result.get("version", 0) - 1
     if written.outcome != "applied" or before < 1:
         return []
@@ -112,6 +115,7 @@ async def _losses(access: Access, new: AddVersion, written: Written) -> list[str
 
 
 async def _warnings(access: Access, files: dict[str, bytes | Content]) -> list[str]:
+    """Warn of what will not work in the dashboard's frame, if the files include a web page."""
     found: list[str] = []
     if "text/html" not in map(names.type_of, files):
         return found
@@ -123,6 +127,7 @@ async def _warnings(access: Access, files: dict[str, bytes | Content]) -> list[s
 
 
 async def _content(access: Access, file: GivenFile) -> tuple[str, int, bytes | Content]:
+    """Return a file's SHA-256, its size, and its bytes or their earlier upload."""
     if sum(map(bool, (file.text, file.base64, file.parts))) > 1:
         raise Rejected("invalid", f"give the bytes of {file.path} in one way only")
     if file.parts:
@@ -172,7 +177,7 @@ async def list_artifacts(access: Access, args: ListArtifacts) -> Answer[Artifact
 async def show(access: Access, args: ShowArtifact) -> Answer[ArtifactDetail]:
     answer = await access.read(questions.SHOW, args)
     shares = answer.value.shares
-    # The artifact is shown also while the node cannot tell who has access.
+    # If the node cannot tell which links are still open, it lists all, and does not fail.
     with suppress(ReadRefused, Refused, StoreUnavailable):
         shares = [one for one in shares if await _is_open(access, one, "stale")]
     shares = [replace(one, holder=one.holder.partition(" ")[0]) for one in shares]
@@ -192,7 +197,11 @@ async def read_part(access: Access, args: ReadFile) -> Answer[FilePart]:
 
 
 async def share(access: Access, args: NewShare) -> Written:
-    """The log keeps only the token's digest, so it cannot answer a repeat; `Repeats` does."""
+    """Create a link that opens the artifact without a login, and return its URL.
+
+    The link ends early if its author's rights or API token end. The log keeps only a digest of the
+    link's secret, so it cannot answer a repeated call. `Repeats` does that.
+    """
     if not (url := access.use(Hosting).files_url):
         why = "this node shows no artifacts; use a node whose node file has `dashboard`"
         raise Rejected("no_listener", why)
@@ -218,7 +227,8 @@ async def revoke(access: Access, args: OfArtifact) -> Written:
 async def shared(access: Access, token: str) -> str:
     """Return the id of the artifact that a link opens. Raises Rejected if there is none."""
     asked = Names(names=(_digest(token),))
-    # A wrong token must cost the broker nothing, and a revoked one must end at once.
+    # Look in this node's copy first, so that a wrong token costs no request to the broker. Then
+    # read the newest state, so that a revoked link ends at once.
     for freshness in (Freshness(level="stale"), Freshness(level="linearizable")):
         read = access.service.read(questions.SHARED, asked, surface="rest", freshness=freshness)
         if (found := (await read).value).expires <= access.clock.now():
@@ -229,6 +239,11 @@ async def shared(access: Access, token: str) -> str:
 
 
 async def _is_open(access: Access, link: ShareView, level: Level) -> bool:
+    """Whether a link has not expired, and its author's login and API token are still valid.
+
+    `link.holder` is the result of `_holder`, followed by a space and the token's id if there is
+    one.
+    """
     if link.expires <= access.clock.now():
         return False
     person, _, token = link.holder.partition(" ")
@@ -239,7 +254,10 @@ async def _is_open(access: Access, link: ShareView, level: Level) -> bool:
 
 
 async def _holder(access: Access, login: str, level: Level) -> str:
-    """A text that changes when the person's logins end. Empty unless they may share."""
+    """Return `LOGIN/ID/EPOCH` for a person who may share, else ''.
+
+    The text changes when the person's sessions are ended, which also ends their links.
+    """
     if not access.company.iam:
         return ""
     from crewlet.features.people.identity import arguments, domain
@@ -254,7 +272,7 @@ async def _holder(access: Access, login: str, level: Level) -> str:
 
 
 def holding[T](answer: Answer[Any], value: T) -> Answer[T]:
-    """The same read with another value."""
+    """Return the answer with another value, and the same position in the log."""
     return replace(answer, value=value)
 
 

@@ -1,4 +1,8 @@
-"""The reads of pages: one page, lists, revisions, diffs and search."""
+"""The reads of pages: one page, lists, revisions, diffs and search.
+
+Each read is a `Question` at the end of this file. Its `_of_...` function returns its scope: the
+paths of the pages or spaces that it depends on. An empty scope means all of them.
+"""
 
 # ruff: noqa: S608 - statements are built from constants; all values are bound
 
@@ -101,7 +105,7 @@ def _list(tables: Tables, args: ListPages) -> PageList:
 
 
 def _reference(tables: Tables, args: ListPages, page: str) -> str:
-    """In a list of one space, a page of that space can be named by its title alone."""
+    """Return the full name of `page`. In a list of one space, a title alone may name it."""
     in_space = f"{args.space}/{page}"
     return in_space if not rows.find(tables, page) and rows.find(tables, in_space) else page
 
@@ -115,6 +119,7 @@ def _cursor(page: Page, args: ListPages) -> str:
 
 
 def _after(args: ListPages) -> dict[str, tuple[Value, ...]]:
+    """Turn the cursor `args.after` into a condition of SQL, with its values."""
     if args.recent and _RECENT_CURSOR.fullmatch(args.after):
         return {"stamp < ?": (int(args.after),)}
     if not args.recent and args.after.count("/") >= 2:

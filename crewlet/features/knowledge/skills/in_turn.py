@@ -29,11 +29,11 @@ from crewlet.turns.contract.turn import Turn
 MAX_LISTED: Final = 30
 CATALOGUE_CHARS: Final = 10_000
 DESCRIPTION_CHARS: Final = 200
-"""What is left of a description once those before it have filled the catalogue."""
+"""The most characters of a description once the earlier ones have used up CATALOGUE_CHARS."""
 
 FILES_CHARS: Final = 4000
 WHOLE_CHARS: Final = 20_000
-"""A longer file beside SKILL.md is read in pieces."""
+"""A skill's other file is returned whole up to this size, and is read in pieces above it."""
 
 _FILE: Final = re.compile(
     r"\b(?:scripts|assets|references?|templates|examples)/[\w./-]{1,200}\.\w{1,8}\b"
@@ -46,7 +46,10 @@ HEADING: Final = "Your skills. If one fits your task, read it with `skill_load` 
 
 
 def _asks_for(turn: Turn, name: str) -> bool:
-    """Only the sender's own words count, and no bot's post, which may repeat any text."""
+    """Whether a sender of the turn has typed `/NAME` for this skill.
+
+    Quotations do not count, nor does a bot's post, which may repeat any text.
+    """
     command = re.compile(rf"(?<![\w/.])/{re.escape(name)}(?![\w/-])")
     typed = (event.body for event in turn.events if event.metadata.get("bot") is not True)
     return any(command.search(own_and_quoted(text)[0]) for text in typed)
@@ -62,7 +65,7 @@ def _catalogue(files: Sequence[SkillFile]) -> Iterator[str]:
 
 
 class TurnSkills:
-    """Its methods raise StoreUnavailable."""
+    """Gives a turn its seat's skills. Its methods raise StoreUnavailable."""
 
     def __init__(self, host: Host, library: Library, rules: ToolRules) -> None:
         self._host = host
@@ -70,6 +73,11 @@ class TurnSkills:
         self._rules = rules
 
     async def catalogue(self, turn: Turn) -> Part:
+        """Return the prompt's list of skills, those that match the turn's task first.
+
+        Stale skills come last. Archived ones are left out, as are those that must be asked for and
+        were not.
+        """
         if not (skills := await self._library.of_turn(turn)):
             return Part()
         uses = await ageing.update(self._host, turn, skills)
@@ -83,6 +91,7 @@ class TurnSkills:
         return Part(text=text, skills=tuple(one.name for one in current[:MAX_LISTED]))
 
     async def rules_for(self, turn: Turn, tool: str) -> list[Rule]:
+        """Return the skills that must be read before a call of this tool."""
         return [
             Rule(text=await self._text_of(turn, one), skill=one.name, page=(one.id, one.address))
             for one in (await self._library.of_turn(turn)).values()
@@ -123,7 +132,8 @@ class TurnSkills:
             )
         if (file := str(arguments.get("file") or SKILL_MD).removeprefix("./")) != SKILL_MD:
             return await self._reference(turn, skill, file)
-        if turn.turn_id:  # `crewlet tools call` is no use by the seat
+        # A call by `crewlet tools call` has no turn, and does not count as a use of the skill.
+        if turn.turn_id:
             await ageing.update(self._host, turn, skills, loaded=name)
             used = SkillUsed(
                 agent_role=turn.seat.handle,

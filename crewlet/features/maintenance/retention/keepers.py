@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 
 class NodeRetention:
-    """Build it before the service starts a replica."""
+    """The upkeep of one node's state logs. Create it before the service starts any copy."""
 
     def __init__(
         self, service: StateLogService, broker: CompanyBroker, settings: RetentionSettings
@@ -44,17 +44,20 @@ class NodeRetention:
 
     @property
     def logs(self) -> StateLogs:
-        """Only while the company uses a domain."""
+        """The broker's state logs. Use this only if the company has one, such as the tracker."""
         assert isinstance(self._broker, HasStateLogs)
         return self._broker.logs
 
     def keeper(self, domain: str) -> LogKeeper | None:
-        """None while the node has no running copy of the domain."""
+        """Return the keeper of this node's copy of the domain, or None if no copy runs."""
         keeper = self._keepers.get(domain)
         return keeper if keeper and keeper.replica is self.service.replica(domain) else None
 
     def copy_to_back_up(self, domain: str) -> LogKeeper:
-        """Raises Refused if this node has no rows of the domain that are worth a backup."""
+        """Return the keeper of this node's copy.
+
+        Raises Refused if it has no copy worth a backup.
+        """
         if (keeper := self.keeper(domain)) is None:
             raise Refused("no_copy", f"this node runs no copy of {domain}; use a data node")
         own = keeper.position()
@@ -63,7 +66,10 @@ class NodeRetention:
         return keeper
 
     async def trim(self, lease: SeatLease) -> None:
-        """The singleton. It needs no fence: the floor is a conditional write and never falls."""
+        """Trim each log once. This is a round of the singleton.
+
+        It need not check its lease, because the floor is written conditionally and never falls.
+        """
         trimmer = Trimmer(
             self.logs,
             self.rows,

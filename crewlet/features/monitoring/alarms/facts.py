@@ -18,9 +18,11 @@ from crewlet.turns.running_reflection import RunningReflection
 
 
 class Backlog(Struct, frozen=True, kw_only=True):
-    """A mailbox with messages. `seat` is empty for the router's, and `state` is a code of `why`.
+    """A mailbox that has messages.
 
-    `oldest` is when its oldest message was stored; None if that was not read."""
+    `seat` is empty for the router's mailbox. `state` is the seat's state, as `crewlet why` names
+    it. `oldest` is when its oldest message was stored, or None if that was not read.
+    """
 
     seat: str
     waiting: int
@@ -42,8 +44,11 @@ class Refusal(Struct, frozen=True, kw_only=True):
 
 
 class DeadLetters(Struct, frozen=True, kw_only=True):
-    """The stored dead letters. `id` and `reason` are those of the newest, and `seats` has '' for
-    shared mailboxes. `causes` tells the newest ones apart, as in `Alarm`."""
+    """A summary of the stored dead letters.
+
+    `id` and `reason` are from the newest. In `seats`, '' stands for shared mailboxes. `causes` has
+    a key for each different failure among the newest, so that a person is told of each once.
+    """
 
     count: int
     since: datetime
@@ -54,10 +59,12 @@ class DeadLetters(Struct, frozen=True, kw_only=True):
 
 
 class Absent(Struct, frozen=True, kw_only=True):
-    """A server that its cluster lacks. `server` is empty if its name is unknown.
+    """A NATS server that is missing from its cluster. `server` is empty if its name is unknown.
 
-    `holders` have current copies. `gone`: it is that of a node without a session. `surplus`: more
-    servers have joined the cluster than the node file lists."""
+    `holders` are the servers that have current copies. `gone` says that the missing server's node
+    has no session either. `surplus` says that more servers have joined the cluster than the node
+    file lists.
+    """
 
     server: str
     since: datetime
@@ -67,11 +74,12 @@ class Absent(Struct, frozen=True, kw_only=True):
 
 
 class NodeFacts(Struct, frozen=True, kw_only=True):
-    """A node and the seats that it runs. `backlogs` is None if the broker does not answer.
+    """The facts about one node and the seats that it runs.
 
-    `reads` and `partial_reads` count its history reads of the last five minutes, and `missing` has
-    the nodes that they lacked. `unposted` has the recent events of answers that did not reach their
-    conversation, the newest first."""
+    `backlogs` is None if the broker does not answer. `reads` counts the node's history reads of the
+    last five minutes, `partial_reads` those that lacked a node, and `missing` names such nodes.
+    `unposted` has the recent events of answers that did not reach their conversation, newest first.
+    """
 
     node: str
     now: datetime
@@ -94,10 +102,12 @@ class NodeFacts(Struct, frozen=True, kw_only=True):
 
 
 class FleetFacts(Struct, frozen=True, kw_only=True):
-    """What is the same on every node. `unplaceable` says for each seat why no node may run it.
+    """The facts that are the same on every node.
 
-    `backlogs` are those of the router and of seats without a node. `silent` are the nodes whose
-    session has run out, and `missed` those that have died. `absent` may repeat a server."""
+    `unplaceable` maps each seat that no node may run to the reason. `backlogs` has the router's
+    mailbox and those of seats without a node. `silent` are the nodes whose session has run out, and
+    `missed` those that have died. `absent` may name a server twice.
+    """
 
     now: datetime
     silent: tuple[str, ...] = ()

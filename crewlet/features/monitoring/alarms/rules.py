@@ -42,13 +42,17 @@ NAMED: Final = 5
 """Maximum number of seats that a text lists."""
 
 _UNEXPLAINED: Final = ("idle", "detached", "not_here", "no_owner", "no_handler", "silent")
-"""The states in which waiting mail is neither a person's choice nor another alarm's subject."""
+"""The states of a seat in which waiting messages are unexpected.
+
+In any other, a person has chosen the wait, or another alarm reports it.
+"""
 
 _HOLDS: Final = {
     SETUP: ("a wrong set-up", "{} tries again now"),
     PROVIDER: ("an unavailable provider", "the node tries again by itself; {} tries now"),
     BUDGET: ("a budget", "wait for the reset ({}), or `crewlet apply` a higher limit"),
 }
+"""For each kind of hold, its cause and its remedy. `{}` is filled with a command."""
 
 _NODES: Final = remedy("node", "ls")
 
@@ -99,7 +103,7 @@ def ordered(alarms: Iterable[Alarm]) -> list[Alarm]:
 
 
 def without_echoes(alarms: Sequence[Alarm]) -> list[Alarm]:
-    """A node that is gone is missing from the history reads of each other node. Say it once."""
+    """Drop `history_partial` while a node is gone. Each other node would raise it for that one."""
     is_explained = any(one.code == "node_gone" for one in alarms)
     return [one for one in alarms if not (is_explained and one.code == "history_partial")]
 
@@ -114,7 +118,7 @@ def dated(alarms: Iterable[Alarm], before: Iterable[Alarm], now: datetime) -> li
 
 
 def may_stall(backlog: Backlog, now: datetime) -> bool:
-    """Whether only the age of its oldest message decides if the mailbox is stalled."""
+    """Whether nothing explains the backlog, so that it is stalled if its oldest message is old."""
     recent = backlog.last_turn is not None and now - backlog.last_turn < STALLED
     retrying = backlog.in_flight > 0 and backlog.state == "idle"
     return backlog.state in _UNEXPLAINED and not retrying and not recent
@@ -188,7 +192,7 @@ def _idle(facts: NodeFacts) -> Iterator[Alarm]:
 
 
 def _held(facts: NodeFacts) -> Iterator[Alarm]:
-    """One alarm for each kind of hold: an outage holds many seats for one reason."""
+    """Yield one alarm for each kind of hold, since one outage often holds many seats."""
     for hold, (cause, fix) in _HOLDS.items():
         held = sorted((one.since, seat) for seat, one in facts.outages.items() if one.hold == hold)
         if not held:
@@ -212,7 +216,11 @@ def _held(facts: NodeFacts) -> Iterator[Alarm]:
 
 
 def _cause(outage: Outage) -> str:
-    """A reason varies with each try. A fix does not, nor a budget's name."""
+    """Return a text that stays the same throughout one outage, so that it is reported once.
+
+    That is the budget's name, or the remedy. The reason will not do, because it varies with each
+    try.
+    """
     if outage.hold == BUDGET:
         return outage.budget
     # A model and a program advise the same command in different words.
@@ -247,9 +255,12 @@ def _stalled(backlogs: Sequence[Backlog], now: datetime) -> Iterator[Alarm]:
 
 
 def _chores(facts: NodeFacts) -> Iterator[Alarm]:
-    """Without its broker a node fails at most chores, and `broker_away` has the cause.
+    """Yield one alarm for the node's background tasks that keep failing.
 
-    For the same reason a foreseen error counts from now: the broker may have just returned."""
+    Without its broker a node fails at most of them, and `broker_away` reports the cause. So errors
+    of an outage are left out then. Otherwise they count only from now, because the broker may have
+    just returned.
+    """
     failures = [one for one in facts.failing_chores if facts.connected or not one.is_foreseen]
     if not failures:
         return
@@ -333,7 +344,10 @@ def _history(facts: NodeFacts) -> Iterator[Alarm]:
 
 
 def _history_fix(missing: Sequence[Missing]) -> str:
-    """It advises no start: the data of a node that has left may be restored elsewhere."""
+    """Return the advice for `history_partial`.
+
+    It never says to start a node that has left, because its data may have been restored elsewhere.
+    """
     steps = []
     if present := [one.node for one in missing if one.ends is None]:
         steps.append(f"check the log and the network of {_listed(present)} ({_NODES})")
@@ -347,7 +361,10 @@ def _history_fix(missing: Sequence[Missing]) -> str:
 
 
 def _gone(facts: FleetFacts) -> Iterator[Alarm]:
-    """One alarm for each node or server. Its code stays, so that a person is told once."""
+    """Yield one alarm for each node or server that is missing.
+
+    A dead node and its absent server share the code `node_gone`, so that a person is told once.
+    """
     absent = {one.server: one for one in sorted(facts.absent, key=lambda one: one.surplus)}
     for one in absent.values():
         if one.server not in facts.silent:
@@ -399,9 +416,11 @@ def _unplaceable(facts: FleetFacts) -> Iterator[Alarm]:
 
 
 def cause_of_failure(seat: str, at: datetime, reason: str) -> str:
-    """Failures of a seat share a notice if they have the same hour and the same reason.
+    """Return a key that is equal for a seat's failures in one hour with the same reason.
 
-    Words with a digit and quoted text are left out, because they differ with each message."""
+    Such failures share a notice. Quoted text and words with a digit are not compared, because they
+    differ with each message.
+    """
     words = _VARIABLE.sub("", reason[:COMPARED_CHARS])
     return f"{seat} {at:%Y-%m-%dT%H} {zlib.crc32(words.encode(errors='replace')):08x}"
 

@@ -1,7 +1,10 @@
 """Changes a YAML text so that it reads as the wanted data, and touches nothing else. No I/O.
 
+So the comments, the order and the style of a company file survive an edit in the dashboard.
+
 The first pass edits each value that differs. If that changes or removes an anchor, its aliases no
-longer read as wanted, and a second pass writes them out. The result is read again before it counts.
+longer read as wanted, and a second pass writes them out. The result is parsed again, and returned
+only if it equals the wanted data.
 """
 
 from __future__ import annotations
@@ -30,8 +33,10 @@ _SPACES: Final = re.compile(r"[ \t]*")
 _HEADER: Final = re.compile(r"(?:&\S+\s+)?([|>][-+0-9]*)")
 
 Plan = list[tuple[int | None, Data]]
-"""The members of a wanted list or mapping: the index of the old one that each continues, or None.
-A member of a mapping is a pair of key and value."""
+"""The members of a wanted list or mapping, each with the index of the old member that it replaces.
+
+The index is None for a new member. A member of a mapping is a pair of key and value.
+"""
 
 
 class NotRewritten(Exception):
@@ -39,7 +44,9 @@ class NotRewritten(Exception):
 
 
 def rewritten(text: str, wanted: Data) -> str:
-    # A block would swallow a deeply indented comment below it. Quotes are right everywhere.
+    """Return the text changed to read as `wanted`. Raises NotRewritten."""
+    # Long texts are first written as `|` blocks. That fails if a deeply indented comment follows,
+    # which the block would swallow. The second try uses quotes, which always work.
     for blocks in (True, False):
         with suppress(yaml.YAMLError, FileRefused, NotRewritten):
             edited = _Pass(text, blocks=blocks).result(wanted)
@@ -51,6 +58,10 @@ def rewritten(text: str, wanted: Data) -> str:
 
 
 class _Pass:
+    """Collects edits of one text, each a start, an end and the new text, and
+    applies them at once.
+    """
+
     def __init__(self, text: str, *, blocks: bool) -> None:
         self._text = text
         self._blocks = blocks
@@ -96,7 +107,11 @@ class _Pass:
     def _change(
         self, span: Span, wanted: Data, key: Span | None, column: int, *, flow: bool
     ) -> None:
-        """`column` is that of the value's key or dash."""
+        """Add the edits that turn the value at `span` into `wanted`.
+
+        `key` is the value's key, and `column` the column of that key or of its dash. `flow` says
+        that the value is inside `[...]` or `{...}`.
+        """
         if span.data == wanted:
             return None
         if span.kind in ("table", "items") and type(span.data) is type(wanted) and wanted:
@@ -113,6 +128,7 @@ class _Pass:
         return self._replace(span, wanted, key, column, flow)
 
     def _replace(self, span: Span, wanted: Data, key: Span | None, column: int, flow: bool) -> None:
+        """Write the whole value anew."""
         quote = span.style if span.style in ("'", '"') else self._quote
         new = writing.inline(wanted, flow=flow, quote=quote)
         colon = None if key is None else _COLON.match(self._text, key.end)
@@ -128,6 +144,7 @@ class _Pass:
             self._edit(span.start, span.end, f" {new}" if span.start == span.end else new)
 
     def _change_text(self, span: Span, wanted: str, column: int) -> None:
+        """Replace a string, keeping its quotes or its block style where that is possible."""
         as_block = self._blocks and writing.fits_block(wanted)
         lines = wanted.split("\n")
         inner = column + writing.STEP
@@ -162,6 +179,7 @@ class _Pass:
     # -- block style ----------------------------------------------------------------------
 
     def _change_block(self, span: Span, plan: Plan) -> None:
+        """Edit, add and remove the members of a list or mapping that has one member a line."""
         starts = [key.start for key in span.keys] or list(self._dashes(span))
         column = starts[0] - line_start(self._text, starts[0])
         kept = {old for old, _ in plan}
@@ -176,7 +194,9 @@ class _Pass:
             elif span.keys:
                 lines = writing.entry_lines(*member, blocks=self._blocks)
                 self._add_lines(after or span.end, writing.indented(lines, column))
-            elif after is None:  # at the first dash, because another dash may stand before it
+            # Insert at the first item's dash, and not at the start of its line, where the dash of
+            # an outer list may be.
+            elif after is None:
                 lines = writing.indented(writing.item_lines(member, blocks=self._blocks), column)
                 new = self._break.join([*lines, " " * column])
                 self._edit(starts[0], starts[0], new[column:])
@@ -213,7 +233,10 @@ class _Pass:
             self._edit(start, last)
 
     def _remember(self, start: int, value: Span) -> None:
-        """Keep the places of removed items, because the change may put them elsewhere."""
+        """Note where a removed list item was.
+
+        If it is added elsewhere, `_moved` reuses its text.
+        """
         if self._text[start] == "-":
             self._removed[_key(value.data)] = start, value
         elif value.kind == "items" and not value.flow:
@@ -248,6 +271,7 @@ class _Pass:
     # -- flow style -----------------------------------------------------------------------
 
     def _change_flow(self, span: Span, plan: Plan) -> None:
+        """Edit, add and remove the members of a `[...]` or `{...}`."""
         starts = [one.start for one in span.keys or span.values]
         kept = [old for old, _ in plan if old is not None]
         before = self._text[line_start(self._text, starts[-1]) : starts[-1]]
@@ -290,6 +314,7 @@ def _key(data: Data) -> str:
 
 
 def _plan(span: Span, wanted: Data) -> Plan:
+    """Match the wanted members to the old ones: by key in a mapping, and by a diff in a list."""
     if isinstance(wanted, dict):
         index = {key.data: old for old, key in enumerate(span.keys)}
         return [(index.get(key), (key, one)) for key, one in wanted.items()]

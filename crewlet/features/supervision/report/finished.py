@@ -30,10 +30,12 @@ _SKIPPED: Final = {**_VERDICTS, "merged": "merged {}, not checked"}
 
 
 class Checked(Struct, frozen=True):
-    """An item's last verdict.
+    """The last result of an item's check, and how often its work was sent back.
 
-    The check has returned it `failures` times, people `send_backs`, its reviewer `rejections`.
-    No record says which of those failures were conflicts; it `is_conflict` if the last one was."""
+    `failures` counts the returns by the check, `send_backs` those by people, and `rejections` those
+    by the reviewing agent. A failure may also be a merge conflict. That is known only of the last
+    one: `is_conflict`.
+    """
 
     verdict: str
     commit: str
@@ -47,7 +49,10 @@ class Checked(Struct, frozen=True):
 
 
 def last_checks(events: Sequence[WorkChecked], rows: Mapping[str, Landing]) -> dict[str, Checked]:
-    """Return them by item. An event is stored a moment after its row, and older work has no row."""
+    """Return each item's last check by its key, from the events and the landings' `rows`.
+
+    Both are needed. An event is stored a moment after its row, and older work has no row.
+    """
     last = {}
     by_turn: dict[str, Counter[str]] = defaultdict(Counter)
     for event in events:
@@ -56,7 +61,8 @@ def last_checks(events: Sequence[WorkChecked], rows: Mapping[str, Landing]) -> d
             failures = by_turn[key].total()
             is_conflict = event.reason == "conflict"
             last[key] = Checked(event.verdict, event.commit, failures, is_conflict=is_conflict)
-    # An old merge may have its event, and no row that says so.
+    # An old merge may have an event while its row still shows an earlier result. The event then
+    # wins.
     merged = {event.head for event in events if event.verdict == "merged"}
     for key, row in rows.items():
         if (found := row.check) and (found.verdict == "merged" or found.head not in merged):
@@ -80,7 +86,11 @@ def last_checks(events: Sequence[WorkChecked], rows: Mapping[str, Landing]) -> d
 def finished(
     item: Closed, checks: Mapping[str, Checked], *, is_known: bool, is_by_agent: bool = False
 ) -> Finished:
-    """Without `is_known`, `checks` may lack some. `is_by_agent`: an agent has filed the item."""
+    """Return the report's row for a closed item.
+
+    `is_known` is False if some checks could not be read. `is_by_agent` says that an agent filed the
+    item.
+    """
     row = Finished(
         key=item.key,
         title=item.title,
@@ -120,6 +130,7 @@ def merge_of(row: Landing) -> Merge:
 
 
 def _outcome(item: Closed, checks: Mapping[str, Checked], unchecked: str) -> Iterator[str]:
+    """Yield the phrases that say how the item and its parts ended."""
     check = checks.get(item.key)
     if item.state == "dropped" and (check is None or check.verdict != "merged"):
         yield "dropped"

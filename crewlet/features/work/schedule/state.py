@@ -39,25 +39,29 @@ class EntryState(Struct, frozen=True, kw_only=True):
 
 
 class ScheduleState(Struct, frozen=True, kw_only=True):
-    """All fires up to `looked` are handled. `entries` is keyed by schedule id."""
+    """All fires up to the time `looked` are handled. `entries` is keyed by schedule id."""
 
     looked: datetime
     entries: Mapping[str, EntryState] = field(default_factory=dict)
 
     def taken_up(self, entries: Sequence[Schedule], now: datetime) -> ScheduleState:
-        """Update the state to these entries. New and changed entries are active from `now`."""
+        """Return the state for today's schedules. New and changed ones are active from `now`."""
         return ScheduleState(
             looked=_clamped(self.looked, now),
             entries={entry.id: _known(self.entries.get(entry.id), now) for entry in entries},
         )
 
     def standing(self, entries: Sequence[Schedule]) -> list[ActiveEntry]:
+        """Pair each schedule with the time since which it is active. Call `taken_up` first."""
         return [ActiveEntry(entry, self.entries[entry.id].since) for entry in entries]
 
     def after(
         self, found: Agenda, now: datetime, without: Mapping[str, tuple[str, ...]] = NOBODY
     ) -> ScheduleState:
-        """The state after `found` is handled. `without` lists seats without an inbox, by entry."""
+        """Return the state after the due fires in `found` were sent.
+
+        `without` maps a schedule's id to its target seats that had no mailbox.
+        """
         entries = dict(self.entries)
         for fire in found.due:
             id = fire.entry.id

@@ -24,7 +24,10 @@ if TYPE_CHECKING:
 NODE: Final = Author(name=native.NODE, role=SYSTEM)
 
 MAX_SKEW: Final = timedelta(seconds=2)
-"""A comment's time is the broker's, cut to the second."""
+"""How much earlier than its turn's start a comment may be dated.
+
+A comment's time comes from the broker's clock, and is cut to the second.
+"""
 
 
 class ItemComments:
@@ -34,13 +37,19 @@ class ItemComments:
         self._service = service
         self._company = company
         self.ending: Callable[[str, Detail], Awaitable[str]] | None = None
-        """Returns the node's sentence below a seat's answer on an item, or ''."""
+        """A hook that returns the node's sentence below a seat's answer on an item, or ''."""
         self.has_other_claim: Callable[[str, Detail], Awaitable[bool]] | None = None
-        """Whether another seat's work waits on the item, as it does after a hand-over."""
+        """A hook that says whether another seat's finished work waits on the item."""
 
     async def answer(
         self, handle: str, key: str, text: str, marker: str, since: datetime, turns: Sequence[str]
     ) -> bool:
+        """Post a turn's answer on the item `key`, as the reply to the seat's open question if any.
+
+        `turns` are the turns of this task, which began at `since`. Nothing is added if they have
+        already written the same, or have only given a review's verdict. Return whether the answer
+        is on the item as this method posts it. `marker` makes a repeated call harmless.
+        """
         from crewlet.features.work.tracker import colleagues, queries, reviews
         from crewlet.features.work.tracker.reads import questions
         from crewlet.features.work.tracker.writes.comments import option_in
@@ -82,6 +91,11 @@ class ItemComments:
     async def result(
         self, handle: str, key: str, text: str, marker: str, since: datetime, turns: Sequence[str]
     ) -> bool:
+        """Post an answer that no one has asked for. Return False if it was left out.
+
+        It is left out if the turns have written the same, or if the item is open and another agent
+        has it.
+        """
         from crewlet.features.work.tracker import queries
         from crewlet.features.work.tracker.items import OPEN_STATES
         from crewlet.features.work.tracker.reads import questions
@@ -92,7 +106,8 @@ class ItemComments:
         assignee = shown.value.assignee or handle
         is_colleagues = assignee != handle and is_agent(self._company(), assignee)
         if (is_colleagues or is_claimed) and shown.value.state in OPEN_STATES:
-            return False  # it would hold that agent's merge as news which no turn reads
+            # The comment would hold up that agent's merge, as news that no turn of it reads.
+            return False
         own = _written_in(turns, since, shown.value.comments)
         if any(one.split() == text.split() for one in own):
             return False
@@ -112,7 +127,11 @@ class ItemComments:
             )
 
     def _op_id(self, since: datetime, marker: str, step: str) -> str:
-        """An interrupted turn can go on for longer than the tracker accepts an id of its start."""
+        """Return the operation id of one comment, which is the same in each attempt.
+
+        Its time is moved on if needed, because an interrupted turn can last longer than the tracker
+        accepts an id.
+        """
         return derived_op_id(renewed(since, self._service.clock.now()), marker, step=step)
 
     async def _add(
@@ -133,7 +152,9 @@ class ItemComments:
         except PostFailed as failure:
             cause = failure.__cause__
             if isinstance(cause, LogRefusal) and cause.code == "op_reused":
-                return  # an earlier try posted it, when the item or the company was different
+                # An earlier attempt has posted it, with other arguments, because the item or the
+                # company was different then.
+                return
             if failure.kind != "permanent" or answers is None:
                 raise
             # Another seat may have answered the question since the read.
@@ -146,6 +167,7 @@ class ItemComments:
 def _written_in(
     turns: Sequence[str], since: datetime, comments: Sequence[CommentView]
 ) -> list[str]:
+    """Return the texts of the comments that these turns have written."""
     own = (one for one in comments if one.turn in turns)
     return [one.text for one in own if datetime.fromisoformat(one.at) >= since - MAX_SKEW]
 

@@ -1,7 +1,7 @@
 """Reads the facts that decide whether a seat may work on an item now.
 
-They are its state, its assignee, and who has last changed them. It also refuses a model's write
-that would undo a person's decision.
+Those are the item's state, its assignee, and who has last changed them. This module also refuses a
+model's write that would undo a person's decision.
 """
 
 # ruff: noqa: S608 - statements are built from constants; all values are bound
@@ -23,9 +23,10 @@ from crewlet.storage.statelog.broker_time import moment
 from crewlet.storage.statelog.domain import Question, Rejected, Tables
 
 STOPPED: Final = "stopped"
-"""The kind of tag, and so the field of the history, that records a stop as `HANDLE TURN_ID`.
+"""The name under which the item's history records a stopped turn, as `HANDLE TURN_ID`.
 
-It is a tag because nodes of every release apply that alike."""
+A stop is stored as a kind of tag, because nodes of every release apply tags in the same way.
+"""
 
 FILED_FOR: Final = "filed for"
 """The kind of tag that marks an item whose text goes back to an outsider."""
@@ -41,7 +42,11 @@ class OfSeat(OneItem, kw_only=True):
 
 
 class Act(Struct, frozen=True):
-    """A row of the item's history. `position` is packed, and a body's texts are cut."""
+    """One changed field in the item's history. `turn` is empty if it was changed outside a turn.
+
+    `position` is the record's place in the log, as one integer. `old` and `new` are cut to 500
+    characters.
+    """
 
     at: datetime
     position: int
@@ -52,17 +57,19 @@ class Act(Struct, frozen=True):
     new: str
 
     def is_by_person(self, is_agent: Callable[[str], bool]) -> bool:
-        """`is_agent` says whether a name is the handle of an agent."""
-        # The node posts an agent's notices under its name and without a turn, but nothing else. So
-        # any other such act is that of an operator whose login equals the agent's handle.
+        """Whether a person did this. `is_agent(name)` says whether a name is an agent's handle."""
+        # Outside a turn, the node writes only comments: its own, and an agent's notices under that
+        # agent's name. Any other such act under an agent's name is from an operator with that
+        # login.
         is_notice = self.field == "comment" and (self.by == NODE or is_agent(self.by))
         return not self.turn and not is_notice
 
 
 class DroppedGoal(Struct, frozen=True):
-    """An item further up that was dropped at `position`.
+    """The nearest item above this one that was dropped, which happened at `position`.
 
-    `answer` is a person's latest answer to a question that the node has asked on the part since."""
+    If the node has since asked a question on the part, `answer` is a person's latest answer to it.
+    """
 
     key: str
     position: int
@@ -101,7 +108,7 @@ def _standing(tables: Tables, args: OfSeat) -> Standing:
         "SELECT max(at_us) FROM cost WHERE item = ? AND seat = ? AND outcome IN ('ack', 'suspend')",
         both,
     )
-    # Two lists, so that no number of comments pushes a decision out.
+    # Read two lists, each with its own limit, so that many comments cannot push a decision out.
     acts = dict.fromkeys([*_acts(tables, item, _DECIDING), *_acts(tables, item, _OUTSIDE_TURNS)])
     return Standing(
         key=item.key,
@@ -157,7 +164,7 @@ def last_acts(tables: Tables, item: Item) -> tuple[Act, ...]:
 
 
 def since_questions(tables: Tables, item: Item) -> tuple[Act, ...]:
-    """Return the open questions, and the later changes of state and assignee."""
+    """Return the acts that asked the open questions, and later changes of state and assignee."""
     numbers = "SELECT '' || number FROM comment WHERE item = ?1 AND ask != '' AND answered_in = 0"
     if not (asked := _acts(tables, item, f"field = 'comment' AND new IN ({numbers})")):
         return ()
@@ -179,8 +186,11 @@ def check_not_overruled(tables: Tables, item: Item, seat: str) -> None:
 
 
 def _strangers_copy(tables: Tables, args: OneItem) -> str:
-    """Return the key of the item, or of its nearest goal, that a person filed with a stranger's
-    text; or ''. A part's turn reads its goals. Agents file their items in turns."""
+    """Return the key of the nearest item that a person filed with a stranger's text, or ''.
+
+    That may be this item or one above it, because a turn on a part reads its goals too. An item
+    that was filed outside any turn is a person's.
+    """
     by_person = "SELECT 1 FROM history WHERE item = ? AND field = 'created' AND turn = ''"
     item: Item | None = by_key(tables, args.key)
     while item is not None:

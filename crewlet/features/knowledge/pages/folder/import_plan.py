@@ -1,4 +1,9 @@
-"""Decides what an import does with each file, by comparing file, page and their last sync."""
+"""Decides what an import does with each file.
+
+It compares the file and its page with their state at the last import or export. If only the file
+has changed, the page is updated. If only the page has, the file is skipped. If both have, the
+import is refused, unless it is forced.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +26,10 @@ from crewlet.features.knowledge.pages.folder.state import (
 
 
 class Step(Struct, frozen=True):
-    """The `parent` of `content` is an id, or `new:` and the place of a page to be created."""
+    """What to do with one file. `remote` is its page, if there is one.
+
+    `content.parent` is the parent's id, or `placeholder(place)` if that page is yet to be created.
+    """
 
     action: Literal["create", "update", "unchanged", "skip"]
     local: Local
@@ -39,7 +47,10 @@ class _Problem(Exception):
 
 
 class ImportPlan:
-    """`steps` has parents before their children. Raises FolderRefused with every problem."""
+    """Plans an import when it is created, or raises FolderRefused with all its problems.
+
+    `steps` has parents before their children.
+    """
 
     def __init__(
         self,
@@ -79,7 +90,9 @@ class ImportPlan:
             raise FolderRefused(*problems)
 
     def _identify(self, files: list[Local]) -> dict[str, str]:
-        """Find each file's page: by the id in it, else by its path, else by its title."""
+        """Map each file's place to its page's id: by the id in it, else its
+        path, else its title.
+        """
         by_place = {page.place: id for id, page in self._state.pages.items()}
         known = {*self._pages, *self._state.pages}
         ids = {one.place: id for one in files if (id := one.fields.get(ID, "")) in known}
@@ -126,7 +139,10 @@ class ImportPlan:
         return self._checked(Step("update", local, content, page))
 
     def _content(self, local: Local, page: Remote | None) -> Content:
-        """A key that the front matter lacks leaves the page's value as it is."""
+        """Return what the file says the page should be.
+
+        A key that it lacks keeps the page's value.
+        """
         content = Content(
             title=local.title,
             parent=self._parents.get(local.parent, ""),
@@ -138,6 +154,7 @@ class ImportPlan:
         return replace(content, **given)
 
     def _checked(self, step: Step) -> Step:
+        """Return the step, or raise _Problem if its title is taken or its owner is wrong."""
         local = step.local
         content = step.content
         page = step.remote

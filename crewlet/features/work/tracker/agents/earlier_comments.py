@@ -21,34 +21,41 @@ if TYPE_CHECKING:
     from crewlet.features.work.tracker.results import CommentView, Detail
 
 _TEXTS: Final = {"title": "title", "body": "description"}
-"""The fields of an item's history that `Thread` names."""
+"""The fields of an item's history that hold its texts, with their names in `Thread`."""
 
 
 async def earlier_comments(
     service: StateLogService, turn: Turn, company: Callable[[], Company] | None = None
 ) -> Thread | None:
-    """Implements `ReadThread`. The goals above a part come first, the outermost before all.
+    """Return what was written on the turn's item before its events. Implements `ReadThread`.
 
-    With `company`, each goal has what people have said on it."""
+    If the item is a part, its goals come first, the outermost before all. With `company`, each goal
+    is followed by what people have said on it. Return None if the turn has no item of the tracker.
+    """
     if turn.work_item is None or turn.work_item.backend != TRACKER:
         return None
     item = await _read(service, turn.work_item.id)
     posts = await _goals(service, item, company() if company else None)
     if turn.events[0].event_type == "item.created":
-        # An edit since then comes as a message.
+        # If the description was edited after the item was filed, it is left out. That edit comes as
+        # a message of its own.
         description = item.body if item.body in turn.events[0].body else ""
         return _thread(item, description, posts)
     in_turn = {event.metadata.get(COMMENT_NUMBER) for event in turn.events}
     for comment in item.comments:
         at = datetime.fromisoformat(comment.at)
-        # A later one comes as a message.
+        # A comment after the turn's last event is left out. It comes as a message of its own.
         if str(comment.number) not in in_turn and at <= turn.events[-1].timestamp:
             posts.append(replace(_post(comment), id=str(comment.number), typed=comment.text))
     return _thread(item, item.body, posts)
 
 
 def _thread(item: Detail, description: str, posts: Sequence[Post]) -> Thread:
-    """`item.history` has only the latest changes. Agents make theirs in turns."""
+    """Build the thread, and say which of the item's texts are unedited or edited by a person.
+
+    `item.history` has only the latest changes. So a text is known to be unedited only if that
+    history reaches back to the item's creation. An edit outside any turn is a person's.
+    """
     edits = [one for one in item.history if one.field in _TEXTS]
     changed = {one.field for one in item.history}
     unedited = [name for field, name in _TEXTS.items() if field not in changed]
