@@ -1,7 +1,8 @@
-"""Finds out which has moved last, if a submodule is not at its pointer.
+"""Decides whether a submodule or its pointer moved last, when the two differ.
 
-A merge, a rebase or a revert changes a pointer, and leaves the submodule's files as they were.
-Git shows that as a change, and `git add --all` would take the pointer back.
+The pointer is the commit that the parent repository records for the submodule. A merge, a rebase or
+a revert changes the pointer but leaves the submodule's files alone. Git shows that as a change, and
+`git add --all` would undo the move of the pointer.
 """
 
 from __future__ import annotations
@@ -40,8 +41,12 @@ class Pointer(Struct, frozen=True):
 def moved_last(
     *, was_recorded: bool, was_at_pointer: bool, is_as_pushed: bool
 ) -> Literal["submodule", "pointer", "unclear"]:
-    """`was_recorded` says that the checkout has once pointed at the submodule's current commit,
-    and `is_as_pushed` that the pointer has not changed since a commit of BY_PUSH."""
+    """Decide from three facts which of the two moved last.
+
+    - `was_recorded`: the parent has at some time pointed at the submodule's current commit.
+    - `was_at_pointer`: the submodule has at some time been at the current pointer.
+    - `is_as_pushed`: the pointer has not changed since the last commit made by BY_PUSH.
+    """
     if not was_recorded:
         return "submodule"
     if not was_at_pointer:
@@ -50,7 +55,10 @@ def moved_last(
 
 
 async def moved_pointer(parent: Git, submodule: Git, name: str, commit: str) -> Pointer | None:
-    """Return the pointer `commit` of the parent's index, unless all changes can be staged."""
+    """Return the pointer `commit` of the parent's index if it may have moved after its submodule.
+
+    Return None if the submodule is at the pointer or moved last, so that it is safe to stage.
+    """
     visited = [one for one, _ in await _reflog(submodule)]
     if visited[:1] in ([], [commit]) or not (moves := await _reflog(parent)):
         return None
@@ -69,7 +77,7 @@ async def moved_pointer(parent: Git, submodule: Git, name: str, commit: str) -> 
 
 
 async def _replaced(git: Git, name: str, heads: Sequence[str]) -> list[str]:
-    """The pointers that HEAD has left on its way through `heads`, which has the newest first."""
+    """Return the pointers that were replaced as HEAD moved through `heads` (newest first)."""
     moves = "".join(f"{new} {old}\n" for new, old in pairwise(heads))
     diff = ("diff-tree", "--stdin", "-r", "--no-commit-id", "--ignore-submodules=none")
     changes = await git(*diff, "--", f":(literal){name}", stdin=moves.encode())

@@ -52,7 +52,10 @@ def pull_ref(turn: Turn, url: str) -> str:
 
 
 def _may_be(repo: str, url: str) -> bool:
-    """A path on this machine, or a URL without an owner, may be a mirror of any repository."""
+    """Whether `url` may be the repository named `repo`.
+
+    A path on this machine, or a URL without an owner, may be a mirror of any repository.
+    """
     if url.startswith(("/", "file://")):
         return True
     path = url.partition("://")[2].partition("/")[2] if "://" in url else url.partition(":")[2]

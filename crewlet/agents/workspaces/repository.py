@@ -49,7 +49,10 @@ class Repository(Struct, frozen=True):
     env: Mapping[str, str]
 
     def with_objects_of(self, checkout: Path) -> Repository:
-        """Also read what is not pushed yet, but none of that checkout's refs or settings."""
+        """Return a view that can also read the checkout's unpushed objects.
+
+        It uses none of the checkout's refs or settings.
+        """
         objects = quoted(str(checkout / ".git/objects"))
         return Repository(self.url, self.clone, {"GIT_ALTERNATE_OBJECT_DIRECTORIES": objects})
 
@@ -155,7 +158,7 @@ class Repository(Struct, frozen=True):
 
 
 def is_checkout(url: str) -> bool:
-    """Whether the repository has a work tree. The HEAD of a bare one is set on purpose."""
+    """Whether `url` is a repository on this machine with a work tree, rather than a bare one."""
     folder = folder_of(url)
     return folder is not None and (folder.name == ".git" or (folder / ".git").exists())
 

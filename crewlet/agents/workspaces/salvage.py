@@ -14,13 +14,16 @@ _CHUNK_BYTES: Final = 16 * 1024
 
 
 def has_empty_object(git_dir: Path) -> bool:
-    """A power loss leaves such files, and git takes them for objects that it need not fetch."""
+    """Whether the repository has an empty object or pack file, as a power loss leaves them.
+
+    Git would take such a file for an object that it already has, and not fetch it again.
+    """
     patterns = ("objects/??/[0-9a-f]*", "objects/pack/pack-*.pack", "objects/pack/pack-*.idx")
     return any(not file.stat().st_size for one in patterns for file in git_dir.glob(one))
 
 
 async def salvage(old: Path, new: Path) -> None:
-    """Both are git folders. Raises OSError."""
+    """Copy the sound objects from the git folder `old` into `new`. Raises OSError."""
     for pack in await asyncio.to_thread(_copy_objects, old, new):
         try:
             await git(new, "index-pack", str(pack))
@@ -29,7 +32,7 @@ async def salvage(old: Path, new: Path) -> None:
 
 
 def _copy_objects(old: Path, new: Path) -> list[Path]:
-    """Return the new packs, which have no index yet."""
+    """Copy the intact loose objects and all packs. Return the new packs, which lack an index."""
     loose = filter(_is_whole, old.glob("objects/??/[0-9a-f]*"))
     copies = []
     for file in (*loose, *old.glob("objects/pack/pack-*.pack")):

@@ -100,7 +100,11 @@ def _names(entries: list[str], letters: str) -> list[str]:
 
 
 def _mirror(source: Path, to: Path) -> None:
-    """The time is copied too, because git compares an index's time with those of the files."""
+    """Make `to` a copy of `source`, or delete it if there is no `source`.
+
+    The modification time is copied too, because git compares an index's time with those of the
+    files.
+    """
     remove_tree(to)
     if source.exists():
         to.parent.mkdir(parents=True, exist_ok=True)

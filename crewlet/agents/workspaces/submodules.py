@@ -130,7 +130,7 @@ async def _left_behind(parent: Tree) -> list[Pointer]:
 
 
 async def changed_files(tree: Tree) -> int:
-    """Count the changes of a reclaimed tree. A submodule that is left behind is none."""
+    """Count the changes of a reclaimed tree, except submodules that only lag their pointer."""
     count = await tree.changed_files()
     behind = await _left_behind(tree) if count else []
     unchanged = [one.name for one in behind if not one.is_staged]
@@ -226,7 +226,11 @@ def _relative(path: Path, start: Path) -> str:
 
 
 def _with_protocols(tree: Tree, parent: Tree, private: Path) -> Tree:
-    """A turn can write the URL. So only a repository on this machine may name another one."""
+    """Return the submodule's tree, restricted to the URLs that it may fetch from.
+
+    A turn can write the URL. So it may be a local path only if the parent is local too, and never
+    one inside `private`.
+    """
     if _local_path(parent.url) is not None and (path := _local_path(tree.url)) is not None:
         if path.resolve().is_relative_to(private):
             raise GitFailed("its URL leads into the node's data folder")

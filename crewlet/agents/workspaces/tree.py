@@ -21,8 +21,11 @@ from msgspec import Struct
 from crewlet.agents.workspaces.git import GitFailed, fetch_failed, git
 
 PUSHED: Final = "refs/crewlet/pushed"
-"""The last commit of this tree that was in the repository. All before it is no unpushed work,
-even after a force-push, or after the branch was merged and deleted."""
+"""The ref of this tree's last commit that reached the repository.
+
+Nothing up to that commit counts as unpushed work, even after a force-push, or after the branch was
+merged and deleted.
+"""
 
 LFS: Final = "filter=lfs"
 """The attribute of a file that Git LFS holds."""
@@ -34,8 +37,11 @@ _KEPT: Final = re.compile(
     r"(?im)^\t(ignorecase|precomposeunicode|filemode|symlinks|hookspath)"
     r' = "?([\w./-]+)"?$'
 )
-"""What `git init` has found out about the disk, and where `setup` has put the repository's hooks.
-None of them runs a program as the node, whose git sets `core.hooksPath` itself."""
+"""The settings that survive when `reclaim` rewrites the configuration.
+
+They are what `git init` found out about the disk, and where `setup` put the repository's hooks.
+None can make the node run a program, because the node's git sets `core.hooksPath` itself.
+"""
 _MAX_CONFIG_BYTES: Final = 64 * 1024
 _LFS: Final = {
     "clean": "git-lfs clean -- %f",
@@ -51,7 +57,7 @@ _SAME_FOR_EACH_GIT: Final = {
     "excludesFile": os.devnull,
     "attributesFile": os.devnull,
 }
-"""A turn's git may read the system's or the user's settings, and must agree with the node's."""
+"""Settings pinned so that a turn's git, which may read other settings, agrees with the node's."""
 
 _WRITE_FILES: Final = ("checkout", "checkout-index", "cherry-pick", "merge", "reset")
 _LFS_MISSING: Final = re.compile(r"\[4(04|10)\]|remote missing object")
@@ -120,9 +126,10 @@ class Tree(Struct, frozen=True, kw_only=True):
         )
 
     async def fetch_lfs(self, commit: str) -> bool:
-        """Download first, so that an outage leaves no half-changed tree. Raises SeatBlocked.
+        """Download the commit's LFS files. Raises SeatBlocked.
 
-        Return False if the server lacks a file: that concerns one branch, not the seat.
+        Call it before a checkout, so that an outage leaves no half-changed tree. Return False if
+        the server lacks a file: that affects one branch and should not block the seat.
         """
         if not os.environ.get("GIT_LFS_SKIP_SMUDGE") and await self.uses_lfs(commit):
             try:
@@ -145,7 +152,11 @@ class Tree(Struct, frozen=True, kw_only=True):
         return (await self.git("status", "--porcelain", *flags)).split("\0")[1:-1]
 
     async def stage(self, names: Iterable[str]) -> None:
-        """`git add` would run git in nested repositories, whose settings a turn has written."""
+        """Stage these files.
+
+        `git add` is avoided: it would run git in nested repositories, whose settings a turn can
+        write.
+        """
         staging = ("update-index", "--add", "--remove", "--replace", "-z", "--stdin")
         await self.git(*staging, stdin=os.fsencode("\0".join(names)))
 

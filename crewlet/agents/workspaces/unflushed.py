@@ -60,7 +60,7 @@ class Unflushed:
         self._has_begun = True
 
     async def mark(self, checkout: Path) -> None:
-        """Call it before a write, when the checkout is already busy."""
+        """Record that the checkout has unflushed edits. Call it once busy, before any write."""
         self.begin()
         self._idle.discard(checkout)
         self._marks.mkdir(parents=True, exist_ok=True)  # a person may delete `workspaces/`
@@ -81,7 +81,10 @@ class Unflushed:
         self._marked -= self._idle
 
     async def end(self) -> None:
-        """The checkout of a program that outlives the node stays marked."""
+        """Flush and remove the marks, as the node stops.
+
+        The checkout of a program that outlives the node stays marked.
+        """
         if not self._has_begun:
             return
         await self.flush()
@@ -91,7 +94,10 @@ class Unflushed:
         disk.flush([self._marks, self._marks.parent])
 
     def _recover(self, marks: Path) -> None:
-        """The marks go last, so a cut in between only repeats this."""
+        """Set aside the checkouts that an earlier boot left marked, and distrust caches and clones.
+
+        The marks are removed last, so another power cut in between only repeats this.
+        """
         changed = self._caches.drop_all()
         for clone in self._root.glob("clones/*.git"):
             (clone / DISTRUSTED).touch()

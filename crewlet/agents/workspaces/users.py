@@ -8,7 +8,10 @@ from crewlet.turns.runs.runs import Runs
 
 
 async def conversations_in_use(turns: TurnRegistry, runs: Runs, handle: str) -> set[str]:
-    """Those of the seat's turns, runs and approvals. '' stands for one that may be any."""
+    """Return the conversations of the seat's turns, runs and approvals.
+
+    The set contains '' if any conversation may be in use.
+    """
     try:
         waiting = {run.origin.conversation_identity for run in await runs.all(handle)}
     except StoreUnavailable:

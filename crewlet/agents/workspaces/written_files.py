@@ -14,7 +14,7 @@ from typing import Final, Literal
 from msgspec import Struct
 
 MAX_FILES: Final = 500_000
-"""Of one command. The list is held in memory."""
+"""The most files listed for one command, because the list is held in memory."""
 
 LARGE_BYTES: Final = 16 * 1024**2
 """No edit makes a file this large."""

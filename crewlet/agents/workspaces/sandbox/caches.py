@@ -46,7 +46,7 @@ _FOLDERS: Final = {
     "GRADLE_USER_HOME": "gradle",
     "NUGET_PACKAGES": "nuget",
 }
-"""Of the tools that ignore XDG_CACHE_HOME, on Linux or on macOS."""
+"""The cache variables of tools that ignore XDG_CACHE_HOME, on Linux or on macOS."""
 
 _IN_THE_CHECKOUT: Final = {
     "POETRY_VIRTUALENVS_IN_PROJECT": "true",
@@ -64,13 +64,19 @@ def cache_variables(cache: Path) -> dict[str, str]:
 
 
 def stamp_of(cache: Path) -> Path:
-    """A file out of a turn's reach. Its time is the cache's last use. Its text may say what the
-    cache was filled for, and goes when the cache is trimmed."""
+    """Return the stamp file of a cache, which no turn can write.
+
+    Its modification time is the cache's last use. Its text may say what the cache was filled for,
+    and is cleared when the cache is trimmed.
+    """
     return cache.with_suffix(".stamp")
 
 
 class Caches:
-    """Methods raise OSError. `has_runner` is as in `Workspaces`."""
+    """The package caches of a node's seats. Methods raise OSError.
+
+    See `Workspaces` for `has_runner`.
+    """
 
     def __init__(self, root: Path, clock: Clock, has_runner: Callable[[str], bool]) -> None:
         self._root = root
@@ -126,7 +132,7 @@ class Caches:
         return list(self._root.glob("*"))
 
     async def trim(self) -> None:
-        """A cache that is in use loses its excess before a later use."""
+        """Shrink oversized caches and empty unused ones. A cache in use is shrunk later."""
         oldest = (self._clock.now() - KEPT_FOR).timestamp()
         for stamp in list(self._root.glob("*/*.stamp")):
             cache = stamp.with_suffix("")
@@ -154,7 +160,10 @@ class Caches:
 
 
 def _excess(cache: Path, limit: int) -> list[Path]:
-    """The largest tools' folders, each whole: few tools cope with half of their cache."""
+    """Return the largest tool folders that must go to bring the cache down to `limit`.
+
+    Each goes whole, because few tools cope with half of their cache.
+    """
     sizes = {part: _size(part) for part in cache.glob("*")}
     excess = []
     while sum(sizes.values()) > limit:
@@ -176,6 +185,9 @@ def _size(path: Path) -> int:
 
 
 def digest_of_packages(setup: str, files: Iterable[str]) -> str:
-    """It changes when `setup` may need other packages. `files` are lines of a listing by git."""
+    """Return a digest that changes when `setup` may need other packages.
+
+    `files` are the lines of a git listing of the tree.
+    """
     named = filter(_NAMES_PACKAGES.search, files)
     return hashlib.sha256(os.fsencode("\0".join([setup, *named]))).hexdigest()

@@ -66,8 +66,11 @@ def why_unavailable() -> str:
 
 
 def _socket_folders() -> list[Path]:
-    """The session bus in the runtime folder would start programs outside the sandbox. The sockets
-    in /run, such as Docker's, would be a way to the network."""
+    """Return the folders with sockets that the sandbox must hide.
+
+    The session bus in the runtime folder could start programs outside the sandbox. Sockets in /run,
+    such as Docker's, would be a way to the network.
+    """
     runtime = Path(os.environ.get("XDG_RUNTIME_DIR") or "/")
     return [runtime, Path(f"/run/user/{os.getuid()}"), Path("/run")]
 
@@ -174,7 +177,10 @@ def _shown_and_masked(
 def _usable(
     stand_ins: Mapping[Path, Path], hidden: set[Path], mounts: Collection[Path]
 ) -> dict[Path, Path]:
-    """`bwrap` would follow a link out of the sandbox, and cannot add a mount inside a stand-in."""
+    """Return the stand-ins that can be mounted safely.
+
+    `bwrap` would follow a link out of the sandbox, and cannot add a mount inside a stand-in.
+    """
     return {
         path: other
         for path, other in stand_ins.items()
@@ -230,7 +236,10 @@ def _system() -> list[str]:
 
 
 def _links_to(paths: Iterable[Path], mounts: Mapping[Path, tuple[str, ...]]) -> list[str]:
-    """Mounts are made at real paths, so the links on the way to them must be made too."""
+    """Return the `bwrap` options that recreate the symbolic links leading to `paths`.
+
+    Mounts are made at real paths, so the links would otherwise be missing.
+    """
     links: dict[Path, Path] = {}
     left = [str(path.absolute()) for path in filter(os.path.exists, paths)]
     seen = {""}
@@ -269,14 +278,14 @@ def _real(name: str, known: dict[str, str]) -> str:
 
 
 def _on_path() -> list[Path]:
-    """With the libraries beside each `bin`, as nvm and conda install them."""
+    """Return the PATH's folders, and the library folders beside each `bin` (as in nvm, conda)."""
     folders = [_path(entry) for entry in os.get_exec_path() if entry.startswith("/")]
     prefixes = [str(one).removesuffix("bin") for one in folders if one.name == "bin"]
     return folders + [_path(one + name) for one in prefixes for name in ("lib", "lib64", "libexec")]
 
 
 def _packages() -> list[Path]:
-    """Not their parent: in a source checkout, it may have other files."""
+    """Return crewlet's package folders. Their parent may hold other files in a source checkout."""
     return [Path(__file__).parents[4] / name for name in ("crewlet", "actors")]
 
 

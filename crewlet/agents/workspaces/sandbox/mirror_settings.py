@@ -30,6 +30,6 @@ def use_mirrors(home: Path) -> dict[str, str]:
 
 
 def _replace(path: Path, content: bytes) -> None:
-    """A turn may have left a link there, which this does not follow, or a folder, which stays."""
+    """Replace the file. A link that a turn left there is not followed, and a folder stays."""
     with suppress(IsADirectoryError), disk.replacing(path, durable=False) as file:
         file.write(content)

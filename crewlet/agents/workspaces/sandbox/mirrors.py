@@ -38,7 +38,7 @@ FILE_VARIABLES: Final = (
     *("NPM_CONFIG_USERCONFIG", "NPM_CONFIG_GLOBALCONFIG", "NPM_CONFIG_PREFIX"),
     *("npm_config_userconfig", "npm_config_globalconfig", "npm_config_prefix"),
 )
-"""Those that say where the files are."""
+"""The node's variables that say where the package managers' settings are."""
 
 THIS_MACHINE: Final = "mirror.invalid"
 """The sandbox's name for a mirror on loopback, for which no tool would ask the gateway."""
@@ -138,7 +138,7 @@ def _of_the_system(name: str) -> list[str]:
 
 
 def _pip_files() -> list[str]:
-    """In each of these lists, a later file outranks an earlier one."""
+    """Return pip's settings files. Here and in the lists below, later files take precedence."""
     if (named := _named("PIP_CONFIG_FILE")) == [os.devnull]:
         return []
     own = [name for name in named if os.path.exists(name)] or _PIP_FILES  # noqa: PTH110

@@ -58,7 +58,11 @@ _LOOPBACK: Final = """\
 _NO_NODE: Final = (
     '(deny network-outbound (remote unix-socket (path-regex #"/crewlet(-[0-9a-f]+)?[.]sock$")))'
 )
-"""A process can leave the sandbox's tree here, so a node could not tell where it came from."""
+"""Blocks the sockets of nodes.
+
+On macOS a process can leave the sandbox's process tree, so a node could not tell that a caller is
+sandboxed.
+"""
 
 _MKTEMP: Final = """\
 #!/bin/sh
@@ -73,8 +77,11 @@ done
 [ "$OPTIND" -le $# ] || set -- $flags "$TMPDIR/$prefix.XXXXXXXX"
 exec /usr/bin/mktemp "$@"
 """
-"""Without a template, Apple's `mktemp` takes the user's temporary folder, which has the files of
-other turns."""
+"""A replacement for `mktemp` that uses TMPDIR.
+
+Without a template, Apple's `mktemp` uses the user's temporary folder, which holds the files of
+other turns.
+"""
 
 _WITH_TMP: Final = f"""\
 TMPDIR=$(mktemp -d "/tmp/crewlet-$CREWLET_TURN_ID.XXXXXX") && TMPDIR=$(cd $TMPDIR && pwd -P) || exit
@@ -84,7 +91,11 @@ export TMPDIR TMPPREFIX=$TMPDIR/zsh CLAUDE_CODE_TMPDIR=$TMPDIR JAVA_TOOL_OPTIONS
 shift; trap : TERM
 PATH="$TMPDIR/.bin:$PATH" "$0" -D "TMP=$TMPDIR" "$@"
 code=$?; /bin/rm -rf "$TMPDIR"; exit $code"""
-"""zsh, Claude Code and Java ignore TMPDIR too. Java would reach the gateway by a socket of IPv6."""
+"""A script that runs `sandbox-exec` with a private temporary folder, and then deletes it.
+
+zsh, Claude Code and Java ignore TMPDIR, so each gets its own setting. Java is also told to use
+IPv4, or it would connect to the gateway through an IPv6 socket.
+"""
 
 
 def temporary_folders(turn_id: str) -> list[Path]:

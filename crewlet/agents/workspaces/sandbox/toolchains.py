@@ -84,7 +84,7 @@ def tool_variables(spec: WorkspaceSpec, home: Path, cache: Path | None) -> dict[
 
 
 def _java_options(spec: WorkspaceSpec, home: Path, cache: Path | None) -> Iterator[str]:
-    """Java takes its home from the user database, not from HOME."""
+    """Yield Java's options for its home and Maven's repository, because Java ignores HOME."""
     shown = [entry.rstrip("/") for entry in spec.read or () if ".m2" in entry]
     if spec.is_closed and not shown:
         yield f'-Duser.home="{home}"'
@@ -173,8 +173,10 @@ def _home() -> Path:
 
 
 def _xcode() -> tuple[list[str], str] | None:
-    """The folders of Apple's tools, and their SDK. Those in /usr/bin start through xcrun, which
-    writes to a folder that the sandbox closes."""
+    """Return the folders of Apple's developer tools and their SDK, or None without them.
+
+    The tools in /usr/bin start through xcrun, which writes to a folder that the sandbox blocks.
+    """
     xcrun = shutil.which("xcrun") if syscalls.MACOS else None
     return None if xcrun is None else _ask_xcrun(xcrun)
 

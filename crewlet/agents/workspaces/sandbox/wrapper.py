@@ -15,7 +15,7 @@ _OF_THE_ENGINE: Final = re.compile(
     r"PATH|HOME|USER|DBUS_SESSION_BUS_ADDRESS|(XDG|DOCKER|CONTAINERS?)_\w+"
 )
 _OF_THE_NODE: Final = ("PATH", "SHELL", "TMPDIR")
-"""The image has its own values."""
+"""Variables that a container does not inherit, because its image has its own values."""
 
 _PLACEHOLDER: Final = re.compile(r"\{(path|mode|folder|uid|gid)\}")
 
