@@ -40,7 +40,7 @@ def patterns_of(paths: Collection[str], usual: Iterable[str] = ()) -> list[str]:
             found.append(name)
         elif pattern := _pattern_for(name):
             found.append(pattern)
-    return [*sorted(folders), *suites, *found]
+    return [*dict.fromkeys((*sorted(folders), *suites, *found))]
 
 
 def _folders(paths: Iterable[str]) -> set[str]:
