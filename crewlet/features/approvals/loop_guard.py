@@ -1,8 +1,10 @@
 """The pipeline stage that stops agents who keep waking one another in a conversation.
 
-Each conversation has one row in the store, with the wakes by agents since the last act of a person
-or change of state. At the limit, the row names one seat, whose run asks a person. The messages of
-that conversation move into this run, for all seats, and return to their inboxes with the answer.
+Suppose two agents answer each other's comments without end. The conversation's row in the store
+lists each such comment, as a *cause*. An act of a person, or a change of state, clears the list.
+
+At the limit, the row names one seat, which asks a person in a long run. Until the answer, the
+conversation's messages for all seats are moved into that run. A yes returns them to their inboxes.
 """
 
 from __future__ import annotations
@@ -39,7 +41,7 @@ from crewlet.turns.runs.request import Request, Verdict
 from crewlet.turns.runs.state_machine import Held, IllegalInput, Origin, Run
 
 MOST_HELD: Final = 3 * 1024 * 1024
-"""Bytes of held events. Escaped, they must fit into one message of the store."""
+"""The most bytes of held events. Even when escaped, they must fit into one row of the store."""
 
 UNRECORDED: Final = "the loop guard could not store the messages that it holds"
 AGAIN_S: Final = 1.0
@@ -57,14 +59,17 @@ log = structlog.get_logger(__name__)
 
 
 class Wake(Struct, frozen=True, kw_only=True):
-    """What a message means for its conversation.
+    """What a message means for its conversation's count.
 
-    `cause` is the comment or the asking turn of an agent; wakes with one cause count once.
-    `resets`: a person acted or the state changed. `person` is the human seat or the operator that
-    acted, and `outsider` a vendor's user without a seat. `by_bot`: another company's bot has
-    commented, which counts if it follows an agent's comment. `keeps_ci`: an agent or a bot changed
-    the state. Failed CI runs stay counted then, because a push comes before each of them.
-    `filed_in_a_row`: the new item is the last of so many that agents have filed for one another.
+    - `cause`: the id of an agent's comment, or of its asking turn. Wakes with one cause count once.
+    - `resets`: a person acted, or the state changed.
+    - `person`: the human seat or the operator that acted.
+    - `outsider`: a vendor's user without a seat acted.
+    - `by_bot`: another company's bot has commented. That counts if it follows an agent's comment.
+    - `keeps_ci`: an agent or a bot changed the state. Failed CI runs then stay counted, or the push
+      before each of them would reset the count.
+    - `filed_in_a_row`: for a new item, the length of the chain of items that agents have filed for
+      one another, up to this one.
     """
 
     conversation: str = ""
@@ -113,7 +118,9 @@ def _filed_in_a_row(event: Event) -> int:
 
 
 def _is_one_too_many(wake: Wake, limit: int) -> bool:
-    """After each yes, agents may file `limit` further items for one another."""
+    """Whether a chain of filed items must ask a person now: at item `limit +
+    1`, `2 * limit + 1`…
+    """
     return wake.filed_in_a_row > limit and (wake.filed_in_a_row - 1) % limit == 0
 
 
@@ -134,7 +141,10 @@ def counted(causes: Sequence[str], wakes: Sequence[Wake], limit: int) -> tuple[l
 
 
 class Asker(Struct, frozen=True):
-    """The seat that asks about a loop. It is stored as one more cause."""
+    """The seat that asks a person about a loop.
+
+    It is stored in the list of causes, with a prefix.
+    """
 
     handle: str
     since: datetime
@@ -150,13 +160,20 @@ def _causes_and_asker(row: Sequence[str]) -> tuple[list[str], Asker | None]:
 
 
 def _has_nothing_to_reset(work: PendingTurn, wakes: dict[str, Wake]) -> bool:
-    """Whether the turn is for the act that began its conversation. Any count is of later wakes."""
+    """Whether the turn is only for the act that began its conversation, so that it needs no read.
+
+    If the conversation has a count already, that is from later wakes, which this act must not
+    reset.
+    """
     is_first = all(event_of(one).extra(FIRST, bool, False) for one in work.messages)
     return is_first and all(wake.resets and not wake.filed_in_a_row for wake in wakes.values())
 
 
 class LoopGuard:
-    """Costs a turn without a conversation nothing, and one that a person woke at most one read."""
+    """Counts a turn, and holds its messages if the conversation is at its limit.
+
+    A turn without a conversation costs no I/O, and one that a person woke usually one read.
+    """
 
     def __init__(self, host: Host) -> None:
         self._runs = host.runs
@@ -191,7 +208,10 @@ class LoopGuard:
     async def _question(
         self, work: PendingTurn, conversation: str, wakes: dict[str, Wake]
     ) -> Run | Defer | None:
-        """Return the run that holds the conversation, or None if the turn may run."""
+        """Count the turn. Return None if it may run, or else the run that holds the conversation.
+
+        Return Defer if another seat is about to open that run.
+        """
         own = Asker(work.seat.handle, self._clock.now())
         replaced = None
         while (asker := await self._count(conversation, wakes, own, replaced)) is not None:
@@ -214,9 +234,11 @@ class LoopGuard:
     async def _count(
         self, conversation: str, by_id: dict[str, Wake], own: Asker, replaced: Asker | None
     ) -> Asker | None:
-        """Count the turn. Return the seat that asks if it may not run, which by default is `own`.
+        """Count the turn in the conversation's row. Return None if it may run, else who asks.
 
-        If the store does not answer, the turn runs uncounted."""
+        That is the seat that the row names. If it names none, or the outdated `replaced`, it is
+        `own`. If the store does not answer, the turn runs uncounted.
+        """
         limit = self._company().approvals.loop_guard
         wakes = list(by_id.values())
         if limit and any(wake.by_bot for wake in wakes):
@@ -240,7 +262,9 @@ class LoopGuard:
         try:
             await CAUSES.change(self._store, key, change, [])
         except UnreadableRow:
-            raise  # it would never count again
+            # Letting the turn run would not do here, because the conversation would never be
+            # counted again.
+            raise
         except StoreUnavailable as error:
             log.warning("loop_not_counted", error=str(error))
             return None
@@ -249,10 +273,15 @@ class LoopGuard:
     async def _hold(
         self, work: PendingTurn, run: Run, conversation: str, wakes: dict[str, Wake]
     ) -> Nak | None:
-        """Move the messages into the run. A person's act ends the run, and queues behind them."""
+        """Move the turn's messages into the run.
+
+        If one is a person's act, that counts as a yes. The run ends, and the act returns to the
+        inbox behind the messages that were held.
+        """
         events = [event_of(one) for one in work.messages if one.id in wakes]
         held = tuple(held_for(work.seat.handle, event) for event in events)
-        run = await self._runs.get(run.handle, run.run_id)  # other seats add to it
+        # Read the run again, because other seats add messages to it too.
+        run = await self._runs.get(run.handle, run.run_id)
         assert run.request is not None
         acted = [one for one in wakes.values() if one.person or (one.outsider and not run.of)]
         fits = sum(len(one.encode()) for one in (*run.request.held, *held)) <= MOST_HELD

@@ -43,6 +43,7 @@ def _may_post(company: Company, handle: str) -> bool:
 
 
 async def post_answer(poster: Poster, call: Call, turn: Turn) -> Outcome | Stopped:
+    """Run the turn, and post its answer if its seat and its conversation call for that."""
     context = node_context(turn)
     agents = agents_of(turn)
     if context is None or agents is None:

@@ -24,17 +24,17 @@ MAX_SHARES: Final = 20
 KEPT_VERSIONS: Final = 100
 
 PART_BYTES: Final = 4 * MIB
-"""The bytes in one request or reply. As base64 they still fit a message between two nodes."""
+"""The most bytes of a file in one request or reply. As base64 they still fit into a message."""
 
 HOUR_US: Final = 3600 * 10**6
 GRACE_US: Final = 24 * HOUR_US
-"""How long a blob stays after the log has stopped naming it. A running backup relies on this."""
+"""How long a blob is kept after no version uses it any more. A running backup relies on this."""
 
 ATTACHMENT: Final = "attachment"
 """The note of an artifact that a person has attached to a text."""
 
 CONTENT: Final = "content"
-"""The scope of every record that changes which bytes are named."""
+"""The scope of every record that changes which blobs are in use."""
 
 _ID: Final = re.compile(r"[0-9a-f]{16}")
 _KEY: Final = re.compile(r"[a-z0-9][a-z0-9_.-]{0,63}")
@@ -47,7 +47,7 @@ _TYPES: Final = {
     ".woff": "font/woff",
     ".woff2": "font/woff2",
 }
-"""Types that the table of some supported Python lacks or spells otherwise."""
+"""Media types that Python's `mimetypes` lacks or spells differently in some versions."""
 
 
 def artifact_id(op_id: str) -> str:
@@ -74,7 +74,7 @@ def blob_time_us(id: str) -> int:
 
 
 def check_path(path: str) -> None:
-    """A path must be safe to write below a folder on any system."""
+    """Raise Rejected unless the path is safe to write below a folder on any system."""
     parts = path.split("/")
     if ".git" in (part.lower() for part in parts):
         raise Rejected("bad_path", f"{path[:80]!r} belongs to git; name a folder without .git")
@@ -120,7 +120,10 @@ def _built_in_types() -> Mapping[str, str]:
 
 
 def entry_of(paths: Collection[str]) -> str:
-    """The file to show first: an index, else a page, else a document, the outermost of each."""
+    """Return the file to show first: `index.html`, another page, `README.md`, other Markdown.
+
+    Among files of one kind, the one nearest to the top wins.
+    """
 
     def rank(path: str) -> tuple[object, ...]:
         name = path.lower()

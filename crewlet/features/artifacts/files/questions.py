@@ -47,7 +47,11 @@ def _summary_fields(artifact: Artifact, version: Row) -> dict[str, Any]:
 
 
 def _list(tables: Tables, args: ListArtifacts) -> ArtifactList:
-    """`item` is the item's id here. Each row then has the latest version for that item."""
+    """List artifacts, the latest change first.
+
+    `args.item` must be an item's id here, not its key. Each artifact is then listed with its latest
+    version for that item.
+    """
     if args.after and not (args.after.isascii() and args.after.isdigit() and len(args.after) < 19):
         raise Rejected("bad_cursor", "`after` must be the `next` of an earlier answer")
     source = "artifact JOIN version ON artifact = id AND number = head"
@@ -108,6 +112,7 @@ def _locate(tables: Tables, args: OfFile) -> Located:
 
 
 def _shared(tables: Tables, args: Names) -> ShareView:
+    """Return the link whose token has the digest `args.names[0]`, or raise Rejected."""
     live = "JOIN artifact ON id = artifact WHERE digest = ? AND NOT trashed"
     if (row := tables.one(f"{_SHARES} {live}", args.names[:1])) is None:
         raise Rejected("not_found", "this link has ended")
@@ -115,6 +120,7 @@ def _shared(tables: Tables, args: Names) -> ShareView:
 
 
 def _contents(tables: Tables, args: Names) -> Contents:
+    """Return the stored contents among these SHA-256s, and those of them that no version uses."""
     query = "SELECT sha256, unnamed_since FROM content WHERE sha256 = ?"
     found = [row for sha256 in args.names for row in tables.all(query, (sha256,))]
     known = {sha256: rows.content_of(tables, sha256) for sha256, _ in found}
@@ -122,6 +128,7 @@ def _contents(tables: Tables, args: Names) -> Contents:
 
 
 def _strays(tables: Tables, args: Names) -> Strays:
+    """Return the blob ids that the log does not know, and since when any blob has been unused."""
     known = "SELECT 1 FROM piece WHERE id = ?1 UNION ALL SELECT 1 FROM stray WHERE id = ?1"
     [(oldest,)] = tables.all(
         "SELECT min(since) FROM (SELECT min(since) AS since FROM stray UNION ALL"

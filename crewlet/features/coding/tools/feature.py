@@ -65,7 +65,7 @@ class Coding:
     def __init__(self) -> None:
         self._benches: dict[Path, Workbench] = {}
         self._worked: dict[str, WorkspaceSpec] = {}
-        """The keys with which each seat's sandbox has started."""
+        """For each seat, the workspace settings with which its sandbox has been seen to start."""
 
     def enter(self, turn: Turn) -> AbstractAsyncContextManager[object] | None:
         spec = spec_of(turn)
@@ -87,7 +87,8 @@ class Coding:
         bench = None if workspace is None else self._benches.get(workspace.path)
         if bench is None:
             return ToolResult(f"{name} works only in a turn that has a checkout.", failed=True)
-        # A new revision of the company may have taken the tool, or the leave to run unconfined.
+        # A new revision of the company may have removed the tool, or may no longer allow it without
+        # a sandbox.
         if spec is None or all(tool.name != name for tool in await self.tools(turn)):
             return ToolResult(f"This seat no longer has {name}.", failed=True)
         return await bench.call(name, arguments, spec)
@@ -100,7 +101,10 @@ class Coding:
             await bench.prepare(turn, name, spec)
 
     async def needs_approval(self, turn: Turn, name: str) -> bool:
-        """On a forge, a push alone can run a new workflow with the team's secrets."""
+        """Whether this is a push that changes the forge's CI configuration.
+
+        Such a push alone could run a new workflow with the team's secrets.
+        """
         spec = _spec_for_tools(turn)
         workspace = open_workspace(turn)
         bench = None if workspace is None else self._benches.get(workspace.path)
@@ -111,7 +115,9 @@ class Coding:
     async def preview(
         self, turn: Turn, name: str, arguments: Mapping[str, Any]
     ) -> Mapping[str, Any] | ToolResult:
-        """A person who is asked about a push is shown all that it would publish."""
+        """Return what a person who must approve the call is shown: for a push, all that it
+        publishes.
+        """
         spec = _spec_for_tools(turn)
         workspace = open_workspace(turn)
         bench = None if workspace is None else self._benches.get(workspace.path)
@@ -120,11 +126,14 @@ class Coding:
         return await bench.preview(arguments, spec)
 
     async def text(self, turn: Turn) -> str:
-        """`told` as one text."""
+        """Return the result of `told` as one text."""
         return str(await self.told(turn))
 
     async def told(self, turn: Turn) -> Told:
-        """Tell a model or a program the state of its checkout. Programs find their own files."""
+        """Return what a model or an agent program is told about its checkout.
+
+        A program gets no list of files and no AGENTS.md, because it reads those itself.
+        """
         from crewlet.agents.calls.session import agent_session  # most handlers never need it
 
         if (workspace := open_workspace(turn)) is None:
@@ -146,6 +155,7 @@ class Coding:
 
     @asynccontextmanager
     async def _working(self, turn: Turn) -> AsyncIterator[None]:
+        """Open the checkout and its sandbox for the turn, and register its tools' `Workbench`."""
         async with workspace_for(turn) as workspace, _cache_for(turn) as cache:
             if _is_reported(turn):
                 await keep_loss(turn)
@@ -172,10 +182,15 @@ class Coding:
                     await spare.close()
 
     async def _try_sandbox(self, turn: Turn, shell: Shell) -> None:
-        """Raises SeatBlocked. A model waits for a run only if its keys are new to this node."""
+        """Raise SeatBlocked if the sandbox does not work.
+
+        That is tried by running a command in it. A model's turn skips the trial if the same
+        settings have worked on this node before.
+        """
         spec = spec_of(turn) or WorkspaceSpec()
         is_known = self._worked.get(turn.seat.handle) == spec
-        if is_known and runs_model(turn) and not spec.wrapper:  # an engine may stop at any time
+        # With a `wrapper` it is tried each time, because a container engine may stop at any time.
+        if is_known and runs_model(turn) and not spec.wrapper:
             require_sandbox(turn)
         elif spec.is_closed:
             await try_sandbox(turn, shell)
@@ -184,7 +199,10 @@ class Coding:
 
 @asynccontextmanager
 async def _cache_for(turn: Turn) -> AsyncIterator[Path | None]:
-    """Give the open workspace its seat's cache, unless an outsider could plant a package there."""
+    """Give the open workspace its seat's package cache, and yield the folder.
+
+    An outsider's turn gets none, because it could plant a package there for later turns.
+    """
     from crewlet.agents.calls.session import agent_session  # most handlers never need it
 
     agents = agents_of(turn)
@@ -206,7 +224,11 @@ async def _cache_for(turn: Turn) -> AsyncIterator[Path | None]:
 
 
 def _needs_setup_at_once(turn: Turn) -> bool:
-    """The node sees only a model's commands. A tool server in the checkout starts before them."""
+    """Whether the workspace's `setup` must run before the turn, and not at its first need.
+
+    It can wait only for the built-in model, whose commands the node sees. Even then it cannot if a
+    tool server runs in the checkout, because that starts before any command.
+    """
     from crewlet.agents.tools.folders import wants_checkout  # most seats have no server
 
     agents = agents_of(turn)
@@ -215,7 +237,10 @@ def _needs_setup_at_once(turn: Turn) -> bool:
 
 
 def _spec_for_tools(turn: Turn) -> WorkspaceSpec | None:
-    """The handler `openai` has no built-in tools, so it gets nothing from a workspace."""
+    """Return the workspace's settings if the turn gets the coding tools, else None.
+
+    Only the handler `agent` gets them, and only with a repository.
+    """
     agents = agents_of(turn)
     spec = spec_of(turn)
     if agents is None or spec is None or not spec.repo or spec.tools == "none":
@@ -237,7 +262,10 @@ def _is_sandboxed(turn: Turn) -> bool:
 
 
 def _is_reported(turn: Turn) -> bool:
-    """Whether a model or a program has a checkout. The user's own code says what it has done."""
+    """Whether the node reports what the turn has pushed: a model or a program has a checkout.
+
+    A user's own handler is left to say itself what it has done.
+    """
     agents = agents_of(turn)
     spec = spec_of(turn)
     if agents is None or spec is None or not spec.repo:

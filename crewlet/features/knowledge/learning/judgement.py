@@ -26,10 +26,13 @@ from crewlet.features.knowledge.learning.signals import Evidence
 
 MAX_OUTPUT_TOKENS: Final = 400
 MAX_BYTES: Final = 16_000
-"""Of the data in a request: with the instructions, 6,000 tokens at three bytes each."""
+"""The most bytes of data in a request. With the instructions, about 6,000 tokens of 3 bytes."""
 
 MIN_QUOTE: Final = 8
-"""A shorter quote is in almost any text."""
+"""The fewest characters of the quote that supports a lesson.
+
+A shorter one is in almost any text.
+"""
 
 INSTRUCTIONS: Final = f"""\
 You decide whether an agent should keep a lesson for all its future work. The data has the \
@@ -66,7 +69,11 @@ class _Answer(Struct, frozen=True):
 
 
 def request_for(evidence: Evidence, tools: Sequence[str], lessons: Sequence[Lesson]) -> str:
-    """The lessons come last, so that a long list loses its end and the evidence stays."""
+    """Return the data for the request.
+
+    The known lessons come last, so that a text that is too long loses some of them, and no
+    evidence.
+    """
     known = [f"- {row.key}: {row.active.text}" for row in lessons if row.active]
     parts = [
         _HEADINGS[evidence.signal],
@@ -84,7 +91,11 @@ def _within(text: str, max_bytes: int) -> str:
 def lesson_in(
     answer: str, evidence: Evidence, tools: Sequence[str], lessons: Sequence[Lesson]
 ) -> Found | None:
-    """Return the lesson of an answer, or None. Raises Refused for an answer that is dropped."""
+    """Return the lesson in the model's answer, or None if it has found none.
+
+    Raises Refused if the answer is malformed, its quote is not in the evidence, or the lesson is
+    known.
+    """
     try:  # models put JSON into a code block, or explain it
         found = msgspec.json.decode(answer[answer.find("{") : answer.rfind("}") + 1], type=_Answer)
     except msgspec.MsgspecError, UnicodeError, RecursionError:

@@ -38,7 +38,10 @@ def reminders(host: Host, lessons: Lessons, notifier: Notifier) -> Chore:
 
 
 async def _remind(host: Host, lessons: Lessons, notifier: Notifier) -> None:
-    """The notice has no proposal's text, which may be a stranger's."""
+    """Send a notice for each of this node's seats that has proposals, and has had none today.
+
+    It only counts them, because a proposal's text may come from a stranger.
+    """
     for handle, count in Counter(row.handle for row in await lessons.proposals()).items():
         if host.fleet.owner_of(handle) == host.node_id and await _is_first_today(host, handle):
             text = f"{handle} proposes {counted(count, 'lesson')}; see `crewlet lesson ls`"

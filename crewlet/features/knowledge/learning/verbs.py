@@ -44,7 +44,9 @@ VERBS: Final = Verbs[Subject]()
 
 _ACT: Final[Mapping[str, Any]] = {"route": ACT, "people_only": True, "row": LessonDone}
 _READ: Final[Mapping[str, Any]] = {"people_only": lambda company: False}
-"""Closes a route to viewers, like a transcript. Turns keep the command."""
+"""Options that close a route to viewers, as for a transcript, while turns may
+still use the verb.
+"""
 
 
 class ListLessons(Struct, frozen=True, forbid_unknown_fields=True):
@@ -142,6 +144,7 @@ def _all(lesson: Lesson) -> Iterator[Version]:
 
 
 def _current(lesson: Lesson) -> Iterator[Version]:
+    """Yield the open proposal, the active version, and the last version if it ended the lesson."""
     yield from filter(None, (lesson.proposal, lesson.active))
     last = lesson.versions[-1] if lesson.versions else None
     if last is not None and last is not lesson.active and not (last.undone_by and lesson.active):
@@ -195,7 +198,10 @@ async def _find(subject: Subject, id: str) -> Lesson:
 
 
 def teacher(host: Host, handle: str, caller: Caller) -> str:
-    """Return the caller's name. The same people may teach as with `remember:`."""
+    """Return the caller's name, or raise Refused if they may not teach this seat.
+
+    The same people may do so as with a line `remember:`.
+    """
     company = host.company()
     agent_of(company, handle)
     if not speaks_as_person(caller, iam=company.iam):
@@ -226,7 +232,8 @@ async def add(subject: Subject, args: AddLesson, caller: Caller) -> Rows:
     new = scoped(new, args.tool, args.skill, args.about)
     key = checked_key(args.key or key_for(text + "".join(new.scope)))
     active = [row.active for row in await subject.lessons.of_seat(handle) if row.active]
-    # The latest lesson of a person wins. Only a repeat of that one changes nothing.
+    # Of two lessons that disagree, the later one wins. So an existing lesson is written again, to
+    # make it the latest, unless it is the latest already.
     latest = max(active, key=lambda one: one.at, default=new)
     again = latest.source != "person" or not new.says_the_same(latest)
 
@@ -317,7 +324,10 @@ async def undo(subject: Subject, args: Undo, caller: Caller) -> Rows:
 
 
 def _question(row: Lesson, one: Version) -> str:
-    """All that a person must know to accept a proposal, but for the text of a draft."""
+    """Return the inbox's text for a proposal: all that a person must know to accept it.
+
+    The text of a skill's draft is left out.
+    """
     if one.draft:
         return f"A draft of the skill {row.key.removeprefix(DRAFT)}"
     if one.removes:

@@ -1,6 +1,7 @@
 """Computes the vectors of new and changed pages and items, for the search by meaning.
 
-A text is embedded in pieces (*windows*), and only new ones cost a request.
+A text is embedded in pieces, called *windows*. After an edit, only the changed windows are sent to
+the model.
 """
 
 from __future__ import annotations
@@ -20,10 +21,10 @@ from crewlet.storage.statelog.search.index import digest_of
 from crewlet.storage.statelog.search.indexer import Indexer
 
 BATCH: Final = 16
-"""Texts of one request."""
+"""The most texts in one request to the model."""
 
 PASS_DOCUMENTS: Final = 200
-"""After this many, a pass starts again, so that new edits and purges wait for no backlog."""
+"""The most documents in one pass, so that new edits and purges need not wait for a backlog."""
 
 MAX_UNSTORED: Final = 2000
 CATCH_UP_S: Final = 30.0
@@ -38,7 +39,10 @@ class _Document(NamedTuple):
 
 
 class Refill:
-    """One node runs it at a time. Every write expects the record that its copy has."""
+    """Keeps the log of vectors up to date. One node runs it at a time.
+
+    Each write is conditional on the record that this node's copy has for that document.
+    """
 
     def __init__(
         self, source: DerivedLog, copy: DerivedCopy, table: VectorTable, embedder: Embedder
@@ -48,7 +52,10 @@ class Refill:
         self._table = table
         self._embedder = embedder
         self._unstored: dict[bytes, Vector | None] = {}
-        """By window. A write that fails must not make its windows cost again."""
+        """Vectors that were computed but not yet stored, by the digest of their window.
+
+        If a write fails, they need not be paid for again.
+        """
 
     async def remove(self, domain: str, indexer: Indexer) -> None:
         """Delete the vectors of documents that are gone. It needs no model."""
@@ -80,6 +87,7 @@ class Refill:
         return len(lacking) > PASS_DOCUMENTS
 
     async def _store(self, domain: str, documents: Sequence[_Document]) -> None:
+        """Embed the documents' new windows, and write one record for each document."""
         matrix = self._table.matrices[domain]
         known = dict[bytes, Vector | None]()
         for one in documents:
@@ -103,7 +111,11 @@ class Refill:
             self._unstored.pop(digest, None)
 
     async def _embed(self, texts: Mapping[bytes, str]) -> None:
-        """A text that the model refuses gets None, so that it holds up no other."""
+        """Embed the texts into `_unstored`.
+
+        If the model refuses the batch, each text is tried alone. One that is refused gets None, so
+        that it holds up no other.
+        """
         try:
             vectors = await self._embedder.embed(list(texts.values()))
         except TextRefused as refused:
@@ -111,7 +123,9 @@ class Refill:
                 for digest, text in texts.items():
                     await self._embed({digest: text})
                 return
-            await self._embedder.embed([PROBE])  # raises if the text was not the cause
+            # Try a harmless text. If that fails too, the fault is the model's, and its error is
+            # raised.
+            await self._embedder.embed([PROBE])
             log.warning("window_not_embedded", reason=str(refused))
             self._unstored |= dict.fromkeys(texts)
         else:

@@ -25,10 +25,10 @@ from crewlet.turns.contract.turn import Turn
 Attributes: TypeAlias = dict[str, str | int | float | tuple[str, ...]]
 
 MAX_CONTENT: Final = 16_000
-"""Characters of an input or an answer in a span. Collectors refuse large requests whole."""
+"""The most characters of an input or answer in a span. Collectors refuse large requests whole."""
 
 LONGEST_SEND: Final = timedelta(minutes=1)
-"""An older event is being relayed, so its timestamp is not the start of this publish."""
+"""The longest span for a publish. An older event is only being relayed, so its span starts now."""
 
 _PART_OF_ANOTHER_SPAN: Final = frozenset(
     {
@@ -155,8 +155,12 @@ def _send(topic: str, event: Event, now: datetime) -> Span:
 
 
 def _instant(event: Event) -> Span:
-    """A recorded event. Its summary may quote a message, so the span has only names and ids."""
-    is_skip = event.type == types.NOTIFICATION_SKIPPED  # its reasons are fixed phrases
+    """Return a span of no length for a recorded event.
+
+    It has only names and ids, because the event's summary may quote a message.
+    """
+    # The reason of a skip is a fixed phrase, so it is safe to export.
+    is_skip = event.type == types.NOTIFICATION_SKIPPED
     return Span(
         name=event.type,
         trace=event.trace,
@@ -231,7 +235,11 @@ def _usage(made: Round) -> Attributes:
 
 
 def _totals(spend: Spend) -> Attributes:
-    """Totals have names of their own, because backends add up `gen_ai.usage` over all spans."""
+    """Return the sums of a turn or phase as attributes.
+
+    They are not named `gen_ai.usage.*`, because backends add those up over all spans, and would
+    count twice.
+    """
     return {"crewlet.total.tokens": spend.tokens, "crewlet.total.cost_usd": spend.cost_usd}
 
 
@@ -259,5 +267,6 @@ def _messages(role: str, text: str, **more: str) -> str:
 
 
 def _below(parent: Trace, name: str) -> Trace:
+    """Return the trace of a child span, with an id that derives from its parent's and `name`."""
     span_id = hashlib.sha256(f"{parent.span_id}/{name}".encode()).hexdigest()[:16]
     return Trace(parent.trace_id, span_id, parent.span_id, parent.sampled)

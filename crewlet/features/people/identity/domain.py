@@ -1,4 +1,8 @@
-"""Identity as a domain of the state log. A record holds the arguments of its command."""
+"""The company's people, kept on a state log.
+
+A record holds only the arguments of its command. Each node computes the effects with rules.py when
+it applies the record.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +32,10 @@ NAME: Final = "iam"
 MAX_TRAIL: Final = 100_000
 
 SCOPE: Final = ("people",)
-"""One path for all records, because the rules span people: one seat each, and the last admin."""
+"""The one scope of all records.
+
+The rules concern several people at once: no two may have the same seat, and one admin must remain.
+"""
 
 Rule: TypeAlias = Callable[[Tables, Any, str], list[Effect]]
 
@@ -76,15 +83,18 @@ def apply(tables: Tables, stored: Stored) -> Applied:
 
 
 def _is_barred(tables: Tables, args: object) -> bool:
-    """Removing a disabled person must not let them join again.
+    """Whether this is the sign-in of a person who was removed while they were disabled.
 
-    Only the writer checks that, because a stored record must keep its effect."""
+    They must not join again as a new person. Only the writer checks this, and not `apply`, because
+    a record that is already stored must keep its effect.
+    """
     if not isinstance(args, arguments.SignIn) or rows.find(tables, "email", args.email):
         return False
     return rows.left_disabled(tables, args.email, args.subject)
 
 
 def _ends_adoption(tables: Tables, args: object) -> bool:
+    """Whether this is the last of the records that add people for the company's human seats."""
     return isinstance(args, arguments.Adopt) and args.last and not rows.is_adopted(tables)
 
 

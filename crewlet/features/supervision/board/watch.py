@@ -1,6 +1,7 @@
-"""Watches an item while a turn works on it: passes on new comments, and stops needless work.
+"""Watches an item while a turn works on it.
 
-If a person closes or reassigns the item, the turn ends.
+A person's new comment or edit is passed to the running turn as a *note*. If a person closes or
+reassigns the item, the turn is stopped.
 """
 
 from __future__ import annotations
@@ -51,7 +52,7 @@ AGAIN_S: Final = 2.0
 
 
 class Watch:
-    """One attempt of a turn on the item `key`."""
+    """Watches the item `key` during one attempt of a turn."""
 
     def __init__(self, host: Host, turn: Turn, context: NodeTurnContext, key: str) -> None:
         self._host = host
@@ -63,18 +64,23 @@ class Watch:
         # A colleague who was asked for help works for the seat that asked.
         self._is_help = not conversation_in(turn) and bool(turn.delegation_chain)
         self._for_seat = turn.delegation_chain[0] if self._is_help else self._handle
-        # Help and pull requests end with the item, but take no part in its thread.
+        # A turn is "aside" if it helps a colleague, or is on a pull request. It is stopped with the
+        # item, but gets none of its comments.
         is_on_item = turn.work_item is not None and turn.work_item.backend == TRACKER
         self._is_aside = self._is_help or not is_on_item
         self._causes: list[Cause] = []
-        self._began = 0  # the position of the item's last change before the turn
-        self._passed = 0  # that of the last change which needs no further note
+        # Positions in the tracker's log: the item's last change before the turn, and the last
+        # change that needs no further note.
+        self._began = 0
+        self._passed = 0
         self._unread: list[Note] = []
-        self._comments: dict[str, dict[str, str]] = {}  # those of each unread note, by number
+        # For each unread note, the texts of its comments by their numbers.
+        self._comments: dict[str, dict[str, str]] = {}
         self._ending: Act | None = None
         self._looking = asyncio.Lock()
 
     async def run(self, call: Call) -> Outcome | Stopped:
+        """Run the turn. If it is stopped, withdraw its requests where needed, and keep its work."""
         try:
             await self._begin()
         except (LogRefusal, Rejected, StoreUnavailable) as error:
@@ -92,7 +98,10 @@ class Watch:
         return Stopped(by)
 
     async def _watched(self, call: Call) -> Outcome | Stopped | None:
-        """Return None if the turn was stopped outside its handler."""
+        """Run the turn while the item is polled.
+
+        Return None if it was stopped before it had an outcome.
+        """
         look = partial(self.look, exact=False)
         chore = Chore(f"item-watch {self._handle}", look, LOOK_S, first_s=LOOK_S)
         looking = self._host.chores.create_task(chore)
@@ -134,6 +143,7 @@ class Watch:
         self._turn = changed.at(self._context)
 
     async def _missed(self, rules: Rules, shown: str) -> str:
+        """Return the text on what the seat has missed, and on closed parts, to add to the turn."""
         recap = ""
         if any(map(rules.needs_recap, self._causes)):
             recap = wording.recap(rules, await self._board.detail(self._key), shown)
@@ -142,13 +152,20 @@ class Watch:
         return f"{recap}\n\n{wording.attachment_hint(shown + recap, self._key)}".strip()
 
     def _known_position(self, rules: Rules) -> int:
-        """Later changes are news, also those from while a run or a retry had no turn."""
+        """Return the position up to which the seat knows the item's changes.
+
+        Later ones are passed as notes, also those made while the task waited for a long run or a
+        retry.
+        """
         woken = max(cause.position for cause in self._causes) or self._began
         answered = (act.position for act in rules.item.acts if act.at <= rules.item.worked_at)
         return max([woken, *answered])
 
     async def look(self, exact: bool) -> None:
-        """With `exact`, it sees every confirmed change. Raises StoreUnavailable and Fenced."""
+        """Read the item, and stop the turn or pass it the news. Raises StoreUnavailable and Fenced.
+
+        With `exact`, the read sees every change that has been confirmed to its writer.
+        """
         async with self._looking:
             if self._ending is not None:
                 return
@@ -163,6 +180,7 @@ class Watch:
                 raise StoreUnavailable(f"cannot read {self._key}: {error}") from error
 
     def _stop_if_ended(self, rules: Rules) -> bool:
+        """Stop the turn if its work has been ended, and return whether it has."""
         turn_id = self._turn.turn_id
         # This includes what the seat itself does meanwhile in another turn, as in a chat.
         since = [act for act in rules.item.acts if act.position > self._began]
@@ -178,7 +196,11 @@ class Watch:
         return self._ending is not None
 
     async def _record_stop(self) -> None:
-        """Write a person's Stop on the item, where it outlasts the node and bars waiting mail."""
+        """If a person has stopped this turn, write that into the item's history.
+
+        There it survives a crash of the node, and keeps the seat's waiting messages from starting a
+        turn.
+        """
         turn_id = self._turn.turn_id
         if self._is_aside or not (by := self._host.turns.stopped_by(turn_id)):
             return
@@ -189,6 +211,7 @@ class Watch:
             raise StoreUnavailable(f"the broker did not confirm the stop of {self._key}")
 
     async def _pass_news(self, rules: Rules) -> None:
+        """Pass each new write of a person to the turn, as one note."""
         acts = [act for act in rules.acts_of_people if act.field != STOPPED]
         news = [act for act in acts if act.position > self._passed]
         session = self._context.state.session
@@ -197,7 +220,8 @@ class Watch:
         ids = [note_id(act.position) for act in news]
         read = await self._host.ledger.worked(self._handle, ids, self._context.fence)
         item = await self._board.detail(self._key)
-        # The history does not tell a person from their assistant, whose words teach no lesson.
+        # Mark the turn as exposed to outside text, so that what it learns is not trusted blindly.
+        # The history cannot tell a person from their assistant.
         await session.log.set_note(EXPOSED, "1")
         for position, group in groupby(news, lambda act: act.position):
             write = list(group)
@@ -206,8 +230,11 @@ class Watch:
             note = Note(id=note_id(position), text=text, by=write[0].by, sent_at=write[0].at)
             if note.id not in read:
                 if not self._notes().add(note):
-                    return  # it is passed when the turn has read the earlier ones
-                # Only its own turn makes it a lesson, or shows that a person wrote the comment.
+                    # The queue of notes is full. This one is passed once the turn has read the
+                    # earlier ones.
+                    return
+                # Two kinds of write must still get their own turn, and so are never marked as read:
+                # one with `remember:`, and a comment whose author this node cannot tell.
                 is_doubtful = by_person is None and any(act.field == "comment" for act in write)
                 if not (may_teach(text) or is_doubtful):
                     self._unread.append(note)
@@ -226,7 +253,10 @@ class Watch:
         return by.role == OPERATOR and not (by.guest or by.assistant or by.machine)
 
     async def _record_read(self) -> None:
-        """A change that the turn has read needs no turn of its own, if this one will answer."""
+        """Mark the changes that the turn has read as notes as handled, so that they start no turn.
+
+        This is done only if the turn is addressed, and so will answer.
+        """
         read = [note for note in self._unread if not self._notes().has(note.id)]
         session = self._context.state.session
         if not read or not self._turn.addressed or not isinstance(session, AgentSession):
@@ -234,7 +264,8 @@ class Watch:
         for note in read:
             for row in orders.noted(session.log.state.notes, self._comments.pop(note.id, {})):
                 await session.log.stage(row)
-        await session.log.flush()  # first, so that a rerun finds the note in its log
+        # Store the log first, so that a rerun finds the note there.
+        await session.log.flush()
         await self._host.ledger.record(
             self._handle,
             [note.id for note in read],

@@ -1,6 +1,7 @@
 """Applies the budgets of a turn's item, and asks a person for more when one is used up.
 
-The question is an approval, so only that item waits, and its turn later goes on from its log.
+The question is stored as a request for approval. So only that item waits, and not the whole seat.
+After a yes, the turn goes on from its conversation log.
 """
 
 from __future__ import annotations
@@ -49,7 +50,7 @@ async def setup(host: Host) -> Parts:
 
 
 class ItemBudgets:
-    """A `wrap` hook for the turns of models and programs."""
+    """Runs around each turn of a model or an agent program."""
 
     def __init__(self, host: Host, budgets: Budgets, approver: Approver) -> None:
         self._host = host
@@ -79,13 +80,19 @@ class ItemBudgets:
         return Suspend(decision.run_id) if isinstance(decision, Parked) else Abandon(outcome.reason)
 
     async def _to_ask(self, full: refusals.ItemFull) -> Raise:
-        """While a request about this budget is open, every turn asks for its amount."""
+        """Return the raise to ask for.
+
+        If a request about this budget is open, it is the same one.
+        """
         wanted = _proposal(full)
         waiting = (run for run in asking_about(wanted, await self._host.runs.all()) if not run.over)
         return next(filter(None, map(raise_in, waiting)), wanted)
 
     async def settle_raised(self) -> None:
-        """Let turns go on whose budget a person has raised or removed on the item itself."""
+        """Withdraw each request whose budget a person has meanwhile raised or removed on the item.
+
+        The turns that waited for it then go on.
+        """
         host = self._host
         await try_each(
             partial(self._settle_if_raised, run, asked)
@@ -99,17 +106,23 @@ class ItemBudgets:
             await self._host.runs.decide(run, verdict, f"The budget of {asked.item} was raised.")
 
     async def _ceiling(self, key: str) -> float:
+        """Return the item's own budget in millionths of a dollar, or infinity if it has none."""
         own = (one.limits[0].ceiling for one in await self._read(key) if one.path == (key,))
         return next(own, math.inf)
 
     def _reserves(self, turn: Turn) -> bool:
-        """Other handlers have no log to go on from. What they cost is counted later."""
+        """Whether the budget is enforced during this turn: only for a model or an agent program.
+
+        Other handlers have no log from which they could go on after a stop. Their cost is counted
+        afterwards.
+        """
         company = self._host.company()
         seat = company.seat(turn.seat.handle)
         spec = None if seat is None else company.handler_of(seat)
         return runs_model(turn) or (spec is not None and spec.program is not None)
 
     async def _read(self, key: str) -> tuple[ItemBudget, ...]:
+        """Return the budgets that cover the item: its own, and those of the items above it."""
         from crewlet.features.work.tracker import budgets, queries  # only with a `project`
 
         logs = self._host.state_logs
@@ -134,7 +147,10 @@ class ItemBudgets:
         )
 
     async def _take_answer(self, turn: Turn) -> Outcome | None:
-        """Act on the answer that resumes this turn, if any. None lets the turn go on."""
+        """If an answer to a request for more resumes this turn, act on it.
+
+        Return the turn's outcome if it must end or wait again, or None if it may go on.
+        """
         for event in (one for one in turn.events if one.type in ENDS):
             run = await self._host.runs.find(turn.seat.handle, str(event.metadata.get("run_id")))
             if run is None or run.request is None or run.request.tool != RAISE:
@@ -155,13 +171,15 @@ class ItemBudgets:
         return await self._approver.decide(turn, call, fence=fence_of(turn))
 
     async def _raise(self, turn: Turn, asked: Raise, by: str) -> None:
-        """A budget that a person has changed since the question stays as it is."""
+        """Raise the item's budget as approved, unless a person has changed it
+        since the question.
+        """
         from crewlet.features.work.tracker.writes import commands
 
         if await self._ceiling(asked.item) != round(asked.from_usd * MICRO):
             return
         change = commands.UpdateItem(key=asked.item, budget_usd=asked.to_usd)
-        # With the seat as its author too, the change does not wake it once more.
+        # The author has the seat too, so that this change does not wake the seat once more.
         author = Author(name=by, role=SYSTEM, seat=turn.seat.handle)
         written = await self._host.state_logs.write(commands.UPDATE, change, by=author)
         if written.outcome == "unknown":
@@ -169,7 +187,7 @@ class ItemBudgets:
 
 
 def _proposal(full: refusals.ItemFull) -> Raise:
-    """Twice the budget, or more if the next two calls need it."""
+    """Return the raise to ask for: to twice the budget, or more if two such calls need more."""
     ceiling = full.usage.limit.ceiling
     cents = math.ceil(max(2 * ceiling, full.usage.spent + 2 * full.needed) / CENT)
     return Raise(full.usage.scope.removeprefix("item "), ceiling / MICRO, cents / 100)

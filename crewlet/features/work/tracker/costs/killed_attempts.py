@@ -1,6 +1,7 @@
 """Finds what a turn had spent on an item before its node was killed. No I/O.
 
-An item's cost is added from `agent_turn_completed`, which such an attempt never publishes.
+An item's cost is normally taken from the event `agent_turn_completed`. A killed attempt never
+publishes that, so its cost is summed from the events of its phases.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ from crewlet.events.bodies import AgentTurnStarted, TurnTriggerSkipped
 from crewlet.sources.native import TRACKER
 
 INTERRUPTED: Final = "interrupted"
-"""The purpose of what the budgets publish for a dead node, and the outcome of its turn."""
+"""Marks spending that was booked for a dead node. It is also stored as that turn's outcome."""
 
 TYPES: Final = (
     types.AUXILIARY_SPEND,
@@ -22,13 +23,17 @@ TYPES: Final = (
     types.AGENT_TURN_STARTED,
     types.TURN_TRIGGER_SKIPPED,
 )
-"""Events of the same moment happen in this order."""
+"""The event types that are read. Events with the same timestamp are sorted in this order."""
 
 SIGNS: Final = (types.AGENT_TURN_STARTED, types.AUXILIARY_SPEND, types.TURN_TRIGGER_SKIPPED)
 
 
 def is_sign(event: Event, ended: Container[str]) -> bool:
-    """Whether the event points to a crash. `ended` has the ids of the recent turns with an end."""
+    """Whether the event suggests that a node has crashed.
+
+    Signs are a second attempt, spending booked for a dead node, and a message skipped as finished
+    by a turn that has no end. `ended` has the ids of the recent turns that have one.
+    """
     if finished := event.value("worked_by", str, ""):
         return finished not in ended
     return event.value("attempt", int, 1) > 1 or is_interrupted(event)
@@ -39,10 +44,11 @@ def is_interrupted(event: Event) -> bool:
 
 
 def uncounted(events: Iterable[Event]) -> Iterator[tuple[str, Event]]:
-    """Yield each such event with the key of its item.
+    """Yield each event with spending of a killed attempt, together with the key of its item.
 
-    An attempt was killed if it has no end, and its seat has begun one of its triggers again, or
-    has skipped one that the attempt had finished."""
+    An attempt that has no end may still be running. It counts as killed only if its seat has begun
+    one of its messages again, or has skipped one because the attempt had finished it.
+    """
     keys: dict[str, str] = {}
     unended: dict[str, tuple[AgentTurnStarted, list[Event]]] = {}
     repeated: set[str] = set()

@@ -1,7 +1,7 @@
-"""Records the costs that a node could not append before it died, from the broker's events.
+"""Records the costs of turns whose node died before it could write them to their items.
 
-The node and this sweep derive the same operation id from a turn's event, so a cost that is on the
-log already is answered from the ledger and appends nothing.
+A periodic sweep reads the broker's recent events and writes each turn's cost. It uses the same
+operation id as the turn's own node, so a cost that is already on the log is not added again.
 """
 
 from __future__ import annotations
@@ -32,10 +32,10 @@ from crewlet.features.work.tracker.costs.recording import ItemCosts, chargeable
 
 SWEEP_S: Final = 60.0
 GRACE: Final = timedelta(seconds=30)
-"""A younger turn is left to its own node. It also covers an event that reaches the broker late."""
+"""A turn that ended less than this ago is left to its own node, and its event may still come."""
 FIRST_WINDOW: Final = timedelta(days=1)
 SWEPT: Final = StoreTable(CONFIG, "wakes.costs", datetime, until="for good", erasure="no_text")
-"""The time up to which all turns are swept. An earlier time only repeats work."""
+"""The time up to which all turns have been swept. If it is too early, work is only repeated."""
 
 
 class LostCosts:

@@ -196,6 +196,7 @@ def _entry(row: Row, whole: bool) -> Entry:
 
 
 def _load(tables: Tables, args: LoadOf) -> Load:
+    """Count each assignee's open items by state, those that are blocked, and its open questions."""
     within, values = ("project = ?", (args.project,)) if args.project else ("1", ())
     by_state = ", ".join(f"sum(state = '{state}')" for state in OPEN_STATES)
     seats = {
@@ -221,7 +222,11 @@ def _load(tables: Tables, args: LoadOf) -> Load:
 
 
 def _projects(tables: Tables, args: Arguments) -> Projects:
-    """The rows do not know the company file, so each project is archived until that names it."""
+    """Return the projects that have had items, all marked as archived.
+
+    The tracker's rows do not know the company file. The caller clears the mark for the projects in
+    it.
+    """
     sql = "SELECT project, sum(open), sum(NOT open) FROM item GROUP BY project"
     counts = {key: (opened, closed) for key, opened, closed in tables.all(sql)}
     return Projects(
@@ -251,7 +256,10 @@ def _item_scope(tables: Tables, args: OneItem) -> tuple[str, ...]:
 
 
 def _project_scope(tables: Tables, args: Filter | Changes | LoadOf) -> tuple[str, ...]:
-    """Add the projects that items were moved from: a record that raced a move names only those."""
+    """Return the project, and those from which any of its items were moved.
+
+    A write that raced with the move of its item names only the old project as its scope.
+    """
     if not args.project:
         return ()
     sql = "SELECT DISTINCT home FROM item WHERE project = ? AND home != project"
