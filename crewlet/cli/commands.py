@@ -41,7 +41,7 @@ from crewlet.cli.seats.seat import seat, seats
 from crewlet.cli.seats.tools import tools
 from crewlet.cli.seats.workspace import workspace
 from crewlet.cli.tasks.channel import ask, channel
-from crewlet.cli.tasks.conversation import history
+from crewlet.cli.tasks.conversation import erase, history
 from crewlet.cli.tasks.dlq import dlq
 from crewlet.cli.tasks.run import run
 from crewlet.cli.tasks.schedule import schedule
@@ -53,6 +53,7 @@ OPERATING: Final = (
     send,
     task,
     history,
+    erase,
     chat,
     report,
     review,

@@ -14,15 +14,16 @@ from msgspec import structs
 
 from crewlet import topics
 from crewlet.client.transport import Cause, Miss, Verb
-from crewlet.client.tries import Steps, Target, Tries
+from crewlet.client.tries import FIRST_REPLY_S, Steps, Target, Tries
 from crewlet.common.task_arguments import (
+    check_conversation,
     check_delay,
     check_handle,
     check_history,
     check_id,
     check_page,
 )
-from crewlet.common.task_status import DelayedTask, HistoryPage, TaskStatus
+from crewlet.common.task_status import DelayedTask, Erasure, HistoryPage, TaskStatus
 from crewlet.errors import NodeRefused
 
 
@@ -77,6 +78,16 @@ class Query(Tries):
             "before": before,
         }
         return (yield from self._rows("task.history", args, list[HistoryPage]))[0]
+
+    def erase(self, handle: str, conversation: str, dry_run: bool) -> Steps[Erasure]:
+        """A node waits only a few seconds, so a longer erasure is followed by its id."""
+        _check_seat(handle)
+        check_conversation(conversation)
+        args = {"handle": handle, "conversation": conversation, "dry_run": bool(dry_run)}
+        (result,) = yield from self._rows("task.erase", args, list[Erasure])
+        while result.state == "running" and self._left_s() > FIRST_REPLY_S:
+            (result,) = yield from self._rows("task.erase", args | {"id": result.id}, list[Erasure])
+        return result
 
     def _missed(self, target: Target, miss: Miss) -> None:
         """A node may take seconds to refuse, so a last try that is cut short says nothing new."""

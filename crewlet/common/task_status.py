@@ -114,6 +114,37 @@ class HistoryPage(Struct, frozen=True, kw_only=True):
     complete: bool
 
 
+class Kept(Struct, frozen=True):
+    """`what` an erasure does not remove, and the `command` that does, if there is one."""
+
+    what: str
+    command: str = ""
+
+
+class Erasure(Struct, frozen=True, kw_only=True):
+    """The result of `erase`. It counts the conversation's `tasks`, `turns` and `questions`.
+
+    Its `state` is `done` once each node has applied it. While it is `running`, the nodes in
+    `pending` still work on it or on a turn. It is `waiting` if they are off; each applies it at its
+    next start. A `dry_run` has changed nothing.
+
+    `found` is false if nothing of the conversation was stored. `searched` counts the broker's
+    events that were read so far.
+    """
+
+    id: str
+    handle: str
+    conversation: str
+    state: Literal["running", "waiting", "done", "dry_run"]
+    found: bool
+    tasks: int
+    turns: int
+    questions: int
+    kept: tuple[Kept, ...]
+    pending: tuple[str, ...]
+    searched: int
+
+
 class Piece(Struct, frozen=True):
     """One step of a task's stream. Only `end` is final.
 

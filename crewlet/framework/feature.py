@@ -30,6 +30,7 @@ from crewlet.company.secret import Secret
 from crewlet.events import Event
 from crewlet.framework.domains.register import StateLog
 from crewlet.framework.domains.seats import is_agent_or_program
+from crewlet.framework.erasure import Eraser
 from crewlet.framework.operation import AnyOperation
 from crewlet.framework.people import People
 from crewlet.framework.removed_seat import RemovedSeat
@@ -137,6 +138,8 @@ class Parts:
     """Each counts, by a noun, what `retire` deletes of a seat and only a person may give up."""
     retire: tuple[Callable[[str], Awaitable[None]], ...] = ()
     """Called with the handle of a retired seat, to delete what is stored for it."""
+    erasers: tuple[Eraser, ...] = ()
+    """Each removes what the feature has stored of an erased conversation."""
     open_ids: tuple[Callable[[], Awaitable[Iterable[str]]], ...] = ()
     """Each returns the ids of messages and channels whose stored rows its open work needs."""
     provides: tuple[object, ...] = ()
@@ -306,6 +309,8 @@ class Host:
     """Whether a person has paused the seat. Raises StoreUnavailable."""
     run_timers: Run | None = None
     """Releases delayed tasks and ends expired ones. It needs the lease of a singleton."""
+    begin_erasure: Callable[[str, str, str], Awaitable[object]] | None = None
+    """Gets a seat (or '' for all), a conversation and the caller's name. Raises NodeRefused."""
     disabled: DisabledSeats = field(default_factory=DisabledSeats)
 
     def approvers_to_ask(self, handle: str) -> tuple[str, ...]:

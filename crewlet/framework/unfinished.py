@@ -7,6 +7,7 @@ history, which lacks the events of a node that is down.
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Collection
 from datetime import datetime
 from typing import Final, Literal, TypeAlias
 
@@ -98,17 +99,28 @@ class UnfinishedStore:
     async def mend(self, handle: str, branch: str, how: How) -> None:
         await TALLIES.change(self._store, handle, lambda tally: mended(tally, branch, how), Tally())
 
+    async def erase_turns(self, handle: str, turns: Collection[str]) -> None:
+        def without(tally: Tally) -> Tally:
+            return Tally(
+                tuple(one for one in tally.named if one.turn_id not in turns), tally.counted
+            )
+
+        await TALLIES.redact(self._store, handle, without)
+
+    async def erase_start(self, handle: str, trace_id: str) -> None:
+        await STARTS.discard(self._store, _start_key(handle, trace_id))
+
     async def keep_start(self, handle: str, trace: Trace, start: Start) -> None:
-        await STARTS.put(self._store, _start_key(handle, trace), start)
+        await STARTS.put(self._store, _start_key(handle, trace.trace_id), start)
 
     async def start_of(self, handle: str, trace: Trace, conversation: str) -> Start:
         """For a later turn or check of a task, which has the trace of its first turn."""
-        if start := await STARTS.get(self._store, _start_key(handle, trace)):
+        if start := await STARTS.get(self._store, _start_key(handle, trace.trace_id)):
             return start
         if conversation:
             return Start(conversation.partition(":")[0], f"a message in {conversation}")
         return Start("task", "an earlier task")
 
 
-def _start_key(handle: str, trace: Trace) -> str:
-    return f"{handle}.{digest_of(trace.trace_id.encode())}"
+def _start_key(handle: str, trace_id: str) -> str:
+    return f"{handle}.{digest_of(trace_id.encode())}"

@@ -15,6 +15,7 @@ from msgspec import Struct
 from actors.delivery import Defer, Outcome, PartialOutcome, Partition, ReceivedMessage
 from crewlet.broker.queue.decode import event_of
 from crewlet.company import Seat
+from crewlet.events import Event
 from crewlet.events.bodies.tasks import TaskRef, tasks_of
 from crewlet.turns.contract.handler import Handler
 from crewlet.turns.messages.coalesce import Trigger
@@ -48,6 +49,8 @@ class StopRequest(Struct, frozen=True):
 
     by: str
     reason: str
+    voids_answer: bool = False
+    """Whether the turn counts as stopped even if its handler finishes."""
 
 
 class TaskStart(Protocol):
@@ -101,7 +104,8 @@ class PendingTurn:
 
     def stop(self, cancel: StopRequest, turns: TurnRegistry) -> None:
         """Stop the turn as an operator does, also if it is about to start."""
-        self.cancel = self.cancel or cancel
+        if self.cancel is None or cancel.voids_answer:
+            self.cancel = cancel
         if self.running is not None and turns.is_running(self.running.turn_id):
             turns.stop_turn(self.running, cancel.by, cancel.reason)
 
@@ -123,6 +127,17 @@ class PendingTurn:
         if self._postponed or (self._done and self.messages):
             return PartialOutcome(tuple(self._done), rest, tuple(self._postponed))
         return rest
+
+
+class ErasureGate(Protocol):
+    """Keeps turns from a conversation that is being erased. `crewlet.node.erasure` has it."""
+
+    turns: dict[PendingTurn, None]
+    """Those in the pipeline. An erasure stops its own, and waits until they have left."""
+
+    def holds(self, work: PendingTurn) -> bool: ...
+
+    def has_erased(self, turn_completed: Event) -> bool: ...
 
 
 class TaskGate(Protocol):

@@ -27,7 +27,7 @@ from crewlet.turns.attempt import (
     Settlement,
     resumed_turn_id,
 )
-from crewlet.turns.context import conversation_in
+from crewlet.turns.context import asked_for, conversation_in
 from crewlet.turns.inquiries.rules import Inquiry
 from crewlet.turns.messages.outsiders import withheld_in
 from crewlet.turns.pending import PendingTurn
@@ -53,6 +53,7 @@ def started(attempt: Attempt, woken_by: str) -> Event:
         work_item=item or UNSET,
         work_item_basis=basis or UNSET,
         resumed=turn.turn_id == resumed_turn_id(attempt.work),
+        root=asked_for(turn) or UNSET,
     )
     events = map(event_of, attempt.work.messages)
     payload = continuing(tuple(task for event in events for task in continued_by(event)))

@@ -77,6 +77,7 @@ class StoreTable[T]:
 
     `erasure` says what the erasure of a conversation does to its rows: nothing, because they have
     `no_text` of it or because that text is `published`; `delete` them; or `redact` their text.
+    The last two need a `crewlet.framework.erasure.Eraser`.
 
     `backup` says whether the rows are `copied`; copied `first`, because they record that work is
     done; copied but `not_restored`; or `never` copied."""
@@ -266,6 +267,12 @@ class StoreTable[T]:
         which may bring those back."""
         await self.delete(store, row.key)
         await self.discard(store, row.key, row.revision)
+
+    async def redact(self, store: Store, key: str, change: Callable[[T], T]) -> None:
+        """Change the row if it exists, and remove the earlier values that its log keeps."""
+        row = await self.change(store, key, lambda one: None if one is None else change(one), None)
+        if row.revision > 1:
+            await self.discard(store, key, row.revision - 1)
 
     def _title(self, key: str) -> str:
         return f"the row {self.bucket.name}/{self.stored_key(key)}"

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Collection, Container, Iterable, Sequence
+from collections.abc import AsyncIterator, Callable, Collection, Container, Iterable, Sequence
 from datetime import datetime
 
 from msgspec.structs import replace
 
 from actors.consumer.leased_mailbox import LeasedAttachment, LeasedMailboxes, split_leased
 from actors.delivery import Dead, Delivery, Done, Mailbox, Requeue, Retry, Verdict
+from actors.machines.mailbox_order import Removal
 from actors.ports import (
     PUBLISH_S,
     Attachment,
@@ -302,6 +303,20 @@ class MemoryClient:
         bodies = [body for _, body in self._broker.recent(pattern, HISTORY)]
         for start in range(0, len(bodies), 500):
             yield bodies[start : start + 500]
+
+    async def events_after(self, position: int) -> AsyncIterator[Sequence[tuple[int, bytes]]]:
+        await self._reach()
+        yield [(one.position, one.body) for one in self._broker.events() if one.position > position]
+
+    async def erase_events(self, positions: Sequence[int]) -> None:
+        await self._reach()
+        self._broker.erase_events(set(positions))
+
+    async def erase_mail(self, mailbox: Mailbox, is_erased: Callable[[bytes], bool]) -> None:
+        await self._reach()
+        if (box := self._broker.find(mailbox)) is not None:
+            erased = (one.position for one in box.stored(0, box.size) if is_erased(one.body))
+            box.remove(Removal(0, tuple(erased)))
 
     async def peek(self, mailbox: Mailbox, most: int) -> Sequence[Waiting]:
         """The oldest `most` messages that the mailbox has not settled."""

@@ -73,6 +73,10 @@ class Namespace:
         if self.age_s is None:
             self._seen = {id: seen for id, seen in self._seen.items() if seen[0] in held}
 
+    def erase(self, positions: Set[int]) -> None:
+        kept = (one for one in self._retained if one.position not in positions)
+        self._retained = deque(kept, maxlen=HISTORY)
+
     def retained(self, now: float) -> list[Retained]:
         """The retained messages that have not expired, oldest first."""
         while self.age_s is not None and self._retained:

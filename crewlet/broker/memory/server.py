@@ -13,7 +13,7 @@ from actors.ports import NoMailbox, Receipt, TooLarge
 from crewlet import topics
 from crewlet.broker.memory.blobs import StoredBlobs
 from crewlet.broker.memory.broadcast import MemoryBroadcasts
-from crewlet.broker.memory.log import HISTORY, MemoryLog
+from crewlet.broker.memory.log import HISTORY, MemoryLog, Retained
 from crewlet.broker.memory.mailbox import Mail, MemoryMailbox
 from crewlet.broker.memory.requests import MemoryRequestReply
 from crewlet.broker.memory.state_logs import MemoryLogs
@@ -172,6 +172,12 @@ class MemoryServer:
         kept = self._log.of(_sample(pattern)).retained(_loop_now())
         found = [(one.topic, one.body) for one in kept if matches(pattern, one.topic)]
         return found[-most:] if most > 0 else []
+
+    def events(self) -> list[Retained]:
+        return self._log.of(_sample(topics.EVENTS)).retained(_loop_now())
+
+    def erase_events(self, positions: set[int]) -> None:
+        self._log.of(_sample(topics.EVENTS)).erase(positions)
 
     def bury(self, delivery: Delivery, reason: str) -> None:
         """Store a dead letter, once however often it is called for the same message."""

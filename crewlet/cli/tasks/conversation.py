@@ -1,16 +1,17 @@
-"""`crewlet history`: what a conversation has asked of a seat, and what was answered."""
+"""`crewlet history` and `crewlet erase`: show a conversation with a seat, or erase it."""
 
 from __future__ import annotations
 
 import json
+import sys
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
 import click
 
-from crewlet.cli.common.exits import PARTIAL, Failed
-from crewlet.cli.common.node_client import ask
+from crewlet.cli.common.exits import PARTIAL, REFUSED, Failed
+from crewlet.cli.common.node_client import ask, ask_one
 from crewlet.cli.common.options import examples, remote_options
 from crewlet.cli.common.output import Output, note
 from crewlet.cli.common.terminal import visible, visible_lines
@@ -52,6 +53,69 @@ def history(
     if not page["complete"]:
         why = "`crewlet events --type task_assigned` names the node that is down or has crashed"
         raise Failed(f"a part of this page may be missing: {why}", PARTIAL)
+
+
+@click.command(
+    epilog=examples(
+        "erase dev customer-7 --dry-run",
+        "erase dev customer-7 --yes",
+        notes="What the agent has published stays, and is listed. Exit code 4: a node that is off\n"
+        "has yet to erase its files, which it does at its next start.",
+    )
+)
+@click.argument("handle")
+@click.argument("conversation")
+@click.option("--dry-run", is_flag=True, help="Only say what would go and what would stay.")
+@click.option("-y", "--yes", is_flag=True, help="Do not ask for confirmation.")
+@remote_options
+def erase(
+    handle: str, conversation: str, dry_run: bool, yes: bool, data: Path, out: Output
+) -> None:
+    """Erase a conversation for good, and end its open tasks.
+
+    CONVERSATION is the name that `crewlet send --conversation` or a program gave it.
+    """
+    args = {"handle": handle, "conversation": conversation}
+    if not (dry_run or yes):
+        _confirm(data, args)
+    result = json.loads(row := ask_one(data, "task.erase", args | {"dry_run": dry_run}))
+    while result["state"] == "running":
+        note(_progress(result))
+        result = json.loads(row := ask_one(data, "task.erase", args | {"id": result["id"]}))
+    if out.format != "table":
+        out.one(row)
+    else:
+        click.echo(_described(result))
+    if result["state"] == "waiting":
+        nodes = visible(", ".join(result["pending"]))
+        raise Failed(f"the files of {nodes} are not erased yet: start each of these nodes", PARTIAL)
+
+
+def _confirm(data: Path, args: Mapping[str, object]) -> None:
+    if not sys.stdin.isatty():
+        raise Failed("an erasure cannot be undone; confirm it with --yes", REFUSED)
+    note(_described(json.loads(ask_one(data, "task.erase", {**args, "dry_run": True}))))
+    if not click.confirm("Erase it?", err=True):
+        raise Failed("nothing was erased", REFUSED)
+
+
+def _progress(result: Mapping[str, Any]) -> str:
+    if nodes := visible(", ".join(result["pending"])):
+        return f"waiting for {nodes} to end the conversation's turns and erase its files ..."
+    return f"searched {result['searched']:,} events so far ..."
+
+
+def _described(result: Mapping[str, Any]) -> str:
+    name = visible(result["conversation"].removeprefix("chat:"))
+    if not result["found"]:
+        return f"nothing was found of {name} with {result['handle']}"
+    counts = ", ".join(f"{kind}: {result[kind]:,}" for kind in ("tasks", "turns", "questions"))
+    verb = "would erase" if result["state"] == "dry_run" else "erased"
+    lines = [f"{verb} {name} with {result['handle']} ({counts})"]
+    for kept in result["kept"]:
+        lines.append(f"stays: {visible(kept['what'])}")
+        lines += [f"    {visible(kept['command'])}"] if kept["command"] else []
+    return "\n".join(lines)
 
 
 def _print_page(handle: str, page: Mapping[str, Any]) -> None:

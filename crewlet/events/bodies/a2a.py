@@ -15,7 +15,8 @@ class A2ARequest(Body, frozen=True, kw_only=True):
     """A question in the inbox of the asked seat. The final text of its turn is the answer.
 
     `work_item` is the work item of the asking turn. With `for_chat`, a chat waits for the answer.
-    With `outsider`, the question serves an outsider's task.
+    With `outsider`, the question serves an outsider's task. `root` is the conversation in which
+    the first question was asked, as `HANDLE/CONVERSATION`.
     """
 
     channel_id: str
@@ -25,6 +26,7 @@ class A2ARequest(Body, frozen=True, kw_only=True):
     work_item: WorkItem | UnsetType = UNSET
     for_chat: bool | UnsetType = UNSET
     outsider: bool | UnsetType = UNSET
+    root: str | UnsetType = UNSET
 
 
 @event_type(
@@ -36,8 +38,8 @@ class A2AMessage(Body, frozen=True, kw_only=True):
     """The answer in the inbox of the asking seat or, if `failed`, the reason why none will come.
 
     A failure has no sender. `question` and `asked_in` (the asking turn's conversation) give
-    context, because the seat may have run other turns since. `for_chat` and `outsider` are the
-    question's.
+    context, because the seat may have run other turns since. `for_chat`, `outsider` and `root`
+    are the question's.
     """
 
     channel_id: str
@@ -51,6 +53,7 @@ class A2AMessage(Body, frozen=True, kw_only=True):
     work_item: WorkItem | UnsetType = UNSET
     for_chat: bool | UnsetType = UNSET
     outsider: bool | UnsetType = UNSET
+    root: str | UnsetType = UNSET
 
 
 @event_type("a2a_channel_opened", "a2a")

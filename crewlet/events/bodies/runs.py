@@ -84,7 +84,7 @@ class RunEnded(_OfRun, frozen=True, kw_only=True):
     a request with a reason or an answer, `words` has that text and `words_by` the person.
     If work goes back, `advice` repeats the end of `text` in which the node says what to do.
     With `for_chat`, a chat waits for the resumed turn. With `outsider`, that turn serves an
-    outsider's task.
+    outsider's task. `root` is that of the colleague's question that it serves.
     """
 
     text: str
@@ -99,6 +99,7 @@ class RunEnded(_OfRun, frozen=True, kw_only=True):
     advice: str | UnsetType = UNSET
     for_chat: bool | UnsetType = UNSET
     outsider: bool | UnsetType = UNSET
+    root: str | UnsetType = UNSET
 
 
 @event_type("sandbox_access_refused", "system", "{who} was refused the {kind} {target}: {fix}")

@@ -58,6 +58,7 @@ class AgentTurnStarted(_OfTurn, frozen=True, kw_only=True):
     `woken_by` is the latest event's sender (a handle, if it is a seat) and `woken_as` its type at
     the source. `resumed`: the turn was suspended under this id and its long run has ended.
     `work_item` is what the turn is charged to, if known, and `work_item_basis` how it was chosen.
+    `root` is that of the colleague's question that it works on.
     """
 
     triggers: tuple[str, ...]
@@ -68,6 +69,7 @@ class AgentTurnStarted(_OfTurn, frozen=True, kw_only=True):
     resumed: bool = False
     work_item: WorkItem | UnsetType = UNSET
     work_item_basis: Basis | UnsetType = UNSET
+    root: str | UnsetType = UNSET
 
 
 class InquiryState(Struct, frozen=True, kw_only=True, omit_defaults=True):

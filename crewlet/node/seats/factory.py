@@ -70,7 +70,7 @@ class SeatFactory:
         self.pace = Pace(current.get, services.turns, services.clock, broker.store)
         self._broker = broker
         self._pauses = pauses
-        self.reflections = Reflections(reflect, reflectors, services.clock)
+        self.reflections = Reflections(reflect, reflectors, services.clock, services.erasures)
 
     async def prepare(self, handle: str) -> SeatSpec:
         """Create the seat's mailboxes and return its spec with the initial holds.

@@ -19,6 +19,7 @@ from crewlet.events import Event
 from crewlet.framework.feature import Reflector
 from crewlet.logs import traceback_of
 from crewlet.turns.contract.outcomes import raised
+from crewlet.turns.pending import ErasureGate
 from crewlet.turns.running_reflection import RunningReflection
 
 DRAIN_S: Final = 60.0
@@ -44,7 +45,9 @@ class Reflections:
         function: Callable[[Event], object] | None,
         reflectors: Sequence[Reflector],
         clock: Clock,
+        erasures: ErasureGate | None = None,
     ) -> None:
+        self._erasures = erasures
         self._function = None if function is None else ReflectFunction(function)
         self._reflectors = reflectors
         self._clock = clock
@@ -77,6 +80,8 @@ class Reflections:
 
     async def _run(self, handle: str, partition: Partition) -> Outcome:
         event = event_of(partition.letters[0])
+        if self._erasures is not None and self._erasures.has_erased(event):
+            return Ack()
         running = RunningReflection(handle, turn_id_in(event), self._clock.now())
         self.running[handle] = running
         try:

@@ -66,6 +66,7 @@ class LiveFeed:
         self._transcripts: Subscription | None = None
         self._subscribed_at = node.clock.now()
         self._seeded = False
+        self._erasures = node.erasures.applied
         now = node.clock.monotonic()
         self._list_at = self._dead_at = self._spend_at = self._alarms_at = now
         self._dead: Mapping[str, int] | None = None
@@ -96,6 +97,10 @@ class LiveFeed:
                     await subscription.close()
 
     async def _tick(self) -> None:
+        if self._erasures != self._node.erasures.applied:  # its rows may quote erased texts
+            self._erasures = self._node.erasures.applied
+            self._projection.forget_events()
+            self._seeded = False
         if not self._node.broker.connected:  # broadcasts are lost meanwhile
             self._seeded = False
         now = self._node.clock.now()

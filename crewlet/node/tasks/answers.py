@@ -12,7 +12,7 @@ connection or the seat. Without that, each waiting caller would poll the store.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Collection, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
 from datetime import datetime
 from typing import Final, TypeAlias
@@ -132,6 +132,11 @@ class Answers:
                 waiter.rows.put_nowait(None)
         for subscription in self._subscriptions:
             await subscription.close()
+
+    def forget(self, tasks: Collection[str]) -> None:
+        """Drop what was collected for callers that have not come, because the tasks are erased."""
+        for id in self._expected.keys() & tasks:
+            self._remove(self._expected.pop(id))
 
     def expect(self, event_id: str) -> Waiter | None:
         """Collect the events of a task that is about to be sent, for a caller that may wait."""

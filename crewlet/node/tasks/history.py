@@ -25,6 +25,7 @@ from crewlet.errors import CorruptEvent, NodeRefused
 from crewlet.events import Event, decode, types
 from crewlet.events.bodies.tasks import TaskRef, task_id_of
 from crewlet.events.ids import derived_id, tasks_among
+from crewlet.events.redaction import ERASED
 from crewlet.node.core import NodeCore
 from crewlet.node.tasks.exchanges import Exchanges, Mark
 from crewlet.node.tasks.ids import KEPT
@@ -106,7 +107,11 @@ class _PageReader:
         has_gap = not asked.coverage.complete
         if has_gap:
             asked = await self._events.details(wanted, limit, refill_suffices=True)
-        self._page = Exchanges(self._opened(asked))
+        tasks = self._opened(asked)
+        if any(ERASED in task.body for task in tasks):  # so are all older ones
+            tasks = [task for task in tasks if ERASED not in task.body]
+            asked = structs.replace(asked, cursor="")
+        self._page = Exchanges(tasks)
         until = _time_of(before)
         if self._page.tasks:
             await self._find_ends(until)

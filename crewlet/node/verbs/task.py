@@ -9,15 +9,19 @@ from typing import Final
 from msgspec import Struct
 
 from actors.admin import Caller, Refused
-from crewlet.common.task_status import DelayedTask, HistoryPage, TaskStatus
+from crewlet.common.task_status import DelayedTask, Erasure, HistoryPage, TaskStatus
 from crewlet.errors import NodeRefused
 from crewlet.framework.operation import ACT, Done, OfAnySeat, Rows, Verbs, agent_of, the_handle
+from crewlet.node.erasure import requests as erasing
 from crewlet.node.parts import NodeParts
 from crewlet.node.tasks.history import read_history
 from crewlet.node.tasks.service import NoOwner
 
 CANCEL_S: Final = 8.0
 """How long a cancel or a retry waits for the seat's owner. Shorter than one try of a client."""
+
+ERASE_S: Final = 5.0
+"""How long one call waits for an erasure. Shorter than the first try of a client."""
 
 
 class OfTask(Struct, frozen=True, forbid_unknown_fields=True):
@@ -55,6 +59,17 @@ class OfConversation(Struct, frozen=True, forbid_unknown_fields=True):
     conversation: str
     limit: int = 50
     before: str = ""
+
+
+class Erase(Struct, frozen=True, forbid_unknown_fields=True):
+    """`conversation` is the name that its tasks were sent with.
+
+    With the `id` of a result that was still `running`, it only waits for that erasure again."""
+
+    handle: str
+    conversation: str
+    dry_run: bool = False
+    id: str = ""
 
 
 class SetProgress(Struct, frozen=True, forbid_unknown_fields=True):
@@ -171,6 +186,30 @@ async def history(node: NodeParts, args: OfConversation, caller: Caller) -> Rows
             node, node.history, node.tasks, args.handle, args.conversation, args.limit, args.before
         )
     yield page
+
+
+@VERBS.add(
+    "task.erase",
+    Erase,
+    target=the_handle,
+    title=lambda args: "task.erase.dry_run" if args.dry_run else "task.erase",
+    route=ACT,
+    role="admin",
+    about="Erase a conversation, and end its open tasks",
+    row=Erasure,
+)
+async def erase(node: NodeParts, args: Erase, caller: Caller) -> Rows:
+    await _check_seat(node, args.handle)
+    host = node.erasures.host
+    with _refusing():
+        key = erasing.key_of_chat(args.conversation)
+        if args.dry_run:
+            result = await erasing.dry_run(host, args.handle, key)
+        else:
+            by = caller.person or caller.user
+            id = args.id or await erasing.begin(host, args.handle, key, by)
+            result = await erasing.follow(host, args.handle, key, id, ERASE_S)
+    yield result
 
 
 @VERBS.add("task.progress", SetProgress, as_turn=lambda args: args.turn_id)

@@ -97,6 +97,7 @@ class DayFiles:
         db = sqlite.open_writer(self.path(day))
         try:
             db.pragma("wal_autocheckpoint", CHECKPOINT_PAGES)
+            db.pragma("secure_delete", True)  # or a moved row leaves a copy that no erasure finds
             if not _has_tables(db):
                 self._create_tables(day, db)
         except BaseException:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
+from collections import deque
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime
@@ -19,7 +20,8 @@ from crewlet.errors import CorruptEvent
 from crewlet.events import Event, decode, encode, types
 from crewlet.storage.event_store.added import AddedPage, Cursor
 from crewlet.storage.event_store.backlog import Backlog
-from crewlet.storage.event_store.day_files import DayFiles, DaysInMemory
+from crewlet.storage.event_store.day_files import FAILURES, DayFiles, DaysInMemory
+from crewlet.storage.event_store.erasure import erase_day, erased_if_covered
 from crewlet.storage.event_store.gaps import Gaps
 from crewlet.storage.event_store.reader import Reader
 from crewlet.storage.event_store.rows import (
@@ -38,6 +40,7 @@ from crewlet.storage.event_store.rows import (
     micros,
 )
 from crewlet.storage.event_store.schema import entry_of
+from crewlet.storage.event_store.scope import Scope
 from crewlet.storage.event_store.spend import Periods
 from crewlet.storage.event_store.writer import Writer
 from crewlet.storage.threads import run_in
@@ -47,6 +50,8 @@ CATCH_UP_S: Final = 0.25
 """How long a read waits for the writer."""
 STOP_S: Final = 2.0
 READERS: Final = 2
+REMEMBERED: Final = 100
+"""Erasures that also apply to events that come late, from a refill or from a leaf."""
 
 log = structlog.get_logger(__name__)
 
@@ -69,6 +74,7 @@ class EventStore:
         self._backlog = Backlog(self._writer, self.gaps)
         self._readers: ThreadPoolExecutor | None = None
         self._periods = Periods()
+        self._erased: deque[Scope] = deque(maxlen=REMEMBERED)
         self._stopped = False
         if folder is None:
             return
@@ -111,6 +117,8 @@ class EventStore:
         def write() -> int:
             entries = []
             for body in bodies:
+                for scope in self._erased:
+                    body = erased_if_covered(body, scope)
                 with contextlib.suppress(CorruptEvent):
                     entries.append(entry_of(decode(body), body))
             before = self._writer.written
@@ -121,6 +129,22 @@ class EventStore:
         if self._stopped:
             raise NotCommitted("the events were not stored: the event store has stopped")
         return await self._in_writer(write)
+
+    async def erase(self, scope: Scope) -> int:
+        """Take the texts out of a conversation's events, and return how many had one.
+
+        Raises NotCommitted, and may then be repeated."""
+
+        def erase() -> int:
+            self._erased.append(scope)
+            try:
+                return sum(erase_day(self._days.writing(day), scope) for day in self._days.days())
+            except FAILURES as error:
+                raise NotCommitted(f"the events were not erased: {error}") from error
+
+        if self._stopped:
+            raise NotCommitted("the events were not erased: the event store has stopped")
+        return await self._in_writer(erase)
 
     async def flush(self) -> None:
         """Wait until the queued events are written or dropped, and `health` is up to date."""

@@ -26,6 +26,11 @@ _RECEIPT: Final = ASK_RECEIPT.format(handle=r"[\w-]+", channel=r"[\w-]+")
 _RECEIPT_LINE: Final = re.compile(rf"^{_RECEIPT}$", re.MULTILINE)
 
 
+def request_id(channel: str) -> str:
+    """The id of the inbox message with a channel's question."""
+    return derived_id(channel, "request")
+
+
 def reply_id(channel: str) -> str:
     """The id of the inbox message with a channel's reply."""
     return derived_id(channel, "message")

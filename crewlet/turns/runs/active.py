@@ -80,6 +80,10 @@ class ActiveRuns:
         self.on_change(run)
         return stored
 
+    def forget(self, handle: str, run_id: str) -> None:
+        self._cache[handle].pop(run_id, None)
+        self._holding[handle].discard(run_id)
+
     async def change(
         self, handle: str, run_id: str, given: Input, *, touch: bool = False
     ) -> StoredRun:
@@ -92,8 +96,7 @@ class ActiveRuns:
 
         def apply(run: Run | None) -> Run:
             if run is None:
-                self._cache[handle].pop(run_id, None)
-                self._holding[handle].discard(run_id)
+                self.forget(handle, run_id)
                 raise NoRun(f"there is no run {run_id!r} of {handle}; `crewlet run ls {handle}`")
             return step(run, given)
 

@@ -101,6 +101,8 @@ def ended(run: Run, end: RunNotice, advice: str = "") -> Event:
         body = msgspec.structs.replace(body, for_chat=True)
     if run.origin.outsider:
         body = msgspec.structs.replace(body, outsider=True)
+    if run.origin.root:
+        body = msgspec.structs.replace(body, root=run.origin.root)
     if advice:
         body = msgspec.structs.replace(body, advice=advice)
     return _event(event_type, run, body, end.at, end.id, "ended", tasks=run.origin.tasks)

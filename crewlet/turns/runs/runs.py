@@ -254,6 +254,11 @@ class Runs:
             (row.turn_id, row.node) != (origin.turn_id, origin.node) for row in worked.values()
         )
 
+    async def forget(self, run: Run) -> None:
+        """The row of this run was deleted. Lift its hold."""
+        self._active.forget(run.handle, run.run_id)
+        await self._active.try_update_hold(run.handle)
+
     async def end_all(self, handle: str, reason: str) -> None:
         """Fail all runs of a retired seat, and publish that to its inbox if it still exists.
 

@@ -17,7 +17,7 @@ from actors.fleet.lease import Fenced
 from actors.retry import retry_until_answered
 from crewlet.broker.queue.decode import event_of
 from crewlet.errors import StoreUnavailable
-from crewlet.turns.context import conversation_in, fence_of, is_for_chat, tasks_in
+from crewlet.turns.context import asked_for, conversation_in, fence_of, is_for_chat, tasks_in
 from crewlet.turns.contract.turn import Suspend, Turn
 from crewlet.turns.messages.outsiders import serves_outsider
 from crewlet.turns.pending import PendingTurn
@@ -52,6 +52,7 @@ def run_origin(turn: Turn, node_id: str, agent_id: str, triggers: tuple[str, ...
         for_chat=is_for_chat(turn),
         outsider=serves_outsider(turn),
         tasks=tasks_in(turn),
+        root=asked_for(turn),
     )
 
 

@@ -7,28 +7,37 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
+import re
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from datetime import datetime, timedelta
+from functools import partial
 from typing import Final
 
 import msgspec
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from actors.admin import Refused
 from actors.ports import Clock
 from crewlet.broker.coordination.store import OWNERSHIP, Bucket, Store
 from crewlet.broker.coordination.table import StoreTable
 from crewlet.errors import StoreUnavailable
+from crewlet.events.ids import named_id
+from crewlet.framework.erasure import Eraser
+from crewlet.storage.event_store.scope import Scope
 
 POLL_S: Final = 0.1
+
+_STRING: Final = re.compile(r'"(?:[^"\\]|\\.)*+"')
 
 NO_EFFECT: Final = (2, 3)
 """The exit codes of refusals. After any other failure the act may have taken effect."""
 
 
 class Attempt(Struct, frozen=True):
-    """Without an `answer`, it runs until `ends` at the latest. An empty answer was a secret."""
+    """Without an `answer`, it runs until `ends` at the latest.
+
+    An empty answer was a secret, or is erased."""
 
     ends: datetime
     answer: str | None = None
@@ -38,6 +47,27 @@ ACTS: Final = StoreTable(
     Bucket("acts", age_s=7 * 24 * 3600.0, log=OWNERSHIP), "{digest}", Attempt, erasure="redact"
 )
 """By the SHA-256 of the caller, the id and the arguments."""
+
+
+class ActEraser(Eraser):
+    """The stored answer to a cancel or a retry has the task's answer or its error."""
+
+    tables = (ACTS,)
+
+    def __init__(self, store: Store) -> None:
+        self._store = store
+
+    async def erase(self, scope: Scope) -> None:
+        for row in await ACTS.rows(self._store):
+            if _is_about(row.value.answer or "", scope):
+                await ACTS.redact(self._store, row.key, partial(structs.replace, answer=""))
+
+
+def _is_about(answer: str, scope: Scope) -> bool:
+    """Whether an answer names a message or a turn of the scope, or a task by its own id."""
+    texts = {msgspec.json.decode(one, type=str) for one in _STRING.findall(answer)}
+    tasks = {named_id(handle, text) for handle in texts.intersection(scope.seats) for text in texts}
+    return not (scope.messages.isdisjoint(texts | tasks) and scope.turns.isdisjoint(texts))
 
 
 class Repeats:
@@ -82,7 +112,7 @@ class Repeats:
             if attempt.answer:
                 return attempt.answer.encode()
             if attempt.answer is not None:
-                why = "this was done already, and its secret cannot be shown again; make a new one"
+                why = "this was done already, and its answer is not kept; make a new secret"
                 raise Refused("already_done", why, exit=3)
             if attempt.ends <= self._clock.now():
                 why = "the first attempt may have taken effect; check before you repeat it"

@@ -160,6 +160,10 @@ class Projection:
 
     # -- the history ------------------------------------------------------------------
 
+    def forget_events(self) -> None:
+        self._feed = []
+        self._new.clear()
+
     def seed(self, rows: Iterable[EventRow], points: Iterable[Point]) -> None:
         """Merge what the history has. Clients need a snapshot afterwards.
 

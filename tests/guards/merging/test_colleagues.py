@@ -8,12 +8,11 @@ import pytest
 from crewlet.agents.conversation.memory.log_state import LogState
 from crewlet.agents.conversation.origins import Origin
 from crewlet.events.ids import work_key
-from crewlet.features.delegation.a2a.events import request_id
 from crewlet.features.delegation.a2a.store import ChannelStore
 from crewlet.features.landing.checks.machine.row import Source
 from crewlet.features.landing.checks.people import colleagues
 from crewlet.turns.context import log_of_event
-from crewlet.turns.inquiries.rules import reply_id
+from crewlet.turns.inquiries.rules import reply_id, request_id
 from tests.guards.merging.rows import at
 from tests.guards.virtual import virtual
 

@@ -6,12 +6,11 @@ from contextlib import suppress
 import pytest
 
 from crewlet.events.ids import named_id
-from crewlet.features.delegation.a2a.events import request_id
 from crewlet.features.delegation.a2a.store import ChannelStore
 from crewlet.features.landing.checks.machine.row import Landing, Source, Work
 from crewlet.features.landing.checks.people.holds import Holds
 from crewlet.turns.context import log_of_event
-from crewlet.turns.inquiries.rules import reply_id
+from crewlet.turns.inquiries.rules import reply_id, request_id
 from tests.node.tasks import fleet as fleets
 from tests.node.tasks.fleet import play
 

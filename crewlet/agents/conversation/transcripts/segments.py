@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import zlib
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Collection
 from datetime import datetime, timedelta
 from typing import Final
 
@@ -144,6 +144,40 @@ class Segments:
         value = label, b"" if parts else data
         revision = 0 if after is None else after.revision
         return Segment(label, await table.write(store, self._key, value, revision))
+
+    async def erase(self) -> None:
+        """Delete the segments. The broker can only remove the oldest values of a key, so their
+        parts go only up to the first part of another conversation."""
+        if erasable := await self._erasable_parts(await self._parts()):
+            await self._store.erase(TRANSCRIPTS, self._parts_key, erasable[-1].revision)
+        if (last := await self._store.get(TRANSCRIPTS, self._key)) is not None:
+            await self._store.erase(TRANSCRIPTS, self._key, last.revision)
+
+    async def parts_stay(self) -> datetime | None:
+        """When the parts expire that `erase` leaves. None if it leaves none."""
+        parts = await self._parts()
+        erasable = {self._store.place_of(one.revision) for one in await self._erasable_parts(parts)}
+        return max((parts[place] for place in parts.keys() - erasable), default=None)
+
+    async def _parts(self) -> dict[int, datetime]:
+        """The place and the expiry of each part of this log."""
+        segments = [segment_of(self._store, one) async for one in self._values(self._key)]
+        return {place: one.label.until for one in segments for place in one.label.parts}
+
+    async def _erasable_parts(self, own: Collection[int]) -> list[Entry]:
+        erasable: list[Entry] = []
+        if own:
+            async for entry in self._values(self._parts_key):
+                if self._store.place_of(entry.revision) not in own:
+                    break
+                erasable.append(replace(entry, value=b""))
+        return erasable
+
+    async def _values(self, key: str) -> AsyncIterator[Entry]:
+        place = 1
+        while entry := await self._store.following(TRANSCRIPTS, key, place):
+            yield entry
+            place = self._store.place_of(entry.revision) + 1
 
     async def _at(self, key: str, place: int) -> Entry | None:
         entry = await self._store.following(TRANSCRIPTS, key, place) if place else None

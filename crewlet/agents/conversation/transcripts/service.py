@@ -85,6 +85,8 @@ class Transcripts:
         self._tasks = Tasks()
         self._running: set[str] = set()
         self._stopped = False
+        self._frozen: set[str] = set()
+        self._folding: list[str] = []
 
     async def open(
         self, handle: str, conversation: str, fence: Fence | None, event_ids: Collection[str] = ()
@@ -117,6 +119,27 @@ class Transcripts:
         while self._tasks:
             await asyncio.wait(list(self._tasks))
 
+    def freeze(self, keys: set[str]) -> bool:
+        """Fold none of these logs until `thaw`. Return whether none is being folded.
+
+        A fold writes rows that it has read earlier, so it would undo an erasure."""
+        self._frozen |= keys
+        for key in keys:
+            self._ended.pop(key, None)
+        return keys.isdisjoint(self._folding)
+
+    def thaw(self, keys: set[str]) -> None:
+        self._frozen -= keys
+
+    async def fold_with(self, key: str, fold: Callable[[], Awaitable[list[Erasure]]]) -> None:
+        """Run a fold of this log, unless it is frozen, and remove the folded rows later."""
+        if key not in self._frozen:
+            self._folding.append(key)
+            try:
+                self.erase_later(await fold())
+            finally:
+                self._folding.remove(key)
+
     async def stop(self) -> None:
         self._stopped = True
         await self._tasks.stop(0)
@@ -148,9 +171,9 @@ class Transcripts:
     async def _fold(self, transcript: Transcript) -> None:
         try:
             try:
-                self.erase_later(await transcript.fold())
+                await self.fold_with(transcript.key, transcript.fold)
             except Conflict:
-                self.erase_later(await transcript.copy().refold())
+                await self.fold_with(transcript.key, transcript.copy().refold)
         except (Conflict, StoreUnavailable) as error:
             log.info("fold_postponed", key=transcript.key, reason=str(error))
 

@@ -54,7 +54,7 @@ class Sweeper:
         entry = await keeping.store.get(OPEN_TURNS, f"{key}.{position}")
         if entry is not None and (span := await open_span(keeping.store, key, position)):
             found = Transcript(keeping, key.partition(".")[0], span.conversation)
-            self._transcripts.erase_later(await found.refold(entry.revision))
+            await self._transcripts.fold_with(key, partial(found.refold, entry.revision))
 
 
 async def erase_ended_turns(store: Store, open_ids: Collection[str], now: datetime) -> set[str]:

@@ -24,13 +24,14 @@ from crewlet.agents.conversation.log_store import (
     digest_of,
     encoded,
 )
-from crewlet.agents.conversation.rows import Row
-from crewlet.agents.conversation.transcripts.interrupted import Copies, ids_in
+from crewlet.agents.conversation.rows import Note, Row
+from crewlet.agents.conversation.transcripts.interrupted import INTERRUPTED, Copies, ids_in
 from crewlet.agents.conversation.transcripts.segments import LEAST_AGE, Segment, Segments
 from crewlet.agents.conversation.transcripts.span import Span, joined, raw, span_decoder, turns_of
 from crewlet.broker.coordination.archive import OPEN_TURNS, Archive
 from crewlet.broker.coordination.store import Bucket
 from crewlet.errors import StoreUnavailable
+from crewlet.events.redaction import ERASED
 
 ERASE_AFTER_S: Final = 60.0
 """Folded rows stay this long. A reader may have read the last segment just before the fold, or from
@@ -220,6 +221,22 @@ class Transcript:
                     return
                 before = rows.first
                 yield rows
+
+    async def erase(self) -> None:
+        """Delete all rows and segments, while no turn writes. Raises StoreUnavailable.
+
+        For two minutes the broker refuses a key that it has seen, so the next turn cannot begin at
+        position 1 again. One empty row stays to keep the position, until the `Sweeper` takes it."""
+        store = self._store
+        await self._load()
+        if self.last:
+            await self.append(Note(key=ERASED, text=""))
+            # The open rows go first, because a fold would make a segment of them.
+            if (empty := await store.get(OPEN_TURNS, self._last_key)) is not None:
+                await store.erase(OPEN_TURNS, f"{self.key}.", empty.revision - 1)
+        if copies := await store.list(INTERRUPTED, f"{self.key}."):
+            await store.erase(INTERRUPTED, f"{self.key}.", max(one.revision for one in copies))
+        await self._segments.erase()
 
     async def fold(self) -> list[Erasure]:
         """Fold the rows that this object has read or written. Raises Conflict or StoreUnavailable.

@@ -7,7 +7,15 @@ from typing import Final
 from crewlet.features.artifacts.files import commands, names, questions
 from crewlet.features.artifacts.files.apply import apply
 from crewlet.features.artifacts.files.schema import SCHEMA
+from crewlet.framework.domains.written_by import TURNS, written_by
 from crewlet.storage.statelog.domain import Domain
+
+_WRITTEN: Final = written_by(
+    names.DOMAIN,
+    "SELECT 'the artifact ' || id,"  # noqa: S608 - constants
+    " printf('crewlet artifact trash %s && crewlet artifact purge %s', id, id) FROM artifact"
+    f" WHERE id IN (SELECT artifact FROM version WHERE turn IN {TURNS}) ORDER BY id",
+)
 
 ARTIFACTS: Final = Domain(
     name=names.DOMAIN,
@@ -31,5 +39,6 @@ ARTIFACTS: Final = Domain(
         questions.SHARED,
         questions.CONTENTS,
         questions.STRAYS,
+        _WRITTEN,
     ),
 )

@@ -22,6 +22,7 @@ from crewlet.agents.programs.run_folder import LOSSES, RUNS, RunFolder
 from crewlet.common.chores import Chore, try_each
 from crewlet.errors import NodeRefused, SeatBlocked
 from crewlet.events import Trace
+from crewlet.features.coding.runners.erasure import CheckoutEraser
 from crewlet.features.coding.runners.homes import delete_unused_homes
 from crewlet.framework.feature import Host, Parts
 from crewlet.turns.context import adopted_by
@@ -44,7 +45,8 @@ async def setup(host: Host) -> Parts:
         Chore("runs", runners.sweep_runs, SWEEP_S),
         Chore("homes", runners.sweep_homes, SWEEP_HOMES_S),
     )
-    return Parts(hooks=TurnHooks(enter=(runners.enter,)), chores=chores)
+    eraser = CheckoutEraser(host, host.data.resolve(), runners.sweep_runs)
+    return Parts(hooks=TurnHooks(enter=(runners.enter,)), chores=chores, erasers=(eraser,))
 
 
 class Runners:

@@ -101,6 +101,7 @@ class AskService:
             for_chat=_is_for_chat(self._company(), asker),
             outsider=asker.outsider,
             tasks=asker.tasks,
+            root=asker.root,
         )
         await consents_among(self._host.provided()).before_asking(asker.turn_id, wanted.id)
         channel, is_new = await self._channels.open(wanted)

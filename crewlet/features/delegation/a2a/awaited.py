@@ -9,11 +9,10 @@ from collections.abc import Sequence
 
 from msgspec.structs import asdict
 
-from crewlet.features.delegation.a2a.events import request_id
 from crewlet.features.delegation.a2a.store import ChannelStore
 from crewlet.framework.feature import Host
 from crewlet.framework.todo import Todo, as_shown, has_lost_its_seat, request_row
-from crewlet.turns.inquiries.rules import Inquiry, reply_id
+from crewlet.turns.inquiries.rules import Inquiry, reply_id, request_id
 from crewlet.turns.inquiries.store import InquiryStore
 from crewlet.turns.runs.state_machine import Run, RunState
 

@@ -69,6 +69,8 @@ class Channel(Struct, frozen=True, kw_only=True):
     for_chat: bool = False
     outsider: bool = False
     tasks: tuple[TaskRef, ...] = ()
+    root: str = ""
+    """The conversation that it serves, perhaps through other questions."""
     state: State = "open"
     reply: ChannelReply | None = None
     reason: str = ""

@@ -20,12 +20,7 @@ from crewlet.events.bodies import (
 from crewlet.events.bodies.tasks import continuing
 from crewlet.events.ids import derived_id
 from crewlet.features.delegation.a2a.channel import Channel
-from crewlet.turns.inquiries.rules import reply_id
-
-
-def request_id(channel_id: str) -> str:
-    """The id of the inbox message that carries the question."""
-    return derived_id(channel_id, "request")
+from crewlet.turns.inquiries.rules import reply_id, request_id
 
 
 def opened(channel: Channel) -> Event:
@@ -93,6 +88,7 @@ def request(channel: Channel) -> Event:
         work_item=channel.work_item or UNSET,
         for_chat=channel.for_chat or UNSET,
         outsider=channel.outsider or UNSET,
+        root=channel.root or UNSET,
     )
     return Event.new(
         types.A2A_REQUEST,
@@ -124,6 +120,7 @@ def message(channel: Channel) -> Event:
         work_item=channel.work_item or UNSET,
         for_chat=channel.for_chat or UNSET,
         outsider=channel.outsider or UNSET,
+        root=channel.root or UNSET,
     )
     return Event.new(
         types.A2A_MESSAGE,

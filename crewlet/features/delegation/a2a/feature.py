@@ -14,7 +14,7 @@ from crewlet.features.delegation.a2a.ask import AskService
 from crewlet.features.delegation.a2a.awaited import AwaitedRequest, awaited_requests
 from crewlet.features.delegation.a2a.channel import Channel
 from crewlet.features.delegation.a2a.closing import ChannelCloser
-from crewlet.features.delegation.a2a.events import request_id
+from crewlet.features.delegation.a2a.erasure import QuestionEraser
 from crewlet.features.delegation.a2a.expired import drop_expired
 from crewlet.features.delegation.a2a.maintenance import ChannelMaintenance
 from crewlet.features.delegation.a2a.replies import ReplyOutbox
@@ -23,7 +23,7 @@ from crewlet.framework.feature import Host, Parts, Singleton
 from crewlet.framework.operation import SHOWN, Rows, Verbs, agent_of
 from crewlet.framework.paging import Paged
 from crewlet.turns.hooks import TurnHooks
-from crewlet.turns.inquiries.rules import reply_id
+from crewlet.turns.inquiries.rules import reply_id, request_id
 
 
 class A2AService:
@@ -51,6 +51,7 @@ async def setup(host: Host) -> Parts:
         outboxes=(a2a.answering,),
         singletons=(Singleton("channels", a2a.sweep.run),),
         open_ids=(a2a.open_ids,),
+        erasers=(QuestionEraser(host.store),),
         provides=(a2a,),
         asks=a2a.asking,
     )

@@ -28,7 +28,6 @@ from crewlet.events import types
 from crewlet.features.delegation.a2a.backlog import Backlog, backlog_of
 from crewlet.features.delegation.a2a.channel import ChannelReply, Owed
 from crewlet.features.delegation.a2a.closing import format_error
-from crewlet.features.delegation.a2a.events import request_id
 from crewlet.features.delegation.a2a.maintenance_rules import (
     IDLE,
     LATE_S,
@@ -41,6 +40,7 @@ from crewlet.features.delegation.a2a.maintenance_rules import (
 from crewlet.features.delegation.a2a.replies import ReplyOutbox
 from crewlet.features.delegation.a2a.store import ChannelStore, StoredChannel
 from crewlet.framework.feature import Host
+from crewlet.turns.inquiries.rules import request_id
 from crewlet.turns.inquiries.store import InquiryStore
 from crewlet.turns.runs.store import RunStore
 

@@ -18,11 +18,10 @@ from crewlet.events import types
 from crewlet.events.ids import is_derived, is_named, work_key
 from crewlet.features.delegation.a2a.channel import Channel, ChannelReply, Owed, over
 from crewlet.features.delegation.a2a.closing import ChannelCloser, format_error
-from crewlet.features.delegation.a2a.events import request_id
 from crewlet.features.delegation.a2a.store import ChannelStore
 from crewlet.turns.attempt import FINISHED
 from crewlet.turns.hooks import CompletedTurn
-from crewlet.turns.inquiries.rules import Inquiry
+from crewlet.turns.inquiries.rules import Inquiry, request_id
 from crewlet.turns.ledger.store import Result
 from crewlet.turns.settling.settler import reply_text
 

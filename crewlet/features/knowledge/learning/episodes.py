@@ -50,6 +50,8 @@ class Episode(Struct, frozen=True, kw_only=True):
     signals: tuple[Signal, ...]
     rounds: int
     cost_usd: float
+    root: str = ""
+    """The conversation that the turn served, also through questions, for an erasure."""
 
 
 EPISODES: Final = StoreTable(

@@ -8,6 +8,7 @@ from crewlet.features.approvals.notify import Notifier
 from crewlet.features.knowledge.learning import stats, verbs
 from crewlet.features.knowledge.learning.auxiliary import Auxiliary
 from crewlet.features.knowledge.learning.episodes import Episodes
+from crewlet.features.knowledge.learning.erasure import MemoryEraser
 from crewlet.features.knowledge.learning.in_turn import TurnLessons
 from crewlet.features.knowledge.learning.lessons import Lessons, erase_memory
 from crewlet.features.knowledge.learning.opening import Opening
@@ -35,6 +36,7 @@ async def setup(host: Host) -> Parts:
         hooks=hooks.only_for(lambda company, handle: handle in company.remembering),
         todo=(partial(verbs.waiting, subject),),
         holdings=(partial(_holdings, lessons),),
+        erasers=(MemoryEraser(host),),
         retire=(partial(erase_memory, host.store),),
         provides=(lessons, opening, auxiliary, in_turn),
     )

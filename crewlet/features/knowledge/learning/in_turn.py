@@ -33,6 +33,7 @@ from crewlet.features.knowledge.learning.lessons import Lessons
 from crewlet.features.knowledge.learning.opening import Part
 from crewlet.features.knowledge.learning.teaching import WITHOUT_BLOCK, paragraphs_in, teachings
 from crewlet.framework.feature import Host
+from crewlet.turns.context import root_of
 from crewlet.turns.contract.tool import Tool, ToolResult
 from crewlet.turns.contract.turn import Turn, state_of
 from crewlet.turns.messages.outsiders import OUTSIDER
@@ -236,6 +237,7 @@ class TurnLessons:
             by=turn.seat.handle,
             turn_id=turn.turn_id,
             conversation=turn.conversation.conversation_identity,
+            root=root_of(turn),
             quote=one_line(turn.events[-1].body[:4000])[:MAX_QUOTE] if turn.events else "",
         )
 

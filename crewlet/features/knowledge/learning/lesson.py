@@ -51,6 +51,7 @@ Source: TypeAlias = Literal["person", "agent", "unknown"]
 class Version(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """One text of a lesson, and its origin. The row gives it its `version`.
 
+    - `root`: the conversation that its turn served, also through questions, for an erasure.
     - `event`: the id of the message that had the line `remember:`.
     - `removes`: a proposal to remove the active lesson. `draft`: a proposal of a skill.
     - `supersedes`: the keys of the lessons that a draft is made of.
@@ -65,6 +66,7 @@ class Version(Struct, frozen=True, kw_only=True, omit_defaults=True):
     by: str = ""
     turn_id: str = ""
     conversation: str = ""
+    root: str = ""
     event: str = ""
     quote: str = ""
     tool: str = ""

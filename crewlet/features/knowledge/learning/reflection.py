@@ -39,6 +39,7 @@ from crewlet.features.knowledge.learning.signals import Evidence, Record, eviden
 from crewlet.features.knowledge.learning.tally import Tally, Week, count
 from crewlet.features.knowledge.learning.turn_record import record_of
 from crewlet.framework.feature import Host
+from crewlet.turns.context import root_of
 from crewlet.turns.contract.turn import Turn
 
 PRUNE_EVERY: Final = 20
@@ -164,6 +165,7 @@ class Reflection:
             by=handle,
             turn_id=turn.turn_id,
             conversation=turn.conversation.conversation_identity,
+            root=root_of(turn),
             quote=found.quote,
             tool=found.tool or "",
         )
@@ -190,6 +192,7 @@ def _episode(
         turn_id=turn.turn_id,
         at=host.clock.now(),
         conversation=turn.conversation.conversation_identity,
+        root=root_of(turn),
         outcome=completed.outcome,
         input=cut(record.input if is_resumed else said),
         answer=cut(completed.answer or ""),

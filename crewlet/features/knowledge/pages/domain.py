@@ -7,8 +7,15 @@ from typing import Final
 from crewlet.features.knowledge.pages import commands, names, questions, upgrade
 from crewlet.features.knowledge.pages.apply import apply
 from crewlet.features.knowledge.pages.schema import SCHEMA
+from crewlet.framework.domains.written_by import TURNS, written_by
 from crewlet.storage.statelog.corpus import Corpus
 from crewlet.storage.statelog.domain import Domain
+
+_WRITTEN: Final = written_by(
+    names.DOMAIN,
+    "SELECT 'the page ' || id, printf('crewlet page trash %s && crewlet page purge %s', id, id)"  # noqa: S608
+    f" FROM page WHERE id IN (SELECT page FROM revision WHERE turn IN {TURNS}) ORDER BY id",
+)
 
 PAGES: Final = Domain(
     name=names.DOMAIN,
@@ -37,6 +44,7 @@ PAGES: Final = Domain(
         questions.REVISIONS,
         questions.DIFF,
         questions.SEARCH,
+        _WRITTEN,
     ),
     corpus=Corpus(
         stamps="SELECT id, stamp FROM page",

@@ -24,6 +24,7 @@ from crewlet.company import Company
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.errors import CrewletError, SeatBlocked, StoreUnavailable
 from crewlet.features.landing.checks.closed import freeing_checkouts
+from crewlet.features.landing.checks.erasure import LandingEraser
 from crewlet.features.landing.checks.git.trial import named, workspaces_of
 from crewlet.features.landing.checks.keeper import Keeper, Keepers
 from crewlet.features.landing.checks.machine import sentences
@@ -103,6 +104,7 @@ async def setup(host: Host) -> Parts:
         hooks=own.only_for(has_workspace) + on_items.only_for(_has_any_workspace) + on_help,
         companions=(Companion("lander", checks.land, checks.needs_lander),),
         reasons=(checks.reasons,),
+        erasers=(LandingEraser(host, checks.keepers),),
         retire=(LandingStore(host.store).unlist_all,),
         open_ids=(LandingStore(host.store).unmerged_tasks,),
         provides=(Claims(host), checks.keepers),

@@ -163,6 +163,9 @@ class Keepers:
         self._bases: Bases = defaultdict(Base)
         self._keepers: dict[str, Keeper] = {}
 
+    def all(self) -> list[Keeper]:
+        return list(self._keepers.values())
+
     def of(self, seat: str, fence: Fence | None) -> Keeper:
         known = self._keepers.get(seat)
         if known is not None and known.fence == fence:

@@ -147,9 +147,7 @@ class LandingStore:
         await self._list_unmerged(old, new)
         await self._list_help(old, new)
         may_expire = _may_expire(new)
-        written = await (_WITHOUT_ITEM if may_expire else ROWS).write(
-            self._store, new.id, new, revision
-        )
+        written = await table_of(new).write(self._store, new.id, new, revision)
         if old is None:
             return written
         # The log keeps earlier values, and one of them would be the row once this has expired.
@@ -207,6 +205,11 @@ def is_held_in_chat(row: Landing) -> bool:
     is_in_chat = row.chat or row.source.origin.conversation_identity
     is_held = row.has_edits and (row.needs_person or row.said or row.has_outsider)
     return bool(is_in_chat and is_held)
+
+
+def table_of(row: Landing) -> StoreTable[Landing]:
+    """ROWS, with the age that a write of this row has."""
+    return _WITHOUT_ITEM if _may_expire(row) else ROWS
 
 
 def _may_expire(row: Landing) -> bool:

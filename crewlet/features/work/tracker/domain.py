@@ -12,7 +12,14 @@ from crewlet.features.work.tracker.reads.trail import TRAIL_QUESTIONS
 from crewlet.features.work.tracker.schema import CORPUS, NAME, SCHEMA, STREAM
 from crewlet.features.work.tracker.writes.apply import apply
 from crewlet.features.work.tracker.writes.commands import COMMANDS
+from crewlet.framework.domains.written_by import TURNS, written_by
 from crewlet.storage.statelog.domain import Domain
+
+_WRITTEN: Final = written_by(
+    NAME,
+    "SELECT 'the item ' || key, 'crewlet work purge ' || key FROM item"  # noqa: S608 - constants
+    f" WHERE id IN (SELECT item FROM history WHERE turn IN {TURNS}) ORDER BY opened",
+)
 
 TRACKER: Final = Domain(
     name=NAME,
@@ -22,6 +29,15 @@ TRACKER: Final = Domain(
     schema=SCHEMA,
     apply=apply,
     commands=COMMANDS,
-    questions=(*QUESTIONS, OPEN, OPEN_AMONG, CLOSED, SURROUNDINGS, UNSHARED, *TRAIL_QUESTIONS),
+    questions=(
+        *QUESTIONS,
+        OPEN,
+        OPEN_AMONG,
+        CLOSED,
+        SURROUNDINGS,
+        UNSHARED,
+        *TRAIL_QUESTIONS,
+        _WRITTEN,
+    ),
     corpus=CORPUS,
 )

@@ -13,6 +13,7 @@ from crewlet.errors import CrewletError, StoreUnavailable
 from crewlet.features.work.tracker.agents.briefing import item_told
 from crewlet.features.work.tracker.agents.earlier_comments import earlier_comments
 from crewlet.features.work.tracker.answers import ItemComments
+from crewlet.features.work.tracker.conversations import ItemConversations
 from crewlet.features.work.tracker.costs.lost_costs import SWEEP_S, LostCosts
 from crewlet.features.work.tracker.costs.recording import ItemCosts
 from crewlet.features.work.tracker.lookup import item_of, read_surroundings
@@ -91,6 +92,7 @@ async def setup(host: Host) -> Parts:
         listeners=(costs.on_event,),
         provides=(
             ItemComments(host.state_logs, host.company),
+            ItemConversations(host),
             costs,
         ),
     )

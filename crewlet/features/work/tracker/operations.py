@@ -26,6 +26,7 @@ from crewlet.features.work.tracker.colleagues import (
     mentioned,
     no_project,
 )
+from crewlet.features.work.tracker.conversations import ItemConversations
 from crewlet.features.work.tracker.gate import UNFINISHED, StateGate
 from crewlet.features.work.tracker.lookup import read_item
 from crewlet.features.work.tracker.queries import (
@@ -354,11 +355,29 @@ async def purge(access: Access, args: Purge) -> Written:
         with suppress(Rejected):  # the write says why
             await attachments.purge(access, args)
     item = await read_item(access.service, args.key)
-    written = await access.write(PURGE_ITEM, args)
+    try:
+        written = await access.write(PURGE_ITEM, args)
+    except Rejected as refusal:
+        if refusal.details.get("purged"):  # an earlier purge may have been cut before its erasure
+            await _erase_conversations(access, {args.key.upper()})
+        raise
+    if item is not None and written.outcome != "unknown":
+        await _erase_conversations(access, _keys_of(item))
     for gate in (one for one in access.provided if isinstance(one, StateGate)):
         if item is not None and written.outcome != "unknown":
             await gate.purged(item.id)
     return written
+
+
+def _keys_of(item: Detail) -> set[str]:
+    """A move gives an item another key, and with it another conversation."""
+    return {item.key, *(one.key for one in item.history)}
+
+
+async def _erase_conversations(access: Access, keys: set[str]) -> None:
+    for conversations in (one for one in access.provided if isinstance(one, ItemConversations)):
+        for key in sorted(keys):
+            await conversations.erase(key, access.by.name)
 
 
 def _noted(access: Access, written: Written) -> Written:

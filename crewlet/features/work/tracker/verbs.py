@@ -86,7 +86,7 @@ VERBS: Final[Mapping[str, Operation[Run]]] = {
         Purge,
         operations.purge,
         route="DELETE /work/{key}",
-        about="Delete an item with its comments, attachments, history and costs for good.",
+        about="Delete an item with its comments, attachments, history, costs and conversation.",
     ),
 }
 

@@ -10,7 +10,6 @@ from datetime import timedelta
 from typing import Any, Final
 
 from crewlet.broker.coordination.table import Row, StoreTable
-from crewlet.features.delegation.a2a.events import request_id
 from crewlet.features.delegation.a2a.store import ChannelStore
 from crewlet.features.landing.checks.lineage.places import Places, roots_of
 from crewlet.features.landing.checks.marks.store import (
@@ -27,6 +26,7 @@ from crewlet.features.work.tracker.reads.trail import open_filings
 from crewlet.framework.feature import Host
 from crewlet.sources.native import TRACKER
 from crewlet.turns.context import log_of_event
+from crewlet.turns.inquiries.rules import request_id
 
 KEPT: Final = timedelta(days=30)
 """The least age of an erased row. Until then an item may be reopened, or a message may wait."""

@@ -22,7 +22,7 @@ def _names(text: str) -> frozenset[str]:
 _OPERATIONS: Final[tuple[tuple[Meaning, str], ...]] = (
     # A text or a field decides the rest: grammar.py finds courtesy, a yes and a no in it.
     ("words", "send seat.tell webhook.test work.comment work.set work.purge"),
-    ("words", "run.stop task.cancel turn.stop"),
+    ("words", "run.stop task.cancel task.erase turn.stop"),
     ("yes", "run.answer workspace.automerge workspace.decide"),
     ("no", "workspace.refuse"),
     # These only read.

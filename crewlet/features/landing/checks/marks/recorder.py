@@ -29,7 +29,6 @@ from crewlet.broker.queue.decode import conversation_identity, event_of
 from crewlet.errors import StoreUnavailable
 from crewlet.events import Event
 from crewlet.events.ids import is_named
-from crewlet.features.delegation.a2a.events import request_id
 from crewlet.features.landing.checks.machine.consent import Consent
 from crewlet.features.landing.checks.machine.row import NEVER, Landing
 from crewlet.features.landing.checks.marks import tasks
@@ -52,7 +51,7 @@ from crewlet.turns.attempt import Stopped
 from crewlet.turns.context import conversation_in, event_of_log, log_of_event, node_context
 from crewlet.turns.contract.turn import Note, Outcome, Suspend, Turn
 from crewlet.turns.hooks import Call
-from crewlet.turns.inquiries.rules import reply_id
+from crewlet.turns.inquiries.rules import reply_id, request_id
 from crewlet.turns.notes.inbox import fate_id, is_told
 from crewlet.turns.pending import PendingTurn
 

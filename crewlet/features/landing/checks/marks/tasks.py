@@ -12,7 +12,6 @@ from datetime import datetime
 from typing import Final
 
 from crewlet.agents.trust.insiders import FOLLOW_UPS
-from crewlet.features.delegation.a2a.events import request_id
 from crewlet.features.delegation.a2a.store import ChannelStore
 from crewlet.features.landing.checks.machine.row import ENDED
 from crewlet.features.landing.checks.marks.store import OpenTask
@@ -20,7 +19,7 @@ from crewlet.features.landing.checks.store import LandingStore
 from crewlet.framework.feature import Host
 from crewlet.turns.context import log_of_event
 from crewlet.turns.contract.turn import Turn
-from crewlet.turns.inquiries.rules import reply_id
+from crewlet.turns.inquiries.rules import reply_id, request_id
 
 MAX_TASKS: Final = 200
 MAX_CHANNELS: Final = 50

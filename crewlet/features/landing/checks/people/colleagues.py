@@ -15,13 +15,12 @@ from crewlet.agents.conversation.origins import saved_origin
 from crewlet.events.bodies import WorkItem
 from crewlet.events.ids import is_derived, is_named, work_key
 from crewlet.features.delegation.a2a.channel import Channel
-from crewlet.features.delegation.a2a.events import request_id
 from crewlet.features.delegation.a2a.store import ChannelStore
 from crewlet.features.landing.checks.machine.row import Landing, Source
 from crewlet.framework.feature import Host
 from crewlet.sources.native import TRACKER
 from crewlet.turns.context import event_of_log, log_of_event
-from crewlet.turns.inquiries.rules import reply_id
+from crewlet.turns.inquiries.rules import reply_id, request_id
 from crewlet.turns.messages.cancelled import has_cancelled, is_cancelled_work
 
 

@@ -1,0 +1,24 @@
+"""An optional part of the broker port: finding and deleting single stored messages."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable, Sequence
+from typing import Protocol, runtime_checkable
+
+from actors.delivery import Mailbox
+
+
+@runtime_checkable
+class Erasing(Protocol):
+    """Each method raises a BrokerError, and may then be repeated."""
+
+    def events_after(self, position: int) -> AsyncIterator[Sequence[tuple[int, bytes]]]:
+        """Yield pages of the retained events with their positions, oldest first."""
+
+    async def erase_events(self, positions: Sequence[int]) -> None:
+        """Delete retained events, and overwrite their bytes."""
+
+    async def erase_mail(self, mailbox: Mailbox, is_erased: Callable[[bytes], bool]) -> None:
+        """The same for a seat's messages with such a body, also settled ones that are still stored.
+
+        The seat's owner may have read them already."""

@@ -1,0 +1,27 @@
+"""Deletes single messages of a stream, and has the server overwrite them."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from itertools import batched
+from typing import Final
+
+from actors.ports import Unavailable
+from crewlet.broker.jetstream.wire.api import Api, ApiError
+
+AT_ONCE: Final = 16
+"""The requests share their connection with the renewal of the node's session."""
+
+
+async def erase_messages(api: Api, stream: str, positions: Sequence[int]) -> None:
+    for some in batched(positions, AT_ONCE, strict=False):
+        await asyncio.gather(*(_erase(api, stream, position) for position in some))
+
+
+async def _erase(api: Api, stream: str, position: int) -> None:
+    try:
+        await api.call(f"STREAM.MSG.DELETE.{stream}", {"seq": position})
+    except ApiError as error:  # its codes do not tell "already deleted" from a failure
+        if await api.message(stream, {"seq": position}) is not None:
+            raise Unavailable(f"the broker kept message {position} of {stream}: {error}") from error

@@ -1,0 +1,108 @@
+"""Deletes the checkouts of an erased conversation, and the sessions of its agent programs."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable
+from pathlib import Path
+
+from crewlet.agents.conversation.memory.handover import PROGRAM_SESSION
+from crewlet.agents.conversation.rows import Note, Start
+from crewlet.agents.conversation.transcripts.service import logs_of
+from crewlet.agents.programs.places import HOMES, place_for
+from crewlet.agents.programs.sessions import noted
+from crewlet.agents.workspaces.service import Record
+from crewlet.agents.workspaces.tree import remove_tree
+from crewlet.common.task_status import Kept
+from crewlet.framework.erasure import Eraser
+from crewlet.framework.feature import Host
+from crewlet.storage.event_store.scope import Part, Scope
+
+
+class CheckoutEraser(Eraser):
+    """`end_runs` stops the programs whose run has lost its row, and deletes their output."""
+
+    def __init__(self, host: Host, data: Path, end_runs: Callable[[], Awaitable[None]]) -> None:
+        self._host = host
+        self._homes = data / HOMES
+        self._end_runs = end_runs
+
+    async def find(self, scope: Scope) -> Iterable[Part]:
+        """Only a log knows the ids of its sessions."""
+        agents = self._host.agents()
+        assert agents is not None
+        parts = set()
+        for handle, name in scope.of("log"):
+            async for turn in (await logs_of(agents).reader(handle, name)).turns():
+                for _, row in turn.decoded():
+                    if session := noted(_session_in(row)):
+                        ids = filter(None, (session.id, session.agent_id))
+                        parts |= {Part("session", handle, id) for id in ids}
+        return parts
+
+    async def kept_here(self, scope: Scope) -> Iterable[Kept]:
+        node = self._host.node_id
+        kept = []
+        for path, record in self._checkouts(scope):
+            if not record.conversation:
+                kept.append(Kept(f"{path} on {node}, which all conversations of the seat share"))
+            elif await self._has_unpushed(path, record):
+                kept.append(Kept(f"{path} on {node}, which has work that is not pushed"))
+        for handle in {handle for handle, _ in scope.of("session")}:
+            for work in self._homes.glob(f"{handle}/*/work"):
+                if any(work.iterdir()):
+                    kept.append(
+                        Kept(f"{work} on {node}, which all conversations of the seat share")
+                    )
+        return kept
+
+    async def erase_here(self, scope: Scope) -> None:
+        await self._end_runs()
+        places = [place_for(handle, name) for handle, name in scope.of("log")]
+        for path, record in self._checkouts(scope):
+            if record.conversation:
+                places.append(place_for(record.seat, record.origin.branch))
+                if workspaces := self._host.workspaces():
+                    await workspaces.erase(path, record)
+        await asyncio.to_thread(self._delete_sessions, places, scope.of("session"))
+
+    def _checkouts(self, scope: Scope) -> list[tuple[Path, Record]]:
+        workspaces = self._host.workspaces()
+        logs = set(scope.of("log"))
+        shared = {(handle, "") for handle, _ in scope.of("turn")}
+        records = workspaces.records().items() if workspaces else ()
+        return [
+            (path, one) for path, one in records if (one.seat, one.conversation) in logs | shared
+        ]
+
+    async def _has_unpushed(self, path: Path, record: Record) -> bool:
+        workspaces = self._host.workspaces()
+        return workspaces is not None and await workspaces.has_own_work(path, record)
+
+    def _delete_sessions(self, places: list[str], sessions: list[tuple[str, str]]) -> None:
+        for place in places:
+            remove_tree(self._homes / place)
+        for handle, id in sessions:
+            for home in (*self._homes.glob(f"{handle}/*"), *self._homes.glob(f"{handle}~*/*")):
+                _delete_mentions(home, id)
+
+
+def _session_in(row: object) -> str:
+    if isinstance(row, Start):
+        return row.notes.get(PROGRAM_SESSION, "")
+    return row.text if isinstance(row, Note) and row.key == PROGRAM_SESSION else ""
+
+
+def _delete_mentions(home: Path, session: str) -> None:
+    """Beside a transcript, a program keeps histories and indexes in places of its own choice.
+
+    So each file that names the session goes, with the journals that SQLite has beside it."""
+    for folder, folders, names in home.walk():  # it follows no link
+        if folder == home and "work" in folders:
+            folders.remove("work")
+        for path in (folder / name for name in names):
+            is_file = path.is_file(follow_symlinks=False)
+            if session in str(path) or (is_file and session.encode() in path.read_bytes()):
+                database = path.name.removesuffix("-wal").removesuffix("-shm")
+                for suffix in ("", "-wal", "-shm"):
+                    (folder / (database + suffix)).unlink(missing_ok=True)

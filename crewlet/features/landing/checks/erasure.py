@@ -1,0 +1,69 @@
+"""Takes an erased conversation's words out of the rows of its branches. The branches stay.
+
+Who has objected, and when, stays too, so that an erasure lifts no hold."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from functools import partial
+
+from msgspec.structs import replace
+
+from crewlet.common.task_status import Kept
+from crewlet.features.landing.checks.keeper import Keepers
+from crewlet.features.landing.checks.machine.row import Landing, Post, Wake
+from crewlet.features.landing.checks.store import COPIES, MERGED, ROWS, table_of
+from crewlet.framework.erasure import Eraser
+from crewlet.framework.feature import Host
+from crewlet.storage.event_store.scope import Scope
+
+
+class LandingEraser(Eraser):
+    tables = (ROWS, COPIES, MERGED)
+
+    def __init__(self, host: Host, keepers: Keepers) -> None:
+        self._store = host.store
+        self._keepers = keepers
+
+    async def kept(self, scope: Scope) -> Iterable[Kept]:
+        rows = [row for row in await ROWS.values(self._store) if _has_worked_on(scope, row)]
+        return [Kept(f"the commits of {row.branch} in {row.repo}") for row in rows if row.head]
+
+    async def erase(self, scope: Scope) -> None:
+        redacted = partial(without_text, scope)
+        for table in self.tables:
+            for row in await table.rows(self._store):
+                if _has_worked_on(scope, row.value) or redacted(row.value) != row.value:
+                    with_its_age = table_of(row.value) if table is ROWS else table
+                    await with_its_age.redact(self._store, row.key, redacted)
+
+    async def erase_here(self, scope: Scope) -> None:
+        for keeper in self._keepers.all():
+            for rows in (keeper.rows, keeper.unmerged):
+                rows.update({id: without_text(scope, row) for id, row in rows.items()})
+
+
+def without_text(scope: Scope, row: Landing) -> Landing:
+    """Work that the conversation has only filed or asked for may quote its words too."""
+    is_own = _has_worked_on(scope, row)
+    words = row.words and tuple(
+        replace(one, text="") if is_own or one.event_id in scope.messages else one
+        for one in row.words
+    )
+    if not is_own:
+        return replace(row, words=words)
+    check = row.check and replace(row.check, output="")
+    return replace(
+        row,
+        work=replace(row.work, check=check),
+        answer="",
+        description="",
+        words=words,
+        effects=tuple(one for one in row.effects if not isinstance(one, Post | Wake)),
+    )
+
+
+def _has_worked_on(scope: Scope, row: Landing) -> bool:
+    origin = row.source.origin
+    is_own = scope.is_own(row.seat, row.source.conversation) or scope.is_root(origin.root)
+    return is_own or origin.turn_id in scope.turns

@@ -1,0 +1,38 @@
+"""The read with which a state log lists what some turns have published in it, for an erasure."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import msgspec
+from msgspec import Struct
+
+from crewlet.common.task_status import Kept
+from crewlet.storage.statelog.domain import Question, Tables
+from crewlet.storage.statelog.service import StateLogService
+
+NAME: Final = "written_by"
+
+TURNS: Final = "(SELECT value FROM json_each(?))"
+"""The ids of the turns, in SQL."""
+
+
+class Turns(Struct, frozen=True):
+    ids: tuple[str, ...]
+
+
+def written_by(domain: str, sql: str) -> Question[Turns, list[Kept]]:
+    """`sql` selects the two fields of `Kept`, for the rows that one of TURNS has written."""
+
+    def run(tables: Tables, turns: Turns) -> list[Kept]:
+        return [Kept(*row) for row in tables.all(sql, (msgspec.json.encode(turns.ids).decode(),))]
+
+    return Question(domain, NAME, Turns, list[Kept], lambda tables, turns: (), run)
+
+
+async def published_by(logs: StateLogService, turns: set[str]) -> list[Kept]:
+    """Ask each log that is in use. Raises ReadRefused."""
+    asked = [one for domain in logs.domains() for one in domain.questions if one.name == NAME]
+    args = Turns(tuple(sorted(turns)))
+    answers = [await logs.read(question, args, surface="operator") for question in asked if turns]
+    return [kept for answer in answers for kept in answer.value]

@@ -1,0 +1,31 @@
+"""The parts of a node that an erasure uses."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+from datetime import timedelta
+
+from msgspec import Struct
+
+from actors.fleet.lease import Lease
+from crewlet.framework.erasure import Eraser
+from crewlet.node.tasks.host import TaskHost
+from crewlet.storage.event_store.store import EventStore
+from crewlet.storage.statelog.service import StateLogService
+
+
+class ErasureHost(Struct, frozen=True, kw_only=True):
+    """`sessions` returns the leases of all nodes that have ever run, and `alive` the ids of those
+    that run now. `reflecting` returns the turns that a reflection reads on this node.
+
+    The broker keeps events for `events_kept`, and logs for `logs_kept`."""
+
+    tasks: TaskHost
+    record: EventStore
+    state_logs: StateLogService
+    erasers: Callable[[], Sequence[Eraser]]
+    sessions: Callable[[], Sequence[Lease]]
+    alive: Callable[[], Awaitable[Sequence[str]]]
+    reflecting: Callable[[], set[str]]
+    events_kept: timedelta
+    logs_kept: timedelta

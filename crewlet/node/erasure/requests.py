@@ -1,0 +1,89 @@
+"""Begins an erasure or tries one, and tells its caller how far it is."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Final
+
+from msgspec import structs
+
+from crewlet.broker.erasing import Erasing
+from crewlet.broker.queue.decode import CHAT
+from crewlet.common.task_arguments import check_conversation
+from crewlet.common.task_status import Erasure
+from crewlet.errors import NodeRefused
+from crewlet.events.ids import new_token
+from crewlet.node.erasure.host import ErasureHost
+from crewlet.node.erasure.row import ROWS, ErasureStore, Progress, key_of
+from crewlet.node.erasure.survey import Survey
+from crewlet.sources.native import TRACKER
+from crewlet.storage.event_store.scope import Scope
+
+POLL_S: Final = 0.05
+
+
+def key_of_chat(conversation: str) -> str:
+    """Return the stored name of a conversation that a host has named. Raises NodeRefused."""
+    check_conversation(conversation)
+    if conversation.startswith(f"{TRACKER}:"):
+        key = conversation.partition(":")[2]
+        raise NodeRefused(
+            f"{conversation} is the conversation of an item: `crewlet work purge {key}` erases both"
+        )
+    return CHAT + conversation.removeprefix(CHAT)
+
+
+async def dry_run(host: ErasureHost, handle: str, conversation: str) -> Erasure:
+    """Say what an erasure would remove and keep. Of the nodes' files, it knows only this one's."""
+    survey = _new_survey(host, handle, conversation)
+    scope = survey.scope
+    await survey.find_waiting()
+    await survey.find_work()
+    kept = await survey.kept()
+    for eraser in host.erasers():
+        kept += await eraser.kept_here(scope)
+    row = Progress(id="", handle=handle, conversation=conversation, at=scope.at)
+    result = row.counting(scope).with_kept(kept).result(alive=())
+    return structs.replace(result, state="dry_run", searched=survey.searched)
+
+
+async def begin(host: ErasureHost, handle: str, conversation: str, by: str) -> str:
+    """Store the erasure and return its id. One that is not done yet begins again, under its id."""
+    store = host.tasks.store
+    survey = _new_survey(host, handle, conversation)
+    await survey.find_waiting()
+    key = key_of(handle, conversation)
+    while True:
+        stored = await ROWS.read(store, key)
+        row = Progress(id=new_token(), handle=handle, conversation=conversation, at=survey.scope.at)
+        if stored is not None and stored.value.stage != "done":
+            row = structs.replace(stored.value, at=row.at, stage="running", quiet=(), pending=())
+        pages = await ErasureStore(store).store_parts(row.id, survey.scope.parts)
+        row = structs.replace(row, by=by, leader=host.tasks.node_id, pages=row.pages + pages)
+        if not row.tasks:
+            row = row.counting(survey.scope)
+        if await ROWS.try_write(store, key, row, stored.revision if stored else 0):
+            return row.id
+
+
+async def follow(
+    host: ErasureHost, handle: str, conversation: str, id: str, within_s: float
+) -> Erasure:
+    """Wait until each node that runs has applied the erasure `id`, or until the time is up."""
+    clock = host.tasks.clock
+    deadline = clock.monotonic() + within_s
+    while True:
+        row = await ROWS.get(host.tasks.store, key_of(handle, conversation))
+        if row is None or row.id != id:
+            raise NodeRefused(f"the erasure {id[:32]!r} has ended, and its result is not kept")
+        result = row.result(await host.alive())
+        if result.state != "running" or clock.monotonic() >= deadline:
+            return result
+        await asyncio.sleep(POLL_S)
+
+
+def _new_survey(host: ErasureHost, handle: str, conversation: str) -> Survey:
+    broker = host.tasks.broker
+    if not isinstance(broker, Erasing):
+        raise NodeRefused("this node's broker cannot delete single messages, so it erases nothing")
+    return Survey(host, broker, Scope(handle, conversation, host.tasks.clock.now()))

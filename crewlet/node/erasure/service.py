@@ -1,0 +1,229 @@
+"""Does this node's share of each erasure. `crewlet.node.erasure` describes the stages."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Sequence
+from functools import partial
+from typing import Final
+
+import structlog
+from msgspec import structs
+
+from crewlet import topics
+from crewlet.agents.conversation.transcripts.service import Transcripts
+from crewlet.agents.conversation.transcripts.transcript import key_of
+from crewlet.broker.coordination.store import Entry, Watch
+from crewlet.broker.erasing import Erasing
+from crewlet.broker.queue.decode import event_of
+from crewlet.common.chores import Chore, try_each
+from crewlet.events import Event, encode
+from crewlet.events.redaction import ERASED
+from crewlet.node.erasure.host import ErasureHost
+from crewlet.node.erasure.row import ERASURES, ROWS, ErasureStore, Progress
+from crewlet.node.erasure.survey import Survey, serves
+from crewlet.node.tasks.ending import HOST
+from crewlet.storage.event_store.scope import Scope, mentions_in
+from crewlet.turns.pending import PendingTurn, StopRequest
+
+AGAIN_S: Final = 0.25
+"""How often a node looks whether a stopped turn has ended."""
+
+REPORT_EVERY: Final = 50_000
+"""Events that a survey reads between two reports."""
+
+REMEMBERED: Final = 100
+"""Erasures whose turns are still recognised after their end, in messages that were read before."""
+
+log = structlog.get_logger(__name__)
+
+
+class Erasures:
+    """It is the pipeline's `ErasureGate`. `applied` counts the erasures of this node's files."""
+
+    def __init__(self, host: ErasureHost, transcripts: Transcripts) -> None:
+        self.host = host
+        self.applied = 0
+        self.turns: dict[PendingTurn, None] = {}
+        self.chore = Chore("erasures", self._advance_all, self._every_s)
+        self._transcripts = transcripts
+        self._node = host.tasks.node_id
+        self._store = ErasureStore(host.tasks.store)
+        self._rows: dict[str, Progress] = {}
+        """The erasures in which this node has something left to do."""
+        self._scopes: dict[str, tuple[tuple[str, ...], Scope]] = {}
+        """The scope of each, with the pages that it was read from."""
+        self._surveys: dict[str, Survey] = {}
+        self._erased_turns: deque[set[str]] = deque(maxlen=REMEMBERED)
+        self._watch: Watch | None = None
+
+    async def start(self) -> None:
+        """Call it before any seat runs, so that no turn reads what is still to be erased."""
+        self._watch = await self.host.tasks.store.watch(ERASURES, ROWS.stored_key(), self._hear)
+
+    async def stop(self) -> None:
+        if self._watch is not None:
+            await self._watch.close()
+
+    def _hear(self, entry: Entry) -> None:
+        if (heard := ROWS.if_readable(self.host.tasks.store, entry)) is None:
+            return
+        row = heard.value
+        is_untidy = row.stage == "done" and row.pages
+        if row.stage == "running" or self._node in row.pending or is_untidy:
+            self._rows[row.key] = row
+            self.chore.wake.set()
+        else:
+            self._rows.pop(row.key, None)
+            self._scopes.pop(row.key, None)
+        if row.stage != "running":
+            self._surveys.pop(row.key, None)
+
+    def _every_s(self) -> float | None:
+        return AGAIN_S if self._rows else None
+
+    # -- what waits for an erasure ------------------------------------------------------
+
+    def holds(self, work: PendingTurn) -> bool:
+        """Whether the messages must wait until this node has applied an erasure."""
+        return any(_is_for(scope, work) for scope in self._open_scopes()) if self._rows else False
+
+    def has_erased(self, turn_completed: Event) -> bool:
+        """Whether no reflection may read this turn."""
+        if not (self._rows or self._erased_turns):
+            return False
+        turn = mentions_in(encode(turn_completed))
+        if turn is None:
+            return False
+        is_gone = any(turn.of_turn in turns for turns in self._erased_turns)
+        return is_gone or any(scope.covers(turn) for scope in self._open_scopes())
+
+    def _open_scopes(self) -> list[Scope]:
+        """One whose parts are not read yet still knows its own conversation."""
+        rows = (row for row in self._rows.values() if row.stage != "done")
+        return [
+            self._scopes[row.key][1] if row.key in self._scopes else row.empty_scope()
+            for row in rows
+        ]
+
+    # -- the stages ---------------------------------------------------------------------
+
+    async def _advance_all(self) -> None:
+        await try_each(partial(self._advance, key) for key in list(self._rows))
+
+    async def _advance(self, key: str) -> None:
+        if (row := self._rows.get(key)) is None:
+            return
+        if row.stage == "done":
+            await self._store.tidy(row)
+            return
+        scope = await self._scope_of(row)
+        if row.stage == "waiting":
+            await self._erase_here(row, scope)
+            return
+        if self._node not in row.quiet and await self._stop_work(row, scope):
+            await self._store.change(row, partial(_quiet_on, self._node))
+        elif row.leader == self._node:
+            await self._lead(row, scope, await self.host.alive())
+        elif row.leader not in await self.host.alive():
+            await self._store.change(row, partial(structs.replace, leader=self._node))
+
+    async def _scope_of(self, row: Progress) -> Scope:
+        pages, scope = self._scopes.get(row.key, (None, None))
+        if scope is None or pages != row.pages:
+            scope = await self._store.scope_of(row)
+            self._scopes[row.key] = row.pages, scope
+        return scope
+
+    async def _stop_work(self, row: Progress, scope: Scope) -> bool:
+        """Return whether nothing on this node can still write for the conversation."""
+        tasks = self.host.tasks
+        for handle, message in scope.of("open"):
+            tasks.ledger.expect(handle, [message])
+        turns = [work for work in self.turns if _is_for(scope, work)]
+        for work in turns:
+            work.stop(StopRequest(row.by or HOST, ERASED, voids_answer=True), tasks.turns)
+        if turns or not scope.turns.isdisjoint(self.host.reflecting()):
+            return False
+        return self._transcripts.freeze(_logs_of(scope))
+
+    async def _lead(self, row: Progress, scope: Scope, alive: Sequence[str]) -> None:
+        """A survey is complete only if each node was quiet before it began."""
+        is_quiet = set(alive) <= set(row.quiet)
+        survey = self._survey_of(row, scope)
+        if survey.pages == row.pages and not is_quiet:
+            return
+        await survey.find_work(partial(self._report, row, survey))
+        survey.pages = row.pages
+        if new := survey.scope.parts - scope.parts:
+            pages = row.pages + await self._store.store_parts(row.id, new)
+            found = partial(structs.replace, pages=pages, quiet=(), searched=survey.searched)
+            await self._store.change(row, lambda now: found(now).counting(survey.scope))
+        elif is_quiet and await self._store.is_current(row):
+            await self._erase_shared(row, survey)
+
+    def _survey_of(self, row: Progress, scope: Scope) -> Survey:
+        """An earlier round's survey goes on, unless the erasure was asked for again."""
+        survey = self._surveys.get(row.key)
+        if survey is None or survey.scope.at != row.at:
+            broker = self.host.tasks.broker
+            assert isinstance(broker, Erasing), "`begin` has checked it"
+            survey = self._surveys[row.key] = Survey(self.host, broker, row.empty_scope())
+        survey.scope.add(*scope.parts)
+        return survey
+
+    async def _report(self, row: Progress, survey: Survey) -> None:
+        """Store how far a long survey is, for the caller."""
+        if survey.searched >= self._rows.get(row.key, row).searched + REPORT_EVERY:
+            await self._store.change(row, partial(structs.replace, searched=survey.searched))
+
+    async def _erase_shared(self, row: Progress, survey: Survey) -> None:
+        host = self.host
+        broker = host.tasks.broker
+        assert isinstance(broker, Erasing)
+        # First, because what is listed cannot be found again once the logs and events are gone.
+        kept = await survey.kept()
+        await self._store.change(row, lambda now: now.with_kept(kept))
+        for letter in await survey.letters():
+            await broker.drop_dead_letter(letter.id)
+        for eraser in host.erasers():
+            await eraser.erase(survey.scope)
+        for handle in survey.scope.seats:
+            for mailbox in (topics.inbox_of(handle), topics.reflect_of(handle)):
+                await broker.erase_mail(mailbox, partial(survey.has_mail, handle))
+        await survey.read_events()  # the erasers have announced the ends of tasks
+        await broker.erase_events(survey.events)
+        # A node without a data folder has no seal, and nothing outlasts its process.
+        with_files = {one.node for one in host.sessions() if "seal" in one.about}
+        pending = tuple(sorted(with_files.union(await host.alive())))
+        await self._store.change(row, partial(structs.replace, stage="waiting", pending=pending))
+
+    async def _erase_here(self, row: Progress, scope: Scope) -> None:
+        host = self.host
+        self._erased_turns.append(scope.turns)
+        kept = [one for eraser in host.erasers() for one in await eraser.kept_here(scope)]
+        for eraser in host.erasers():
+            await eraser.erase_here(scope)
+        events = await host.record.erase(scope)
+        self._transcripts.thaw(_logs_of(scope))
+        self.applied += 1
+
+        def applied(now: Progress) -> Progress:
+            counted = structs.replace(now, events=now.events + events)
+            return counted.with_kept(kept).applied_by(self._node)
+
+        await self._store.change(row, applied)
+        log.info("conversation_erased", seat=row.handle, erasure=row.id, events=events)
+
+
+def _logs_of(scope: Scope) -> set[str]:
+    return {key_of(handle, name) for handle, name in scope.of("log")}
+
+
+def _quiet_on(node: str, row: Progress) -> Progress:
+    return structs.replace(row, quiet=tuple(sorted({*row.quiet, node})))
+
+
+def _is_for(scope: Scope, work: PendingTurn) -> bool:
+    messages = (mentions_in(encode(event_of(one))) for one in work.messages)
+    return any(one and serves(scope, work.seat.handle, one) for one in messages)

@@ -1,0 +1,145 @@
+"""Deletes the rows that the core of a node stores of a conversation's tasks and turns."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from itertools import batched
+from typing import Final
+
+from msgspec import structs
+
+from crewlet.broker.coordination.plain_archive import archive_of
+from crewlet.broker.coordination.table import Row
+from crewlet.events.ids import is_named, tasks_among
+from crewlet.events.redaction import ERASED
+from crewlet.framework import unfinished
+from crewlet.framework.erasure import Eraser
+from crewlet.node import timer_rows
+from crewlet.node.erasure.survey import has_run
+from crewlet.node.tasks import rows as task_rows
+from crewlet.node.tasks.answers import Answers
+from crewlet.node.tasks.ending import TaskEnder
+from crewlet.node.tasks.host import TaskHost
+from crewlet.storage.event_store.scope import Part, Scope, mentions_in
+from crewlet.turns.attempt import STOPPED
+from crewlet.turns.durable.rows import STEPS, task_prefix
+from crewlet.turns.inquiries import store as inquiries
+from crewlet.turns.inquiries.rules import Inquiry
+from crewlet.turns.ledger.store import WORKED, Result, ledger_key, resumed_key
+from crewlet.turns.messages.cancelled import note_cancelled
+from crewlet.turns.notes.saved import NOTES
+from crewlet.turns.runs.store import ROWS as RUNS
+from crewlet.turns.settling import reflect_outbox
+
+RESULT: Final = Result(STOPPED, reason=ERASED)
+
+AT_ONCE: Final = 16
+"""The requests share their connection with the renewal of the node's session."""
+
+
+class TaskEraser(Eraser):
+    """Ends the open tasks, and leaves of each task only that it has existed."""
+
+    tables = (WORKED, task_rows.ROWS, timer_rows.ROWS, STEPS, inquiries.ROWS)
+
+    def __init__(self, host: TaskHost, answers: Answers) -> None:
+        self._host = host
+        self._answers = answers
+        self._store = host.store
+        self._ender = TaskEnder(host)
+
+    async def find(self, scope: Scope) -> Iterable[Part]:
+        """A task that waits for a colleague is in no inbox, and has not ended either."""
+        open_ones = (one.value for one in await self._inquiries(scope) if not one.value.result)
+        waiting = {caller for one in open_ones for caller in one.callers}
+        return [Part("open", handle, id) for handle, id in scope.of("message") if id in waiting]
+
+    async def _inquiries(self, scope: Scope) -> list[Row[Inquiry]]:
+        rows = await inquiries.ROWS.rows(self._store)
+        return [row for row in rows if not scope.messages.isdisjoint(row.value.messages)]
+
+    async def erase(self, scope: Scope) -> None:
+        await _for_each(self._end, scope.of("open"))
+        for row in await self._inquiries(scope):
+            await inquiries.ROWS.discard(self._store, row.key, row.revision)
+        await _for_each(self._erase_message, scope.of("message", "open"))
+
+    async def erase_here(self, scope: Scope) -> None:
+        self._answers.forget(scope.messages)
+        for handle in scope.seats:
+            self._host.turns.seat_arrived(handle)  # which forgets the reason of its last failure
+
+    async def _end(self, handle: str, message: str) -> None:
+        """The ledger keeps a copy of the message from running, wherever one is still held."""
+        host = self._host
+        await note_cancelled(self._store, handle, [message], host.clock.now())
+        if not tasks_among([message]):  # no caller waits for a question, a reply or a run's end
+            now = host.clock.now()
+            await host.ledger.record(handle, [message], turn_id="", node=host.node_id, at=now)
+            return
+        row = await task_rows.ROWS.get(self._store, message)
+        await self._ender.record(handle, message, row.id if row else "", RESULT, fence=None)
+        if is_named(message):
+            await host.timers.delete(timer_rows.key_of("due", handle, message))
+            await host.timers.delete(timer_rows.key_of("expiry", handle, message))
+
+    async def _erase_message(self, handle: str, message: str) -> None:
+        store = self._store
+        if is_named(message):
+            await self._erase_result(handle, message)
+        prefix = task_prefix(handle, message)
+        if steps := await store.list(STEPS.bucket, prefix):
+            await archive_of(store).erase(STEPS.bucket, prefix, max(one.revision for one in steps))
+
+    async def _erase_result(self, handle: str, task: str) -> None:
+        store = self._store
+        if await self._host.ledger.with_result(handle, task) is None:
+            return  # its week is over, and any row is that of a later task with its id
+        for key in (ledger_key(handle, task), ledger_key(handle, resumed_key(task))):
+            await WORKED.redact(
+                store, key, lambda one: structs.replace(one, result=one.result and RESULT)
+            )
+        await task_rows.ROWS.redact(
+            store, task, lambda one: structs.replace(one, dead_letter="", due_at=None)
+        )
+
+
+class TurnEraser(Eraser):
+    """Deletes what turns have left for later: runs, notes, reflections and reports of failures."""
+
+    tables = (RUNS, NOTES, reflect_outbox.EVENTS, unfinished.TALLIES, unfinished.STARTS)
+
+    def __init__(self, host: TaskHost) -> None:
+        self._host = host
+        self._store = host.store
+
+    async def erase(self, scope: Scope) -> None:
+        store = self._store
+        for run in await RUNS.rows(store):
+            if has_run(scope, run.value):
+                await RUNS.delete(store, run.key)
+        for handle in scope.seats:
+            await NOTES.redact(
+                store,
+                handle,
+                lambda notes: [one for one in notes if scope.messages.isdisjoint(one.messages)],
+            )
+            for entry in await store.list(reflect_outbox.UNSENT, f"{handle}."):
+                if (event := mentions_in(entry.value)) and scope.covers(event):
+                    await reflect_outbox.EVENTS.discard(store, entry.key, entry.revision)
+            await unfinished.UnfinishedStore(store).erase_turns(handle, scope.turns)
+        await _for_each(unfinished.UnfinishedStore(store).erase_start, scope.of("trace"))
+
+    async def erase_here(self, scope: Scope) -> None:
+        for handle in scope.seats:
+            for run in self._host.runs.of(handle):
+                if run.origin.turn_id in scope.turns:
+                    await self._host.runs.forget(run)
+
+
+async def _for_each(
+    erase: Callable[[str, str], Awaitable[None]], parts: Sequence[tuple[str, str]]
+) -> None:
+    for some in batched(parts, AT_ONCE, strict=False):
+        await asyncio.gather(*(erase(*part) for part in some))

@@ -1,0 +1,46 @@
+"""Says what an erasure does to each stream of the broker and each entry of the data folder.
+
+The buckets of the coordination store say it table by table (`StoreTable`). A test fails for a
+stream or an entry that a node makes and that is missing here."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final, Literal, TypeAlias
+
+Fate: TypeAlias = Literal["erased", "published", "no_text", "by_table", "users_own"]
+"""The last is for what a user's own programs and commands have written. It stays."""
+
+STREAMS: Final[Mapping[str, Fate]] = {
+    "CREWLET_AGENT": "erased",
+    "CREWLET_DLQ": "erased",
+    "CREWLET_EVENTS": "erased",
+    "CREWLET_MEMORY": "by_table",
+    "KV_crewlet_*": "by_table",
+    # Webhooks and a leaf's events only pass through. The event store erases those that come late.
+    "CREWLET_NOTIFICATIONS": "no_text",
+    "CREWLET_CONFIG": "no_text",
+    "CREWLET_IAM_LOG": "no_text",
+    "CREWLET_USAGE_LOG": "no_text",
+    "CREWLET_TRACKER_LOG": "published",
+    "CREWLET_TRACKER_VECTORS": "published",
+    "CREWLET_PAGES_LOG": "published",
+    "CREWLET_ARTIFACTS_LOG": "published",
+    "CREWLET_ARTIFACT_DATA_LOG": "published",
+    "CREWLET_BLOBS": "published",
+}
+
+DATA_FOLDER: Final[Mapping[str, Fate]] = {
+    "record": "erased",
+    "workspaces": "erased",
+    "programs": "erased",
+    "runs": "erased",
+    "stream": "erased",
+    "state": "published",
+    "bases": "no_text",
+    "crewlet.sock": "no_text",
+    "dashboard-port.txt": "no_text",
+    "node.lock": "no_text",
+    "tools": "users_own",
+    "shell_history": "users_own",
+}

@@ -1,0 +1,183 @@
+"""Finds the messages, turns and questions of a conversation, and what it has published.
+
+The broker's events name all turns, also those of a node that is off. Their stream has no index by
+conversation, so a survey reads all of it once, and after that only what is new.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from typing import Final
+
+from actors.delivery import Mailbox
+from crewlet import topics
+from crewlet.broker.erasing import Erasing
+from crewlet.broker.letter_reads import letters_after
+from crewlet.broker.port import DeadLetter
+from crewlet.common.task_status import Kept
+from crewlet.events import encode, types
+from crewlet.events.ids import is_named
+from crewlet.framework.domains.written_by import published_by
+from crewlet.framework.erasure import parts_of_question
+from crewlet.node import timer_rows
+from crewlet.node.erasure.host import ErasureHost
+from crewlet.node.tasks.ids import KEPT
+from crewlet.node.tasks.open_work import messages_in
+from crewlet.storage.event_store.scope import Mentions, Part, Scope, mentions_in
+from crewlet.turns.context import log_of_event
+from crewlet.turns.runs.state_machine import Run
+from crewlet.turns.runs.store import ROWS as RUNS
+
+_SHORT_EVENTS: Final = Kept(
+    "answers and colleagues' logs that are older than `stream.event_retention_hours`, until they "
+    "expire: only the events lead to them"
+)
+
+
+def serves(scope: Scope, seat: str, message: Mentions) -> bool:
+    """Whether a message for the seat is in the conversation, or continues its work."""
+    is_own = scope.is_own(seat, message.conversation) or scope.is_root(message.root)
+    return is_own or message.of_turn in scope.turns or message.channel_id in scope.questions
+
+
+def has_run(scope: Scope, run: Run) -> bool:
+    origin = run.origin
+    is_own = scope.is_own(run.handle, origin.conversation_identity) or scope.is_root(origin.root)
+    return is_own or origin.turn_id in scope.turns
+
+
+class Survey:
+    """Adds to the `scope` what it finds. Methods raise StoreUnavailable or a BrokerError.
+
+    `events` are the positions of the conversation's events in the broker. `pages` are those that
+    the erasure had when all was last found."""
+
+    def __init__(self, host: ErasureHost, broker: Erasing, scope: Scope) -> None:
+        self.scope = scope
+        self.events: list[int] = []
+        self.searched = 0
+        self.pages: tuple[str, ...] = ()
+        self._host = host
+        self._broker = broker
+        self._position = 0
+        self._posts: dict[str, None] = {}
+
+    async def find_waiting(self) -> None:
+        """Find the logs, and the tasks that have not begun. Call it when the erasure is asked for:
+        a message that comes later begins a new conversation."""
+        scope = self.scope
+        agents = [seat.handle for seat in self._host.tasks.company().agents()]
+        for handle in [scope.handle] if scope.handle else agents:
+            scope.add(Part("log", handle, scope.conversation))
+            # In the order in which a task moves, so that none slips through.
+            for timer in await timer_rows.ROWS.values(self._host.tasks.store, f"due.{handle}."):
+                self._add_if_own(handle, mentions_in(encode(timer.event)))
+            async for message in self._waiting(topics.inbox_of(handle)):
+                self._add_if_own(handle, message)
+        async for letter, message in self._letters():
+            self._add_if_own(topics.handle_of(letter.mailbox.topic) or "", message)
+
+    def _add_if_own(self, handle: str, message: Mentions | None) -> None:
+        if message is not None and serves(self.scope, handle, message):
+            self._add_messages(handle, message.conversation, [message.id], is_open=True)
+
+    async def find_work(self, on_page: Callable[[], Awaitable[None]] | None = None) -> None:
+        """Find the turns, and all that has come of them."""
+        await self.read_events(on_page)
+        for run in await RUNS.values(self._host.tasks.store):
+            if has_run(self.scope, run):
+                origin = run.origin
+                self.scope.add(Part("turn", run.handle, origin.turn_id))
+                self._add_messages(
+                    run.handle, origin.conversation_identity, origin.triggers, is_open=not run.told
+                )
+        for eraser in self._host.erasers():
+            self.scope.add(*await eraser.find(self.scope))
+        for handle in self.scope.seats:
+            async for message in self._waiting(topics.inbox_of(handle)):
+                if self._is_erased(handle, message):
+                    self.scope.add(Part("open", handle, message.id))
+
+    async def read_events(self, on_page: Callable[[], Awaitable[None]] | None = None) -> None:
+        """A cause is stored before its effects, so one pass follows questions to any depth."""
+        async for page in self._broker.events_after(self._position):
+            for position, body in page:
+                if (event := mentions_in(body)) is not None and self._take(event):
+                    self.events.append(position)
+                self._position = position
+            self.searched += len(page)
+            if on_page is not None:
+                await on_page()
+
+    def _take(self, event: Mentions) -> bool:
+        scope = self.scope
+        if event.type in (types.AGENT_TURN_STARTED, types.AGENT_TURN_COMPLETED):
+            self._take_turn(event)
+        if not scope.covers(event):
+            return False
+        if event.type == types.A2A_CHANNEL_OPENED:
+            scope.add(*parts_of_question(event.channel_id, event.seat, event.target))
+        if event.reply_id:  # a task that has answered a run's question, and so had no turn
+            scope.add(Part("message", event.seat, event.reply_id))
+        if event.url:
+            self._posts[event.url] = None
+        return True
+
+    def _take_turn(self, event: Mentions) -> None:
+        scope = self.scope
+        unnamed = (id for id in event.triggers if not is_named(id))
+        is_own = scope.is_own(event.seat, event.conversation) or scope.is_root(event.root)
+        if is_own or event.turn_id in scope.turns or not scope.messages.isdisjoint(unnamed):
+            seat = event.seat
+            scope.add(Part("turn", seat, event.turn_id), Part("trace", seat, event.trace_id))
+            self._add_messages(seat, event.conversation, event.triggers, is_open=False)
+        else:  # the id was free again, and its rows are now those of another conversation's task
+            for id in scope.messages.intersection(event.triggers):
+                scope.forget_message(event.seat, id)
+
+    def _add_messages(
+        self, seat: str, conversation: str, ids: Iterable[str], *, is_open: bool
+    ) -> None:
+        """A colleague's turn is in no conversation, so its log is named after its message."""
+        for id in ids:
+            self.scope.add(Part("open" if is_open else "message", seat, id))
+            if not self.scope.is_own(seat, conversation):
+                self.scope.add(Part("log", seat, log_of_event(id)))
+
+    def has_mail(self, handle: str, body: bytes) -> bool:
+        message = mentions_in(body)
+        return message is not None and self._is_erased(handle, message)
+
+    async def letters(self) -> list[DeadLetter]:
+        return [
+            letter
+            async for letter, message in self._letters()
+            if self._is_erased(topics.handle_of(letter.mailbox.topic) or "", message)
+        ]
+
+    def _is_erased(self, handle: str, message: Mentions) -> bool:
+        """A new task in the conversation stays. Whatever continues its old work does not."""
+        is_new_work = message.type in (types.TASK_ASSIGNED, types.EXTERNAL_NOTIFICATION)
+        is_known = not is_new_work or message.id in self.scope.messages
+        return is_known and serves(self.scope, handle, message)
+
+    async def _waiting(self, mailbox: Mailbox) -> AsyncIterator[Mentions]:
+        async for message, _ in messages_in(self._host.tasks.broker, mailbox):
+            if (mentions := mentions_in(message.body)) is not None:
+                yield mentions
+
+    async def _letters(self) -> AsyncIterator[tuple[DeadLetter, Mentions]]:
+        async for letter in letters_after(self._host.tasks.broker):
+            if (mentions := mentions_in(letter.body)) is not None:
+                yield letter, mentions
+
+    async def kept(self) -> list[Kept]:
+        """What the conversation has published, and what else an erasure cannot remove."""
+        host = self._host
+        kept = await published_by(host.state_logs, self.scope.turns)
+        kept += [Kept(f"the post {url}") for url in self._posts]
+        for eraser in host.erasers():
+            kept += await eraser.kept(self.scope)
+        if host.events_kept < max(KEPT, host.logs_kept):
+            kept.append(_SHORT_EVENTS)
+        return kept

@@ -1,0 +1,55 @@
+"""Takes the texts of an erased conversation out of one day's file. The rows and their sums stay."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import apsw
+import msgspec
+
+from crewlet.events import types
+from crewlet.events.redaction import ERASED, without_text
+from crewlet.sources.native import TRACKER
+from crewlet.storage.event_store.schema import uncompressed
+from crewlet.storage.event_store.scope import Scope, mentions_in
+
+_CANDIDATES: Final = """
+SELECT no FROM event WHERE conversation = :conversation
+UNION SELECT no FROM event WHERE turn IN (SELECT value FROM json_each(:turns))
+UNION SELECT no FROM event WHERE type IN (SELECT value FROM json_each(:types)) AND turn IS NULL
+UNION SELECT no FROM event WHERE source = :source AND type = :delivery
+"""
+
+_OUTSIDE_TURNS: Final = (types.DEAD_LETTER_STORED, types.TASK_ENDED, types.A2A_CHANNEL_CLOSED)
+"""These name only a message or a question, so no index finds them. They are rare."""
+
+
+def erased_if_covered(body: bytes, scope: Scope) -> bytes:
+    event = mentions_in(body)
+    return without_text(body) if event and not event.erased and scope.covers(event) else body
+
+
+def erase_day(db: apsw.Connection, scope: Scope) -> int:
+    """Return the number of events that had a text. Their old bytes are overwritten."""
+    wanted = {
+        "conversation": scope.conversation,
+        "turns": msgspec.json.encode(scope.turns).decode(),
+        "types": msgspec.json.encode(_OUTSIDE_TURNS).decode(),
+        "source": TRACKER if scope.conversation.startswith(f"{TRACKER}:") else None,
+        "delivery": types.INBOUND_DELIVERY,
+    }
+    count = 0
+    with db:
+        for (no,) in db.execute(_CANDIDATES, wanted).fetchall():
+            body = uncompressed(db.execute("SELECT json FROM body WHERE no = ?", (no,)).get)
+            if (erased := erased_if_covered(body, scope)) is not body:
+                db.execute("UPDATE body SET json = ? WHERE no = ?", (erased, no))
+                db.execute(
+                    "UPDATE event SET summary = ?, actor = coalesce(seat, 'system'), source = NULL"
+                    " WHERE no = ?",
+                    (ERASED, no),
+                )
+                count += 1
+    if count:  # the write-ahead log has earlier versions of the pages
+        db.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()
+    return count

@@ -1,0 +1,175 @@
+"""`Scope` says what belongs to a conversation that is being erased. No I/O.
+
+Most stores are keyed by the ids of messages and turns, and not by conversation. So an erasure first
+collects those ids, also of the colleagues' turns on the conversation's questions.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from contextlib import suppress
+from datetime import datetime
+from typing import Literal, TypeAlias
+
+import msgspec
+from msgspec import Raw, Struct
+
+from crewlet.events import types
+from crewlet.sources.native import TRACKER
+
+Kind: TypeAlias = Literal["message", "open", "turn", "trace", "question", "log", "session"]
+"""An `open` message had not ended when it was found. The id of a `question` is its channel's, that
+of a `log` is its name, and a `session` is an agent program's."""
+
+
+class Part(Struct, frozen=True, order=True, array_like=True):
+    """One thing of the conversation, which the seat `handle` has stored."""
+
+    kind: Kind
+    handle: str
+    id: str
+
+
+class _Payload(Struct, frozen=True):
+    conversation_identity: str = ""
+    recipient_handle: str = ""
+
+
+class _Seat(Struct, frozen=True):
+    handle: str = ""
+
+
+class _Turn(Struct, frozen=True):
+    turn_id: str = ""
+    seat: _Seat = _Seat()
+    conversation: _Payload = _Payload()
+
+
+class _Change(Struct, frozen=True):
+    conversation: str = ""
+
+
+class _Record(Struct, frozen=True):
+    changes: tuple[_Change, ...] = ()
+
+
+class Mentions(Struct, frozen=True, gc=False):
+    """The fields by which an event names its work. They decode much faster than the whole event."""
+
+    id: str
+    type: str
+    timestamp: datetime
+    trace_id: str = ""
+    payload: _Payload | None = None
+    turn: _Turn | None = None
+    turn_id: str = ""
+    agent_role: str = ""
+    conversation_key: str = ""
+    root: str = ""
+    channel_id: str = ""
+    target: str = ""
+    triggers: tuple[str, ...] = ()
+    event_id: str = ""
+    trigger_id: str = ""
+    reply_id: str = ""
+    url: str = ""
+    vendor: str = ""
+    text: Raw = Raw(b'""')
+    erased: bool = False
+
+    @property
+    def seat(self) -> str:
+        if self.turn is not None:
+            return self.turn.seat.handle
+        return self.agent_role or (self.payload.recipient_handle if self.payload else "")
+
+    @property
+    def conversation(self) -> str:
+        place = self.payload if self.turn is None else self.turn.conversation
+        return self.conversation_key or (place.conversation_identity if place else "")
+
+    @property
+    def of_turn(self) -> str:
+        return self.turn_id if self.turn is None else self.turn.turn_id
+
+    @property
+    def messages(self) -> list[str]:
+        return [*self.triggers, *filter(None, (self.event_id, self.trigger_id, self.reply_id))]
+
+    @property
+    def changed(self) -> list[str]:
+        """The conversations in a delivery of the tracker, which is recorded with its body."""
+        if self.type != types.INBOUND_DELIVERY or self.vendor != TRACKER:
+            return []
+        with suppress(msgspec.MsgspecError):  # a long body is cut
+            record = msgspec.json.decode(msgspec.json.decode(self.text, type=str), type=_Record)
+            return [change.conversation for change in record.changes]
+        return []
+
+
+_mentions = msgspec.json.Decoder(Mentions)
+
+
+def mentions_in(body: bytes) -> Mentions | None:
+    """None for an event of a user's own type, whose fields have other shapes."""
+    try:
+        return _mentions.decode(body)
+    except msgspec.MsgspecError, UnicodeDecodeError:
+        return None
+
+
+class Scope:
+    """The `conversation` of the seat `handle` up to the time `at`, and its `parts` so far.
+
+    Without a handle it is the conversation of each seat, as for an item of the tracker."""
+
+    def __init__(
+        self, handle: str, conversation: str, at: datetime, parts: Iterable[Part] = ()
+    ) -> None:
+        self.handle = handle
+        self.conversation = conversation
+        self.at = at
+        self.parts: set[Part] = set()
+        self.messages: set[str] = set()
+        self.turns: set[str] = set()
+        self.questions: set[str] = set()
+        self.add(*parts)
+
+    def add(self, *parts: Part) -> None:
+        parts = tuple(one for one in parts if one.id)  # an empty id would match other work
+        self.parts.update(parts)
+        self.messages.update(one.id for one in parts if one.kind in ("message", "open"))
+        self.turns.update(one.id for one in parts if one.kind == "turn")
+        self.questions.update(one.id for one in parts if one.kind == "question")
+
+    def forget_message(self, handle: str, id: str) -> None:
+        self.parts.discard(Part("message", handle, id))
+        if Part("open", handle, id) not in self.parts:
+            self.messages.discard(id)
+
+    def of(self, *kinds: Kind) -> list[tuple[str, str]]:
+        """The seat and the id of each part of these kinds."""
+        return sorted({(one.handle, one.id) for one in self.parts if one.kind in kinds})
+
+    @property
+    def seats(self) -> list[str]:
+        return sorted({one.handle for one in self.parts})
+
+    def is_own(self, handle: str, conversation: str) -> bool:
+        return conversation == self.conversation and self.handle in ("", handle)
+
+    def is_root(self, root: str) -> bool:
+        """Whether work with this `root` serves the conversation (`crewlet.turns.context`)."""
+        handle, _, conversation = root.partition("/")
+        return self.is_own(handle, conversation)
+
+    def covers(self, event: Mentions) -> bool:
+        """Whether the event is of the conversation. A later message begins a new one."""
+        if event.of_turn in self.turns or event.channel_id in self.questions:
+            return True
+        if self.is_own(event.seat, event.conversation) or self.conversation in event.changed:
+            return event.timestamp <= self.at or event.id in self.messages
+        # A task's id is free again after a week, so another conversation may have had it too.
+        if event.conversation or event.of_turn:
+            return False
+        return not self.messages.isdisjoint(event.messages)
