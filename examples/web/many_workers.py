@@ -94,6 +94,12 @@ async def chat(customer: UUID, before: str = "") -> dict[str, object]:
     return {"messages": messages, "before": page.before, "complete": page.complete}
 
 
+@app.delete("/chats/{customer}")
+async def delete_my_data(customer: UUID) -> dict[str, bool]:
+    erasure = await client.erase("support", f"customer:{customer}")
+    return {"done": erasure.state == "done"}
+
+
 def shown(status: TaskStatus) -> dict[str, str | None]:
     """`reason` is left out, because it can hold the text of an exception."""
     if status.state == "unknown":

@@ -35,7 +35,7 @@ class Customer:
         return self.page.locator("dt, dd").all_text_contents()
 
 
-@pytest.mark.certifies(3346)
+@pytest.mark.certifies(3346, 3376)
 def test_a_refund_waits_for_a_manager_through_a_kill_and_the_chat_reloads(browser, tmp_path):
     def payments():
         return sorted(file.read_text() for file in (tmp_path / "bank").iterdir())
@@ -75,3 +75,13 @@ def test_a_refund_waits_for_a_manager_through_a_kill_and_the_chat_reloads(browse
         assert company.log.read_text().count("To refund 450 USD") == 1
         assert ada.errors == bob.errors == []
         assert ada.page.locator("[role=status]").text_content() == ""
+
+        ada.writes("refund 8 again", WAITS)
+        ada.page.on("dialog", lambda question: question.accept())
+        ada.page.get_by_role("button", name="Delete my data").click()
+        ada.page.get_by_text("Your data is deleted.").wait_for()
+        assert ada.chat() == [] and node.call("run.ls") == []
+        ada.writes("hello", "Please name one order.")
+        assert ada.chat() == ["hello", "Please name one order."]
+        bob.page.reload()
+        bob.sees("We have refunded 19 USD for order 7.")
