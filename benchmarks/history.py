@@ -1,7 +1,8 @@
-"""The time of a page of `history` among 1,000 turns and among 100,000.
+"""The time of a page of `history`, and of an erasure, among 1,000 turns and among 100,000.
 
 Half of the turns are in the conversation that is read. Their events go straight into the node's
 event store, spread over its last ten days, because a node would need ten minutes to run them.
+The broker gets those that it would have kept.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from statistics import median
 from typing import Final
 
 from benchmarks.report import Report
-from crewlet import Node, Turn
+from crewlet import Node, Turn, topics
 from crewlet.company import parse_company
 from crewlet.events import Event, Trace, encode
 from crewlet.events.bodies import AgentTurnCompleted, AgentTurnStarted, TaskAssigned
@@ -49,6 +50,11 @@ async def measure(report: Report, sizes: tuple[int, int]) -> None:
             usual, among_many = map(median, zip(*rounds, strict=True))
             report.add(name, f"among {sizes[0]:,} turns", "ms", usual)
             report.add(name, f"among {sizes[1]:,} turns", "ms", among_many, among_many / usual)
+        name = "erasing a conversation of one task"
+        rounds = [[await _erase_ms(node, n) for node in (small, large)] for n in (1, 3, 5)]
+        usual, among_many = map(median, zip(*rounds, strict=True))
+        report.add(name, f"among {sizes[0]:,} turns", "ms", usual)
+        report.add(name, f"among {sizes[1]:,} turns", "ms", among_many, among_many / usual)
 
 
 async def _answer(turn: Turn) -> str:
@@ -63,9 +69,23 @@ async def _filled(turns: int) -> AsyncIterator[Node]:
             start = node.clock.now() - SPAN
             for first in range(0, turns, BATCH):
                 numbers = range(first, min(first + BATCH, turns))
-                events = (one for n in numbers for one in _turn(n, start + SPAN * n / turns))
+                events = [one for n in numbers for one in _turn(n, start + SPAN * n / turns)]
                 await node.record.insert(list(map(encode, events)), durable=False)
+                kept = (one for one in events if one.type != TaskAssigned.TYPE)
+                await asyncio.gather(*(_retain(node, one) for one in kept))
             yield node
+
+
+async def _retain(node: Node, event: Event) -> None:
+    await node.broker.publish(topics.event(event.type), encode(event), message_id=event.id)
+
+
+async def _erase_ms(node: Node, number: int) -> float:
+    began = time.monotonic()
+    erasure = await node.erase("dev", f"customer-{number}", within_s=600)
+    if (erasure.state, erasure.turns) != ("done", 1):
+        raise RuntimeError(f"the erasure has ended as {erasure}")
+    return 1000 * (time.monotonic() - began)
 
 
 async def _page_ms(node: Node, conversation: str, before: str, answers: int) -> float:
@@ -81,7 +101,7 @@ def _turn(number: int, at: datetime) -> Iterator[Event]:
     key = f"chat:customer-{number}" if number % 2 else "chat:long"
     trace, task, turn = Trace.root(), new_id(), f"turn-{new_id()}"
     asked = TaskAssigned(handle="dev", text="q" * 300)
-    payload = {"conversation_identity": key}
+    payload = {"recipient_handle": "dev", "conversation_identity": key}
     yield Event.new(asked.TYPE, id=task, at=at, trace=trace, payload=payload, body=asked)
     started = AgentTurnStarted(
         turn_id=turn, agent_id="dev", agent_role="dev", triggers=(task,), conversation_key=key
