@@ -333,7 +333,7 @@ WITHOUT_FIELDS = [
     "dead-letters.js Drop", "dead-letters.js Replay", "delayed.js Task", "fleet.js Drain",
     "lessons.js Acts", "page.js RestoreButton", "people.js Ending", "people.js Revoke",
     "remedies.js Remedy", "requests.js Answers", "requests.js Retry", "team.js RevertForm",
-    "page-acts.js PurgeForm", "table-forms.js DropForm",
+    "page-acts.js PurgeForm", "table-forms.js DropForm", "erase.js EraseForm",
     "page-acts.js MoveForm",  # its field is a picker: see test_parity.py
 ]
 BUILDING_BLOCKS = [

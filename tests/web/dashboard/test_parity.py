@@ -4,6 +4,7 @@ import re
 
 import pytest
 
+from crewlet import Client
 from tests.doubles import Failure, Vendor
 from tests.end_to_end.harness import until
 from tests.features.landing.checks import shop
@@ -134,6 +135,27 @@ def test_a_request_that_the_model_refuses_is_one_row_with_a_retry(open_tab):
         refused.clear()
         button(thread, "Retry").click()
         shows(thread, "It works now.")
+
+
+@pytest.mark.certifies(3380)
+def test_a_conversation_is_erased_after_its_page_has_shown_what_stays(open_tab):
+    with shop.running({"dev": {}}) as running:
+        filing = shop.call("work_create", title="Refund")
+        text = f"{running.task(filing, 'Your card 4111 is refunded.')} My card is 4111."
+        Client(running.data).request("dev", text, conversation="ada")
+        tab = open_tab(running)
+        main, dialog = tab.go("/conversations/chat:ada"), tab.page.get_by_role("dialog")
+        shows(main, "My card is 4111")
+        button(main, "Erase").click()
+        shows(dialog, "This erases 1 task and 1 turn")
+        shows(dialog, "crewlet work purge ENG-1")
+        tab.shot("erase")
+        assert Client(running.data).history("dev", "ada").exchanges
+        button(dialog, "Erase").click()
+        dialog.wait_for(state="detached")
+        until(lambda: "4111" not in main.inner_text(), 45)
+        assert Client(running.data).history("dev", "ada").exchanges == ()
+        assert "4111" not in tab.go("/activity").inner_text()
 
 
 def test_a_first_budget_leaves_the_days_spend_as_it_is(open_tab):

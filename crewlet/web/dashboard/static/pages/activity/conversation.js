@@ -9,6 +9,7 @@ import { IdLink, NoRows, Said, SourceLink, costOf, subjectFact } from "../parts/
 import { textOf, tokensOf } from "../parts/bits.js";
 import { coverageOf } from "../parts/paging.js";
 import { Refresh } from "../parts/period.js";
+import { Erase } from "./erase.js";
 import { Outcome } from "./turns-table.js";
 
 const PAGE = 100;
@@ -163,11 +164,13 @@ export default function Conversation({ params: { id }, query: { cursor } }) {
   const totals = useGet("/conversations", { conversation: id, limit: 1 });
   const events = useEvents(id, cursor);
   const subjects = (events.data?.rows ?? []).map(({ event }) => event?.notification?.subject);
+  const asked = (events.data?.rows ?? []).filter(({ row }) => row.type === "task_assigned");
+  const seats = [...new Set([...(totals.data?.rows[0]?.seats ?? []), ...asked.map(({ row }) => row.seat)])];
   const all = html`<a href=${href("events", { conversation: id })}>All events</a>`;
   return html`<${Page}
     title=${id}
     about=${textOf(subjects.find(Boolean))}
-    actions=${html`<${Refresh} />`}
+    actions=${html`<${Erase} conversation=${id} seats=${seats} /><${Refresh} />`}
     coverage=${coverageOf(totals.data, events.data)}
   >
     ${!events.error && html`<${Failure} error=${totals.error} retry=${totals.reload} />`}
