@@ -32,7 +32,10 @@ SHOWN: Final = 64
 """Maximum length of user input that an error repeats, in characters."""
 
 MISSED_S: Final = 24 * 3600.0
-"""How long a dead node is missed, unless the cluster lacks it. It may never be meant to return."""
+"""How long a dead node counts as missed, since it may never be meant to return.
+
+There is no limit while the cluster lacks a member.
+"""
 
 log = structlog.get_logger(__name__)
 
@@ -303,7 +306,10 @@ class FleetService:
 
 
 def _has_died(session: Lease) -> bool:
-    """A node that stops says that it leaves. A deleted row has no revision, and says nothing."""
+    """Whether the node ended without announcing that it leaves.
+
+    A deleted row has no revision and tells nothing, so it does not count.
+    """
     return session.released and session.revision > 0 and LEAVING not in session.about
 
 

@@ -13,7 +13,7 @@ from crewlet.broker.settings import StreamSettings
 
 
 def private_paths(stream: StreamSettings, data: Path | None, folder: Path) -> tuple[Path, ...]:
-    """`folder` is that of the company file."""
+    """Return the paths to hide from turns. `folder` is the company file's folder."""
     store = [(data or Path()) / stream.folder] if stream.folder else []
     named = (Path(name).absolute() for name in _secret_files(stream))
     variables = [] if (folder / ".env").is_dir() else [folder / ".env"]  # not a virtualenv

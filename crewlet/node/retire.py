@@ -52,7 +52,10 @@ log = structlog.get_logger(__name__)
 
 
 class Retirement:
-    """`run` is the singleton's task. It retires a seat that holds something only in `retire`."""
+    """Retires removed seats. `run` is the singleton's task.
+
+    A seat that still holds something is retired only on request, by `retire`.
+    """
 
     def __init__(
         self,
@@ -191,7 +194,7 @@ class Retirement:
             await self._release(seat_lease)
 
     async def _is_removed(self, handle: str) -> bool:
-        """False also if this node cannot tell."""
+        """Whether the active revision lacks the seat. False if this node cannot tell."""
         wanted = await self._wanted()
         return wanted is not None and handle not in wanted
 

@@ -16,7 +16,7 @@ from crewlet.node.tasks.send import store_task
 async def request_answer(
     node: NodeParts, handle: str, task: Event, timeout_s: float, *, check: bool
 ) -> str:
-    """`Node.request` lists the errors."""
+    """Store the task and return its answer. `Node.request` lists the errors."""
     answers = node.answers
     async with answers.before_send(task.id) as waiter:
         sent = await store_task(node, handle, task, UNKNOWN_AFTER_S)

@@ -19,7 +19,7 @@ LOOK_EVERY_S: Final = 10.0
 """How often a stream shows that it is alive, and reads the status in case it has missed the end."""
 
 SETTLE_S: Final = 0.2
-"""The wait for the record of an end whose event has come first."""
+"""How long to wait for the task's status to show an end that an event has already announced."""
 
 OnLoop: TypeAlias = Callable[[Coroutine[Any, Any, Piece | None]], Awaitable[Piece | None]]
 
@@ -51,6 +51,7 @@ async def task_stream(
 async def _until_over(
     node: NodeParts, status: TaskStatus, timeout_s: float
 ) -> AsyncGenerator[Piece | None]:
+    """Yield None at each look at the task's status, and the `end` piece once the task is over."""
     deadline = node.clock.monotonic() + timeout_s
     pause_s = LOOK_EVERY_S
     is_late = False
@@ -72,6 +73,7 @@ async def _until_over(
 
 
 async def _hears_end(node: NodeParts, task: TaskStatus, within_s: float) -> bool:
+    """Wait up to `within_s` for the task's final event, and return whether it came."""
     with suppress(TimeoutError), node.answers.waiter(named_id(task.handle, task.id)) as waiter:
         async with asyncio.timeout(within_s):
             rows = [row async for row in node.answers.follow(waiter, math.inf)]
@@ -86,7 +88,10 @@ def _is_over(status: TaskStatus) -> bool:
 
 
 def _end(status: TaskStatus) -> Piece:
-    """Work that has failed its check has words too, which a reader must not take for an answer."""
+    """Return the last piece of a stream. It has an answer only if the task is done.
+
+    Work that failed its check has text too, which a reader must not take for an answer.
+    """
     answer = status.answer if status.state == "done" else None
     return Piece("end", answer or "", "", status)
 
@@ -94,7 +99,10 @@ def _end(status: TaskStatus) -> Piece:
 async def stream_for_host(
     node: NodeParts, on_loop: OnLoop, handle: str, id: str, after: str, timeout_s: float
 ) -> AsyncGenerator[Piece]:
-    """`Node.stream`. `on_loop` runs a step on the node's event loop, which may be another one."""
+    """Implement `Node.stream`.
+
+    `on_loop` runs a step on the node's event loop, which may differ from the caller's.
+    """
     pieces = task_stream(node, handle, id, after, timeout_s)
     stepping = asyncio.Lock()  # on another loop, a cancelled step ends only after its caller
 

@@ -17,7 +17,7 @@ STDOUT: Final = 1
 
 
 async def dashboard_lines(node: Node) -> list[str]:
-    """Return no lines if the node serves no dashboard."""
+    """Return the lines that tell how to open the dashboard; none if the node serves none."""
     if not node.api.url:
         return []
     if _read_by_a_person():
@@ -33,9 +33,10 @@ async def dashboard_lines(node: Node) -> list[str]:
 
 
 def _read_by_a_person() -> bool:
-    """The link makes its reader an operator, so it must not reach a log.
+    """Whether the output goes to a person's terminal and not into a log.
 
-    CI jobs and containers (where the node is process 1) log even a terminal's output.
+    The login link makes its reader an operator, so it must not be logged. CI jobs and containers
+    (where the node is process 1) log even a terminal's output.
     """
     return os.isatty(STDOUT) and not os.environ.get("CI") and os.getpid() != 1
 

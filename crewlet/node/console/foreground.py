@@ -152,7 +152,11 @@ def _needs_company_file(name: str, node_file: Path | None, data: Path) -> NodeRe
 
 
 def _check_without_node_file(data: Path, settings: NodeSettings) -> None:
-    """Refuse a member's folder before the demo writes into it. Warn of any forgotten node file."""
+    """Check a start without a node file.
+
+    Refuse the folder of a cluster member before the demo writes into it, and warn if the folder's
+    last start had a node file.
+    """
     arguments = last_start.arguments_of(data)
     command = shlex.join(["crewlet", "up", *arguments, "--data", str(data)])
     try:
@@ -166,7 +170,10 @@ def _check_without_node_file(data: Path, settings: NodeSettings) -> None:
 
 
 def _warn_of_new_id(data: Path, node_id: str) -> None:
-    """Say it before the start, because a member cannot change its id afterwards."""
+    """Warn if the folder was restored for other node ids than this one.
+
+    The warning comes before the start, because a member cannot change its id afterwards.
+    """
     with suppress(OSError):  # the start explains an unusable folder
         if (restored := restored_nodes(data)) and node_id not in restored:
             logs.print_warning(

@@ -46,13 +46,13 @@ LAST_COMMENTS: Final = 5
 READ_S: Final = 1.0
 
 LONG_ACTIVITY_S: Final = 10.0
-"""An activity of a turn is shown once it is seen at two looks that are this far apart."""
+"""The time between looks at running turns. An activity is shown once two looks have seen it."""
 
 _HOLDS: Final = ("unavailable", "misconfigured", "over_budget")
 
 
 class Console:
-    """`quiet` leaves only warnings. Write errors are ignored."""
+    """Prints lines for the user, and ignores write errors. With `quiet`, only warnings."""
 
     def __init__(self, quiet: bool) -> None:
         self._quiet = quiet
@@ -89,7 +89,7 @@ class Progress:
         self._looks = Counter[tuple[str, str]]()
 
     def banner(self, secret: str) -> None:
-        """`secret` describes a generated webhook secret, if there is one."""
+        """Print the start-up summary. `secret` describes a generated webhook secret, if any."""
         node = self._node
         data = self._data
         line = self._console.line
@@ -164,7 +164,9 @@ class Progress:
         return self._node.parts.turns.running(seat, turn_id) is not None
 
     def _checked(self, at: datetime, checked: WorkChecked) -> None:
-        """A turn's verdict is shown with its answer."""
+        """Print the result of a check. A running turn's verdict is left to be shown with its
+        answer.
+        """
         seat = checked.agent_role
         items = " ".join(checked.items)
         if not self._is_running(seat, checked.turn_id):

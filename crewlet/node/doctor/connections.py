@@ -34,9 +34,11 @@ _PROGRAM_PROVIDERS: Final = {"claude": "anthropic", "codex": "openai", "gemini":
 async def tool_servers(
     company: Company, folder: Path, *, offline: bool, scopes: Mapping[str, Scope] | None = None
 ) -> list[Line]:
-    """Only while no node runs: a second process of a server might disturb the node's.
+    """Try each tool server, and return a line for each. Call it only while no node runs.
 
-    `scopes` has the seats whose servers can be given a checkout."""
+    A second process of a server might disturb the node's own. `scopes` has the seats whose servers
+    can be given a checkout.
+    """
     found = []
     # Without a data folder, a server that has a folder of its own is tried in an empty one.
     toolbox = Toolbox(lambda: company, folder=folder)
@@ -55,7 +57,10 @@ async def tool_servers(
 
 
 def ignored_urls(company: Company, folder: Path) -> Iterator[Line]:
-    """A user who has set such a variable expects the key to go to that gateway."""
+    """Warn of variables such as OPENAI_BASE_URL that are set but ignored.
+
+    A user who has set one expects the key to go to that URL, not to the vendor.
+    """
     variables = env_file.variables(folder)
     for check, provider in dict.fromkeys(_at_vendors(company)):
         name = _URL_VARIABLES[provider]
@@ -66,7 +71,7 @@ def ignored_urls(company: Company, folder: Path) -> Iterator[Line]:
 
 
 def _at_vendors(company: Company) -> Iterator[tuple[str, str]]:
-    """Yield each model and program that turns to its vendor, with the provider."""
+    """Yield the name and provider of each model or program that calls its vendor directly."""
     for model in company.models.values():
         if model.endpoint.base_url == _VENDORS.get(model.provider):
             yield f"model {model.name}", model.provider
@@ -80,6 +85,7 @@ def _at_vendors(company: Company) -> Iterator[tuple[str, str]]:
 
 
 def network_settings(folder: Path) -> Iterator[Line]:
+    """Warn of network variables that have no effect or name no usable certificate."""
     stored = env_file.read(folder)
     for name in network.VARIABLES:
         value = os.environ.get(name, "")

@@ -54,7 +54,10 @@ class Finding(Struct, frozen=True):
 async def findings(
     file: Path, *, offline: bool, data: Path | None = None
 ) -> AsyncIterator[Finding]:
-    """With `offline`, no request leaves the machine. `data` is the node's folder."""
+    """Yield the findings for a company file.
+
+    With `offline`, no request leaves the machine. `data` is the node's folder.
+    """
     folder = _folder_of(file)
     read = read_company(file, Report(str(file)))
     check_references(read, folder, imports=False)

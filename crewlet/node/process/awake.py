@@ -20,13 +20,16 @@ from crewlet.turns.outages.rules import SETUP, Outage
 from crewlet.turns.running import SeatTally
 
 LOOK_S: Final = 5.0
-"""It looks instead of being told, so that a turn costs nothing more."""
+"""How often the node is polled for work. Polling adds no cost to a turn."""
 
 IDLE_LOOKS: Final = 6
-"""A machine that is overdue for sleep would take the first gap between two turns."""
+"""The idle polls in a row after which the machine may sleep again.
+
+Without this delay, a machine that is overdue for sleep would sleep between two turns.
+"""
 
 LONGEST_WAIT: Final = timedelta(hours=12)
-"""A night. A model that stays away must not keep the machine awake for good."""
+"""The longest outage that keeps the machine awake: one night."""
 
 log = structlog.get_logger(__name__)
 
@@ -42,7 +45,7 @@ def has_work(node: Node) -> bool:
 
 
 def tries_again(outage: Outage | None, tally: SeatTally, now: datetime) -> bool:
-    """Whether a seat only waits for time to pass. A wrong set-up waits for a person."""
+    """Whether the seat will retry by itself. A wrong set-up does not count: it needs a person."""
     if outage is not None:
         return outage.hold != SETUP and max(now, outage.next_at) - outage.since < LONGEST_WAIT
     if not tally.failure or tally.last_turn is None:
@@ -51,7 +54,10 @@ def tries_again(outage: Outage | None, tally: SeatTally, now: datetime) -> bool:
 
 
 def inhibitors() -> list[list[str]]:
-    """Return the commands to try. `cat` ends with its input, and so with a node that is killed."""
+    """Return the commands that can prevent sleep, in the order to try them.
+
+    Each runs `cat`, which ends when its input closes, and so also when the node is killed.
+    """
     if syscalls.MACOS:
         return [["caffeinate", "-i", "cat"]]
     if not Path("/run/systemd/system").is_dir():
@@ -62,7 +68,7 @@ def inhibitors() -> list[list[str]]:
 
 
 async def keep_awake(is_busy: Callable[[], object], commands: Sequence[Sequence[str]]) -> None:
-    """Run until cancelled, or until each command has failed."""
+    """Prevent sleep while `is_busy`. Runs until cancelled, or until every command has failed."""
     for command in commands:
         try:
             while True:

@@ -101,7 +101,10 @@ def _lines(old: Mapping[str, object], new: Mapping[str, object]) -> tuple[str, .
 
 
 def _settings(old: Company, new: Company) -> Iterator[str]:
-    """Only numbers are shown with their values: any text may hold the value of a variable."""
+    """Yield a line for each changed setting.
+
+    Only numbers are shown with their values, because a text may contain a variable's value.
+    """
     for name in Company.__struct_fields__:
         before = getattr(old, name)
         after = getattr(new, name)

@@ -19,10 +19,12 @@ SHORT: Final = 12
 class Revision(Struct, frozen=True, kw_only=True):
     """One applied company file. `number` increases by one with each revision.
 
-    `source_text` keeps its `${NAME}` references; each node resolves them from its own environment.
-    `company` is the company name. Agent ids derive from it, so it never changes.
-    `yields_to_file` is false in revisions that were stored without it: see `at_start`.
-    `undoes`: a start made it, from a file that lacks changes of the revision before.
+    - `source_text` keeps its `${NAME}` references, which each node resolves from its own
+      environment.
+    - `company` is the company name. Agent ids derive from it, so it never changes.
+    - `yields_to_file` is false in revisions stored before the field existed: see `at_start`.
+    - `undoes` is true if a node's start applied it from a file that lacks changes of the previous
+      revision.
     """
 
     number: int
@@ -58,7 +60,7 @@ def encoded(revision: Revision) -> bytes:
 
 
 def decoded(value: bytes) -> Revision:
-    """Raises MsgspecError."""
+    """Decode a stored revision and upgrade its text. Raises MsgspecError."""
     stored = msgspec.json.decode(value, type=Revision)
     if (text := upgraded(stored.source_text)) == stored.source_text:
         return stored

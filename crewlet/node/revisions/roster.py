@@ -32,7 +32,7 @@ LOOK_S: Final = 0.25
 AT_A_TIME: Final = 64
 
 RECORDS: Final = StoreTable(SEATS, "{handle}", SeatRecord, until="for good", erasure="no_text")
-"""A seat whose record is unreadable runs, and is never retired."""
+"""The roster's rows. A seat whose row is unreadable still runs, and is never retired."""
 
 
 class Known(Struct, frozen=True):

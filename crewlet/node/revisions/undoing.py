@@ -1,4 +1,4 @@
-"""Decides whether the file of a start undoes a change that was applied since the last. No I/O."""
+"""Decides whether starting with a file undoes a change applied since the last start. No I/O."""
 
 from __future__ import annotations
 
@@ -11,10 +11,13 @@ from crewlet.node.revisions.revision import Revision
 
 
 def undoes(text: str, kept: Sequence[Revision], node_id: str, *, is_read_only: bool) -> bool:
-    """The last of `kept` is active, and differs from the file's `text`.
+    """Whether applying the file's `text` undoes a change that others applied since this node did.
 
-    A new text in a file that the node can write is an edit of the active one. A file that it
-    cannot write may have been edited without ever getting the change."""
+    The last of `kept` is the active revision, and differs from `text`. A text that matches an
+    earlier revision undoes the change. A new text in a file that the node can write counts as an
+    edit of the active revision. A read-only file may never have received the change, so its lines
+    are compared.
+    """
     start = max((at for at, one in enumerate(kept) if one.by == node_id), default=0)
     since = [one.source_text for one in kept[start:]]
     if len(since) == 1 or since[-1].splitlines() == text.splitlines():
@@ -31,9 +34,11 @@ def undoes(text: str, kept: Sequence[Revision], node_id: str, *, is_read_only: b
 def _lacks(
     file: Counter[str], before: Counter[str], after: Counter[str], active: Counter[str]
 ) -> bool:
-    """Whether the file is as before a change, in the lines that no later change has touched.
+    """Whether the file lacks the change from `before` to `after`.
 
-    A line such as `kind: human`, which the text has before and after, tells nothing."""
+    Only lines that no later change has touched are compared. A line that occurs both before and
+    after, such as `kind: human`, is ignored unless the change has only such lines.
+    """
     changed = [line for line in before | after if before[line] != after[line] == active[line]]
     telling = [line for line in changed if not (before[line] and after[line])] or changed
     return bool(telling) and all(file[line] == before[line] for line in telling)

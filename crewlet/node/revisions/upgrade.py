@@ -1,4 +1,4 @@
-"""Reads a revision that has a value which a company file can no longer have."""
+"""Upgrades a stored revision that uses a value which company files no longer allow."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _MAY_HAVE_AUTO: Final = re.compile(r"""sandbox["']?\s*:\s*(&\S+\s+)?["']?auto"""
 
 
 def upgraded(text: str) -> str:
-    """Replace each `sandbox: auto`, which releases up to 0.9.1 took, by the default."""
+    """Replace each `sandbox: auto`, which releases up to 0.9.1 accepted, with the default."""
     if _MAY_HAVE_AUTO.search(text) is None:
         return text
     try:

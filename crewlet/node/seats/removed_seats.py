@@ -23,7 +23,10 @@ Holdings: TypeAlias = Callable[[str], Awaitable[Mapping[str, int]]]
 
 
 class RemovedSeats:
-    """Its methods raise StoreUnavailable or BrokerError. `of_features` gives `Parts.holdings`."""
+    """Looks up removed seats. Methods raise StoreUnavailable or BrokerError.
+
+    `of_features` returns the features' `Parts.holdings`.
+    """
 
     def __init__(self, core: NodeCore, of_features: Callable[[], Sequence[Holdings]]) -> None:
         self._core = core

@@ -13,7 +13,10 @@ EVERY_S: Final = 0.1
 
 
 class TranscriptNotices:
-    """A notice is not stored, and has only handles: its reader asks for the entries themselves."""
+    """Batches and broadcasts the notices.
+
+    A notice is not stored and has only handles: its reader fetches the entries itself.
+    """
 
     def __init__(self, broadcast: Callable[[str, bytes], None]) -> None:
         self._broadcast = broadcast

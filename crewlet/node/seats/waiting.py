@@ -137,7 +137,10 @@ def _name_of(running: ReceivedMessage, waiting: ReceivedMessage) -> str:
 
 
 async def _messages(node: SeatHere, inbox: ConsumerSpec) -> list[ReceivedMessage]:
-    """Read from the broker, because a busy consumer has not fetched the newest messages."""
+    """Read the oldest waiting messages from the broker.
+
+    A busy consumer has not fetched the newest ones, so it cannot be asked.
+    """
     messages = []
     for one in await node.broker.peek(inbox.mailbox, MAX_BATCH):
         with suppress(CorruptEvent):

@@ -31,10 +31,11 @@ log = structlog.get_logger(__name__)
 
 
 class NodeApi:
-    """Opens a port only if the node's settings have `dashboard`.
+    """The API of one node. It opens a port only if the node's settings have `dashboard`.
 
     Before the node has started, only `url` works. Routes, verb table and live feed are imported
-    when they are first used, so that a node without a dashboard starts without them."""
+    when they are first used, so that a node without a dashboard starts without them.
+    """
 
     def __init__(self, port: DashboardPort, parts: Callable[[], NodeParts]) -> None:
         self.port = port
@@ -101,7 +102,7 @@ class NodeApi:
             self._parts().reconcile.add_listener(self._follow)
 
     async def _follow(self, company: Company) -> None:
-        """A revision can turn artifacts on or off. A taken port must not stop the node then."""
+        """Open or close the artifacts' port for a new revision. A taken port is only logged."""
         if not company.artifacts or not self.url:
             return await self._close_artifacts()
         try:

@@ -13,9 +13,11 @@ if TYPE_CHECKING:
 
 
 class LiveStream:
-    """Without a client it has no subscription, task or state, and has imported nothing.
+    """The live stream's clients. Without any, it has no subscription, task or state.
 
-    `feed` sends frames to the given tabs until it is cancelled."""
+    Its modules are imported for the first client. `feed` sends frames to the given tabs until it is
+    cancelled.
+    """
 
     def __init__(self, feed: Callable[[Sequence[Tab]], Coroutine[None, None, None]]) -> None:
         self._run_feed = feed
