@@ -1,4 +1,4 @@
-"""Warns of the requests and logins that a company file leaves without their seat."""
+"""Warns of open requests and logins whose seat is missing from a new company file."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ from crewlet.node.seats.unseated import unseated
 from crewlet.turns.runs.state_machine import RunState
 
 WAIT_S: Final = 2.0
-"""A warning must not hold up a start or a revision, so what takes longer is left out."""
+"""The time limit for finding the warnings, which must not hold up a start or a revision."""
 
 
 async def left_behind(node: NodeParts, company: Company) -> list[str]:
-    """Call it before the node switches to `company`."""
+    """Return the warnings. Call it before the node switches to `company`."""
     found: list[str] = []
     with suppress(Refused, StoreUnavailable, TimeoutError):
         async with asyncio.timeout(WAIT_S):

@@ -34,7 +34,10 @@ from crewlet.web.live.tabs import Tab, fan_out
 TICK_S: Final = 0.25
 LISTING_S: Final = 5.0
 ALARMS_S: Final = 15.0
-"""The alarms cost each node a listing of its own. An act or a dead letter has them read sooner."""
+"""How often the alarms are read, which costs a listing on every node.
+
+An operator's act or a dead letter triggers a read sooner.
+"""
 
 SLOW_S: Final = 60.0
 """How often the spend and the dead letters are read."""
@@ -51,7 +54,10 @@ log = structlog.get_logger(__name__)
 
 
 class LiveFeed:
-    """Each source has its own loop, so that a slow one delays no delta."""
+    """Reads the sources of the live view and sends the changes to the open tabs.
+
+    Each source has its own loop, so that a slow one does not delay the changes.
+    """
 
     def __init__(self, node: NodeParts, tabs: Sequence[Tab], alarms: ReadAlarms) -> None:
         self._node = node
@@ -122,7 +128,10 @@ class LiveFeed:
     # -- the history ------------------------------------------------------------------
 
     async def _read_history(self) -> None:
-        """Subscribe first, so that no event falls between the history and the broadcast."""
+        """Load the history and the spend when they are due.
+
+        It subscribes first, so that no event falls between the history and the broadcast.
+        """
         node = self._node
         if self._subscription is None and node.broker.connected:
             self._subscription = await node.queue.subscribe_stream(topics.EVENTS, self._on_event)
@@ -140,7 +149,7 @@ class LiveFeed:
         await asyncio.gather(*map(_logged, reads))
 
     async def _check_coverage(self) -> None:
-        """Ask the cheapest question. If a silent node answers again, read its part too."""
+        """Check with a minimal query which nodes answer. Reload if a silent one is back."""
         coverage = (await self._node.history.events(EventsArgs(limit=1))).coverage
         known = self._projection.coverage.nodes if self._projection.coverage else ()
         silent = {one.id for one in known if not one.answered}

@@ -40,5 +40,5 @@ class HolderLink:
             await self._served.close()
 
     async def _serve(self) -> None:
-        """A revision may turn a domain on just before the broker becomes unavailable."""
+        """Start answering other nodes. It is retried, because the broker may be unavailable."""
         self._served = await self._broker.serve(self._subject, self._server.answer)

@@ -58,7 +58,10 @@ def check_state_logs(
 
 
 def log_trouble(service: StateLogService) -> Trouble | None:
-    """Why a default read would be refused. `/ready` shows any client the code and the summary."""
+    """Return why a default read would be refused, or None.
+
+    `/ready` shows the code and the summary to any client.
+    """
     for copy in service.statuses():
         if copy.refusal:
             return Trouble(copy.refusal, f"this node refuses reads of {copy.domain}", copy.detail)

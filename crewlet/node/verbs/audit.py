@@ -30,7 +30,7 @@ def record_act(
     caller: Caller,
     reply: object = None,
 ) -> None:
-    """Only valid names are included, never free text of the user.
+    """Record the act. The event includes only valid names, never the user's free text.
 
     `reply` may have the `op_id` and `position` of a write, or the code that it was `refused` with.
     """

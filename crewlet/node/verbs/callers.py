@@ -26,7 +26,10 @@ TURN_VARIABLE: Final = "CREWLET_TURN_ID"
 
 @once_per_revision
 def has_insiders_tools(company: Company) -> bool:
-    """Whether a turn could gain tools with `send`, because a task counts as an insider's event."""
+    """Whether the company has tools or memory that only insiders can use.
+
+    A turn could then gain them with `send`, because a task counts as an insider's event.
+    """
     servers = (server for seat in company.seats for server in seat.tools)
     settings = (
         *company.work_tools.values(),
@@ -56,7 +59,10 @@ def refuse_sandboxed(pid: int) -> None:
 
 
 def _in_sandbox(pid: int) -> bool:
-    """No process can leave the sandbox's tree. One that is gone may have passed its connection."""
+    """Whether the process descends from a sandbox, whose process tree none can leave.
+
+    A process that is gone counts as sandboxed, because it may have passed on its connection.
+    """
     if shares_pid_namespace(pid):  # a sandbox has its own; the walk below costs as much as a turn
         return False
     try:
@@ -106,8 +112,11 @@ def started_by_turn(pid: int, *, turn_running: bool) -> bool:
 
 
 def _descends_from_turn(pid: int, turn_running: bool) -> bool:
-    """A descendant in the node's own group may belong to a program that embeds the node, so it
-    counts only while a turn runs."""
+    """Whether the process or an ancestor was started by a turn.
+
+    A descendant in the node's own process group may belong to a program that embeds the node, so it
+    counts only while a turn runs.
+    """
     own_group = True
     with suppress(OSError, psutil.Error):
         process: psutil.Process | None = psutil.Process(pid)
@@ -122,8 +131,11 @@ def _descends_from_turn(pid: int, turn_running: bool) -> bool:
 
 
 def _has_turn_variable(process: psutil.Process) -> bool:
-    """Finds detached workers and the turns of other nodes. The node's own value does not count:
-    an agent may run a company of its own."""
+    """Whether the process has a turn's id in its environment.
+
+    This finds detached workers and the turns of other nodes. The node's own value does not count,
+    because an agent may run a company of its own.
+    """
     try:
         value = process.environ().get(TURN_VARIABLE, "")
     except OSError, psutil.Error:

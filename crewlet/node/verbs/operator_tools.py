@@ -36,14 +36,19 @@ ACTS: Final = {
     "seat.tell": "Send a note to an agent's running turn.",
     "dlq.replay": "Deliver dead letters again, by their ids. `dry_run` only reports.",
 }
-"""The actions that an operator's token gets over HTTP. An assistant reads strangers' text, so it
-gets none for approvals, lessons, shares or people."""
+"""The actions offered over HTTP to an operator's token.
+
+An assistant reads strangers' text, so it gets none for approvals, lessons, shares or people.
+"""
 
 Explain = Callable[[Exception], Failure | None]
 
 
 def _tool(verb: str, operation: AnyOperation) -> Tool:
-    """`history.turn` becomes `history_turn`, because model providers refuse a dot in a name."""
+    """Describe a verb as a tool.
+
+    `history.turn` becomes `history_turn`, because model providers refuse a dot in a name.
+    """
     schema = schema_of(operation.args)
     if (offered := operation.tool_args) is not None:
         fields = schema["properties"]

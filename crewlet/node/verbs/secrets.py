@@ -86,7 +86,10 @@ async def set_(node: NodeParts, args: SetSecret, caller: Caller) -> Rows:
 
 
 def _keys_of(company: Company, values: Mapping[str, str]) -> dict[str, tuple[str, ...]]:
-    """Read the file with a marker as the value of each variable, and see where that ends up."""
+    """Return the variables that are used only as secrets, with the seats that need each.
+
+    It parses the file with a marker as the value of each variable, and sees where those end up.
+    """
     users: dict[str, list[str]] = {}
     for seat in company.agents():
         for name in default_keys(company, seat, values):

@@ -91,10 +91,11 @@ class DashboardPort:
         return f"{self.url}/#code={code}"
 
     async def open(self, app: Application, data: Path | None = None) -> None:
-        """Raises NodeRefused if a port that the settings name is taken.
+        """Open the port. Raises NodeRefused if a port that the settings name is taken.
 
-        A port that the node has chosen is kept in its `data` folder for the next start, because
-        open tabs, bookmarks and a browser's drafts belong to the address."""
+        A port that the node chose is saved in its `data` folder for the next start, because open
+        tabs, bookmarks and a browser's drafts depend on the address.
+        """
         host = self.settings.host
         if self.settings.port:
             await self._server.start(app, host, self.settings.port)

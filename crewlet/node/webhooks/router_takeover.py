@@ -16,14 +16,20 @@ from crewlet.broker.port import CompanyBroker
 
 TRIES: Final = 10
 RETRY_S: Final = 1.0
-"""The dead node's server may have been a leader. After the last try the ack window takes over."""
+"""The pause between tries, since the dead node's server may have been a leader.
+
+After the last try, the deliveries come back when their ack window ends.
+"""
 
 log = structlog.get_logger(__name__)
 
 
 class RouterTakeover:
-    """The broker does not say which node has a delivery, so those that live peers are routing are
-    requeued too. That is safe: routing a delivery again publishes only duplicates."""
+    """Requeues the router's in-flight deliveries after a node has died.
+
+    The broker does not say which node has a delivery, so those that live peers are routing are
+    requeued too. That is safe: routing a delivery again publishes only duplicates.
+    """
 
     def __init__(
         self, broker: CompanyBroker, cache: LeaseCache, clock: Clock, node_id: str
@@ -35,7 +41,7 @@ class RouterTakeover:
         self._tasks = Tasks()
 
     def node_died(self, node: str) -> None:
-        """Only the first live router acts, because each requeue uses up a delivery attempt."""
+        """Start the requeue if this is the first live router. Each requeue uses up an attempt."""
         members = map(member_of, self._cache.live(self._clock.monotonic()))
         routers = [one.id for one in members if not one.roles or "ingress" in one.roles]
         if min((id for id in routers if id != node), default=node) == self._node_id:

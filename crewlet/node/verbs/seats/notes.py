@@ -95,7 +95,10 @@ async def tell(node: NodeParts, args: Tell, caller: Caller) -> Rows:
 
 
 async def _as_data(context: NodeTurnContext, text: str) -> str:
-    """An assistant or a machine may pass on what a stranger wrote."""
+    """Mark a note that no person typed as data, and the conversation as exposed.
+
+    An assistant or a machine may pass on what a stranger wrote.
+    """
     if isinstance(session := context.state.session, AgentSession):
         await session.open(events_text)  # waits for the turn's own call
         await session.log.set_note(EXPOSED, "1")

@@ -40,7 +40,7 @@ _REQUESTS: Final = {"approval": "approval", "question": "question", "loop": "loo
 
 
 class Reflecting(Struct, frozen=True, kw_only=True):
-    """The seat's reflect mailbox. It has `turns`, with the one whose reflection is `running`."""
+    """The state of the seat's reflect mailbox. `turns` counts the `running` one too."""
 
     box: BoxState | None = None
     running: RunningReflection | None = None
@@ -299,7 +299,10 @@ def _working(facts: Facts) -> Iterator[Reason]:
 
 
 def _last_failure(facts: Facts) -> str:
-    """A try that is about to time out like those before it looks like any other work."""
+    """Describe the failure before this turn, or ''.
+
+    Without it, a try that is about to time out like the last one would look like normal work.
+    """
     outage = facts.last_outage
     if outage is not None and outage.hold != BUDGET:
         return f"; {counted(outage.spent, 'attempt')} before it failed: {outage.reason}"
