@@ -118,8 +118,9 @@ def _filed_in_a_row(event: Event) -> int:
 
 
 def _is_one_too_many(wake: Wake, limit: int) -> bool:
-    """Whether a chain of filed items must ask a person now: at item `limit +
-    1`, `2 * limit + 1`…
+    """Whether a chain of items that agents filed for one another must ask a person now.
+
+    With a limit of 10, that is at the 11th item, and after a yes again at the 21st.
     """
     return wake.filed_in_a_row > limit and (wake.filed_in_a_row - 1) % limit == 0
 

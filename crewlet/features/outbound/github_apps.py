@@ -18,18 +18,22 @@ from crewlet.features.outbound.thread import moment
 from crewlet.sources import fields
 
 REUSED: Final = timedelta(minutes=10)
-"""A token is given out for this long, so that a turn's git can use it for 50 minutes more."""
+"""How long a token is reused. Whoever gets it, such as a turn's git, has 50 minutes left."""
 
 LAST_USE: Final = timedelta(minutes=5)
 """During an outage a token is given out until this long before it expires."""
 
 JWT_FROM_S: Final = -60
 JWT_UNTIL_S: Final = 8 * 60
-"""GitHub refuses a JWT from the future, and one that lasts more than 10 minutes from its now."""
+"""The validity of the app's JWT, relative to now.
+
+It allows for a wrong clock: GitHub refuses a JWT from the future, or one that ends over 10 minutes
+from now.
+"""
 
 
 class _Token(Struct, frozen=True):
-    """Its times are those of the node's clock. `origin` is what it was minted from."""
+    """An installation token. `origin` is its app and API URL. Times are by the node's clock."""
 
     text: str
     origin: tuple[GitHubApp, str]
@@ -94,13 +98,19 @@ class AppTokens:
 
 
 def _jwt(app: GitHubApp, now: datetime) -> str:
-    """Raises ValueError for an unusable key, without the library's text, which may quote it."""
-    import jwt  # slow, and so in the thread
+    """Return the signed JWT with which the app asks for a token.
+
+    Raises ValueError for an unusable key. It has no message, because the library's may quote the
+    key.
+    """
+    # The import is slow, so it is done here, in the worker thread.
+    import jwt
 
     seconds = int(now.timestamp())
     issuer = int(app.id) if app.id.isdecimal() else app.id  # older servers need a number
     claims = {"iat": seconds + JWT_FROM_S, "exp": seconds + JWT_UNTIL_S, "iss": issuer}
-    key = app.key.reveal().replace("\\n", "\n")  # a file of variables has one line for each
+    # A file of variables has each value on one line, so the key's line breaks may be escaped.
+    key = app.key.reveal().replace("\\n", "\n")
     try:
         return jwt.api_jws.encode(msgspec.json.encode(claims), key, algorithm="RS256")
     except jwt.PyJWTError, ValueError, TypeError, AttributeError:

@@ -1,4 +1,8 @@
-"""The writing tool that posts an answer. It is never offered to a model."""
+"""The tool through which the node posts a turn's answer. It is never offered to a model.
+
+Each post carries a hidden *marker*. If an earlier attempt may have posted, the thread is searched
+for that marker first, so that the answer appears once.
+"""
 
 from __future__ import annotations
 
@@ -36,10 +40,11 @@ KEPT_IDS: Final = 20
 
 
 class OwedPost(Struct, frozen=True, kw_only=True):
-    """An answer that is logged and not yet posted.
+    """An answer that is in the conversation log, and not yet posted.
 
-    `since` is when its turn started. `may_have_written` is false if the handler cannot have written
-    in the conversation by itself. It `is_unasked` if no change of its item has addressed the seat.
+    `since` is when its turn started. `may_have_written` is False if the handler cannot have
+    commented in the conversation by itself. `is_unasked` says that no change of its item has
+    addressed the seat.
     """
 
     marker: str
@@ -88,6 +93,7 @@ class PostTool:
             return ToolResult(redacted(str(failure)), failed=True, unknown=unknown)
 
     async def _post(self, connection: Connection, text: str, place: Place) -> str:
+        """Post the answer, unless the seat has itself already commented the same in this turn."""
         owed = self._owed
         posts = await connection.posts(text)
         found = await self._search(connection, place)

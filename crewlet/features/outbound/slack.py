@@ -1,4 +1,4 @@
-"""Messages in Slack. The marker is in a message's metadata."""
+"""Posts in Slack. A post's marker, by which crewlet finds it again, is in its metadata."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from crewlet.features.outbound.thread import MAX_PAGES, PAGE, Comment, moment
 from crewlet.sources import chat, fields, slack_text
 
 STATUS_EVERY_S: Final = 60.0
-"""Slack removes a status after two minutes."""
+"""How often the status "is working..." is set again. Slack removes it after two minutes."""
 
 CLEAR_S: Final = 2.0
 
@@ -103,7 +103,7 @@ class SlackThread:
 
 
 def _checked(api: VendorApi, answer: Any, *, writes: bool = False) -> Any:
-    """Slack reports an error with the status 200."""
+    """Return the answer, or raise PostFailed. Slack sends its errors with the status 200."""
     if fields.flag(answer, "ok"):
         return answer
     error = fields.short(answer, "error")
@@ -128,7 +128,11 @@ def _comment(item: object) -> Comment:
 
 
 def _shown(message: fields.Payload) -> str:
-    """An earlier post has no metadata, so its text lists the links."""
+    """Return a message as an agent reads it, with a line for each link that its text hides.
+
+    A message that wakes a seat has those links in its metadata, but an earlier post has only its
+    text.
+    """
     body = slack_text.body(message, "")
     links = (f"[link] {url}" for url in slack_text.hidden_links(message) if url not in body)
     return "\n".join((body, *links))

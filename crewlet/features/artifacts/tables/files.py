@@ -31,7 +31,7 @@ from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.operation_id import new_op_id
 
 MAX_IMPORT_BYTES: Final = 4 * 2**20
-"""In base64 it still fits the message to another node."""
+"""The largest file that the verb imports. As base64 it still fits a message to another node."""
 
 SHOWN_ROWS: Final = 5
 
@@ -98,7 +98,8 @@ async def _sheet(access: Access, store: str, args: DataImport) -> tuple[Sheet, i
     if present and any(row.id for row in sheet.rows):
         held = {row.id: row.values for row in (await _all_rows(access, store)).value.rows}
     importing.keep_held_ids(sheet, held)
-    # A repeat would count the rows of its first attempt twice.
+    # Skip these checks when a call is repeated with its operation id. Its first attempt may have
+    # created the table and added rows, which would then count twice.
     is_first = args.dry_run or not access.op_id
     if present and is_first and args.is_new:
         raise Rejected("version_mismatch", f"there is a table {store} already")
@@ -108,7 +109,10 @@ async def _sheet(access: Access, store: str, args: DataImport) -> tuple[Sheet, i
 
 
 async def import_file(access: Access, args: DataImport) -> Written:
-    """The ids of all writes derive from one, so a repeat adds no row twice."""
+    """Import a file in several writes.
+
+    Their operation ids all derive from one, so a repeat of the import adds no row twice.
+    """
     store = store_name(args.store)
     sheet, overwritten = await _sheet(access, store, args)
     op_id = access.op_id or new_op_id(access.clock.now(), SystemRandom())

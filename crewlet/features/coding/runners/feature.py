@@ -1,7 +1,8 @@
 """Cleans up after agent programs that run detached from the node, so that none runs unwatched.
 
 A *runner* is the process that keeps such a program alive. It is ended if its run has no stored row,
-or before a new turn uses its checkout.
+or before a new turn uses its checkout. A *place* is where a seat runs one program at a time, and
+names the folder with that run's files.
 """
 
 from __future__ import annotations
@@ -50,13 +51,16 @@ async def setup(host: Host) -> Parts:
 
 
 class Runners:
-    """The `Machines` of a node with a data folder."""
+    """The runners on one node that has a data folder. Implements `Machines`."""
 
     def __init__(self, host: Host, data: Path) -> None:
         self._host = host
         self._data = data.resolve()
         self._known = {path.name.partition(".")[0] for path in (self._data / RUNS).glob("*")}
-        """The places that may have a folder. The turns of the others cost nothing."""
+        """The places that may have a run's folder.
+
+        Turns at any other place need no look at the disk.
+        """
         self._clearing = asyncio.Lock()
         self._users: dict[str, str] = {}  # the last turn of each place
 
@@ -94,6 +98,7 @@ class Runners:
             log.warning("run_folder_not_deleted", seat=handle, error=str(error))
 
     def _expire_notes(self, folder: RunFolder) -> None:
+        """Report the notes that people sent to a run and that it never read as undelivered."""
         host = self._host
         handle = seat_at(folder.path.name)
         left = folder.unread()
@@ -120,7 +125,10 @@ class Runners:
         await try_each(partial(self._sweep, place) for place in sorted(self._known))
 
     async def _sweep(self, place: str) -> None:
-        """Look after a run that no turn attends, as after its seat has moved or was paused."""
+        """Check on a run that no turn is reading, as after its seat has moved or was paused.
+
+        If the run is over or lost, it is ended and its folder is cleared.
+        """
         host = self._host
         folder = RunFolder(self._data, place)
         handle = seat_at(place)
@@ -151,7 +159,10 @@ class Runners:
         return self._host.turns.is_running(self._users.get(place, ""))
 
     async def _why_lost(self, run: Run, folder: RunFolder) -> str:
-        """A program that has ended by itself keeps its result until its turn comes."""
+        """Return why the run can never get its turn's result, or '' if it still can.
+
+        A program that has ended by itself is not lost. It keeps its result until its turn comes.
+        """
         assert run.process is not None
         inboxes = await self._host.broker.list(topics.inbox(run.handle))
         if inboxes and not any(inbox.waiting + inbox.in_flight for inbox in inboxes):

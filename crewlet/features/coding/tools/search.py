@@ -27,14 +27,22 @@ _GIT_FAILED: Final = 2
 
 _GREP: Final = "git -c core.quotePath=false grep --no-color"
 _UNLESS_FAILED: Final = f"[ $? -le 1 ] || exit {_GIT_FAILED}"
-"""Git exits with 1 if nothing matches, but so does a sandbox that cannot start."""
+"""Turns any failure of git into exit code 2, and "no match" into 0.
+
+Git itself exits with 1 if nothing matches, but so does a sandbox that cannot start.
+"""
 
 _NOT_IGNORED: Final = f'{_GREP} --no-index --exclude-standard "$@"; {_UNLESS_FAILED}; {_GREP} "$@"'
-"""The first also finds new files and those of submodules. The second finds the tracked files that
-`.gitignore` matches."""
+"""Two searches that together cover all files that git does not ignore.
+
+The first also finds new files and those of submodules. The second finds the tracked files that
+`.gitignore` matches.
+"""
 _ALL: Final = f'{_GREP} --no-index "$@"'
 
 _EVERY_FILE: Final = ("-L", "-E", "-e", "a^")
+"""Options that list every file: those without a match for a pattern that never matches."""
+
 _WIDE: Final = r"^(\xff\xfe|\xfe\xff)"
 _NOT_UTF_8: Final = r"[\xc0-\xff](?![\x80-\xbf])|(?<![\x80-\xff])[\x80-\xbf]"
 
@@ -52,7 +60,10 @@ class FileSearch:
         self._pathspecs = [spec for glob in expanded(path) for spec in _pathspecs(root, glob)]
 
     async def find(self, pattern: str) -> str:
-        """Ignored files are searched only if the path names no others."""
+        """Return the lines that match, or without a pattern the names of the files.
+
+        Files that git ignores are searched only if `path` names no others.
+        """
         for script in (_NOT_IGNORED, _ALL):
             if pattern and (hits := await self._matches(script, pattern)):
                 return _page(hits)
@@ -73,6 +84,9 @@ class FileSearch:
         return await self._grep(script, *self._numbered, "-E", "-e", pattern)
 
     async def _without_match(self, script: str, pattern: str) -> str:
+        """Try looser readings of a pattern that found nothing, or else say what
+        was not searched.
+        """
         # Models often mean a pattern such as `add(a, b)` as plain text.
         as_text = (*self._numbered, "-F", "-e", pattern)
         if re.escape(pattern) != pattern and (hits := await self._grep(script, *as_text)):
@@ -116,7 +130,7 @@ class FileSearch:
 
 
 def _once(lines: Sequence[str]) -> list[str]:
-    """Both searches find most lines. git's `--` between two places stays before a new line."""
+    """Remove the lines that both searches have found, and keep git's `--` between the rest."""
     found: list[str] = []
     seen = {_GAP}
     for before, line in pairwise(["", *lines]):
@@ -139,13 +153,18 @@ def expanded(glob: str) -> list[str]:
 
 
 def _pathspecs(root: Path, glob: str) -> list[str]:
-    """Tools differ in what a glob means, so take the files of each usual meaning."""
+    """Return git's pathspecs for a path or glob.
+
+    Tools differ in what a glob such as `*.py` means, so these match the files of each usual
+    meaning.
+    """
     path = files.inside(root, glob)
     name = str(path.relative_to(root))
     if os.path.lexists(path):
         return [f":(literal){name}"]
     anywhere = "" if "/" in name else "**/"
-    forms = dict.fromkeys([name, name.replace("[", r"\[")])  # as in pages/[id]/*.tsx
+    # Brackets may also be part of a name, as in pages/[id]/*.tsx.
+    forms = dict.fromkeys([name, name.replace("[", r"\[")])
     return [
         spec
         for form in forms

@@ -35,6 +35,7 @@ MAX_BRIEF_BYTES: Final = 1024 * 1024
 """The same limit as for an answer. It keeps the event far below the largest event size."""
 
 KNOWN: Final = 20
+"""The most seats that a refusal lists as those that can be asked."""
 
 log = structlog.get_logger(__name__)
 
@@ -54,7 +55,10 @@ def _shared(one: tuple[str, ...], other: tuple[str, ...]) -> int:
 
 
 def _is_for_chat(company: Company, asker: AskOrigin) -> bool:
-    """A background seat's task takes no place that is kept for chat, also at a colleague."""
+    """Whether the question is asked for a chat, so that its turn may use a slot kept for chat.
+
+    For a `background` seat, only a vendor's chat counts, and not a task that was sent to it.
+    """
     seat = company.seat(asker.handle)
     chats = VENDORS_CHATS if seat is not None and seat.background else CHATS
     return asker.for_chat or asker.conversation.startswith(chats)
@@ -150,10 +154,12 @@ class AskService:
         self._queue.record_soon(event)
 
     async def _channel_id(self, asker: AskOrigin, handle: str, ordinal: int) -> str:
-        """The id of the channel that an earlier run of this work opened, or else a new one.
+        """Return the id of the channel that an earlier attempt of this work opened, or else a new
+        one.
 
-        A rerun may have more or fewer events. So a channel is named after one event, and a turn
-        looks under each of its events. A stored channel may be named after the whole set.
+        A rerun may have more or fewer events than the first attempt. So an id derives from a single
+        event, and the id for each of the turn's events is looked up. So is the id for the whole
+        set, which a stored channel may have.
         """
         keys = dict.fromkeys([*(work_key([id]) for id in asker.triggers), asker.work_key])
         ids = [channel_id(asker.handle, key, handle, ordinal) for key in keys]
@@ -163,7 +169,11 @@ class AskService:
         return next((one.channel.id for one in stored if one is not None), ids[0])
 
     async def _publish(self, channel: Channel) -> None:
-        """Publish the question from the stored channel. An earlier attempt may have died first."""
+        """Publish the question from its stored channel.
+
+        This is also done for an existing channel, because the attempt that opened it may have died
+        before publishing.
+        """
         await self._queue.record(wakes.opened(channel))
         await self._queue.record(wakes.asked(channel))
         try:

@@ -1,6 +1,7 @@
-"""Finds the open requests to people that keep a chat or a task from its answer.
+"""Finds the open requests to people that keep a chat or a task from getting its answer.
 
-The request may be a colleague's, whom the seat has asked. So it follows those questions too.
+If A works on the task and has asked B, and B waits for an approval, then the task waits for that
+approval too. So the search follows questions between seats.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ class AwaitedRequest(Todo, frozen=True, kw_only=True):
 async def awaited_requests(
     host: Host, handle: str, conversation: str, task: str
 ) -> list[AwaitedRequest]:
-    """Return those of the seat's conversation, or without one those of its task."""
+    """Return the requests that the seat's `conversation` waits for, or without one, its `task`."""
     if not (asking := [run for run in await host.runs.all() if run.state is RunState.ASKING]):
         return []
     search = _Search(host, [as_shown(run, host.disabled.known) for run in asking])
@@ -59,7 +60,10 @@ class _Search:
         return rows
 
     async def holding_up(self, handle: str, message: str) -> list[Run]:
-        """The limit on delegation bounds the recursion."""
+        """Return the requests that keep the seat from answering `message`, also its colleagues'.
+
+        The recursion ends, because work can be handed on only a few times.
+        """
         inquiries = await self._open_inquiries(handle, [message])
         due = {message}.union(*(one.due for one in inquiries))
         own = (run for run in self._asking if run.handle == handle and _resumes_turn(run))
@@ -70,6 +74,7 @@ class _Search:
         return found
 
     async def _callers(self, handle: str, messages: Sequence[str]) -> list[str]:
+        """Return the ids of the messages whose answers wait for these messages to be handled."""
         return [id for one in await self._open_inquiries(handle, messages) for id in one.callers]
 
     async def _open_inquiries(self, handle: str, messages: Sequence[str]) -> list[Inquiry]:

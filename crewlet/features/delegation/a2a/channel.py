@@ -1,4 +1,7 @@
-"""The record of a channel between two seats and its state machine, without I/O.
+"""The record of a channel between two seats, and its state machine. No I/O.
+
+A *channel* is one question and its answer. A asks B: the channel is `open`. B's answer is stored
+(`Owed`): it is `answered`. The answer is put into A's inbox (`Told`): it is `closed`.
 
 `step` returns the channel after an input. An input that the state does not allow raises an error.
 """
@@ -29,9 +32,9 @@ asker has the reply or cannot receive one."""
 class ChannelReply(Struct, frozen=True, kw_only=True):
     """The reply for the asker.
 
-    `by` is the answering seat; it is empty if the system reports that no answer will come. `epoch`
-    is that of the answering seat's lease: if two nodes answer, the later epoch wins. `proof` is the
-    event id that is in the ledger once the answering turn has completed.
+    `by` is the answering seat. It is empty if the system reports that no answer will come. `epoch`
+    is the epoch of that seat's lease: if two nodes answer, the later epoch wins. `proof` is the id
+    of an event of the answering turn. Once the completion ledger has it, that turn has completed.
     """
 
     text: str
@@ -45,13 +48,16 @@ class ChannelReply(Struct, frozen=True, kw_only=True):
 
 
 class Channel(Struct, frozen=True, kw_only=True):
-    """The stored record of a channel.
+    """The stored record of a channel. The question (`brief`) and the answer are erased at its
+    close.
 
-    `depth` and `chain` belong to the request. `turn_id`, `work_key`, `asked_in` (a conversation)
-    and `work_item` belong to the asking turn. Question and answer are erased once they are
-    delivered. `announced` means that the closing event is in the event log. With `for_chat`, a
-    chat waits for the answer, perhaps through other seats. With `outsider`, the question serves an
-    outsider's task. The turn on the reply shares the steps of the asker's `tasks`.
+    - `depth`, `chain`: how often, and by which seats, the work was handed on.
+    - `turn_id`, `work_key`, `asked_in`, `work_item`: the asking turn, its events' key, its
+      conversation and its item.
+    - `for_chat`: a chat waits for the answer, perhaps through other seats.
+    - `outsider`: the question serves an outsider's task.
+    - `tasks`: the asker's tasks. The turn that reads the reply shares their stored steps.
+    - `announced`: the event of the closing has been recorded.
     """
 
     id: str
@@ -243,7 +249,7 @@ def _check_participant(channel: Channel, reply: ChannelReply) -> None:
 
 
 def over(channel: Channel) -> str:
-    """The message for an answer that comes too late."""
+    """Return the error text for an answer that comes too late."""
     notice = channel.reply.text if channel.given_up and channel.reply is not None else ""
     why = channel.reason or notice or "it has had its answer"
     return f"channel {channel.id} of {channel.asker} is closed ({why}): no answer is expected"

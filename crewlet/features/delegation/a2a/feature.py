@@ -27,7 +27,11 @@ from crewlet.turns.inquiries.rules import reply_id, request_id
 
 
 class A2AService:
-    """`asking` serves turn contexts, `answering` is the turns' outbox, `sweep` is a singleton."""
+    """The parts of this feature.
+
+    Turns ask through `asking`, and their answers go out through `answering`. `sweep` runs on one
+    node, and looks after channels that were left unfinished.
+    """
 
     def __init__(self, host: Host) -> None:
         self.channels = ChannelStore(host.store)
@@ -37,6 +41,7 @@ class A2AService:
         self.sweep = ChannelMaintenance(host, self.channels, self.answering)
 
     async def open_ids(self) -> list[str]:
+        """Return the ids that belong to open channels, so that their stored rows are not erased."""
         channels = [one.channel for one in await self.channels.all() if not one.channel.closed_at]
         ids = [channel.id for channel in channels]
         tasks = [task.id for channel in channels for task in channel.tasks]

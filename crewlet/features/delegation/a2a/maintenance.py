@@ -61,7 +61,7 @@ class _State(Struct):
 
 
 class UndeliveredReplies:
-    """For each answered channel, the next check (monotonic seconds) and the checks so far."""
+    """Tracks the channels whose answer is stored but not delivered, and when to check each."""
 
     def __init__(self) -> None:
         self._waiting: dict[str, tuple[float, int]] = {}
@@ -135,7 +135,8 @@ class ChannelMaintenance:
         else:
             stored = [one for id in only if (one := await self._channels.get(id)) is not None]
         waiting = any(one.channel.closed_at is None for one in stored)
-        # First, because a turn writes its run or inquiry before its message leaves the mailbox.
+        # Read the mailboxes first. A turn stores its run or inquiry before its message leaves the
+        # mailbox, so in this order one of the reads sees the question.
         backlogs = await self._backlogs(stored)
         dead = await self._dead() if waiting else {}
         worked = await self._worked() if waiting else {}
@@ -169,6 +170,7 @@ class ChannelMaintenance:
         worked: Mapping[str, datetime],
         backlogs: Mapping[str, Backlog],
     ) -> Facts:
+        """Collect what `maintenance_rules.due` needs to know about one channel."""
         channel = stored.channel
         now = self._clock.now()
         if channel.closed_at is not None:
@@ -192,14 +194,14 @@ class ChannelMaintenance:
         )
 
     async def _backlogs(self, stored: Sequence[StoredChannel]) -> dict[str, Backlog]:
-        """Only of the seats that have a question which is old enough to expire."""
+        """Read the waiting messages of each seat that has a question old enough to expire."""
         now = self._clock.now()
         waiting = (one.channel for one in stored if one.channel.closed_at is None)
         targets = {one.target for one in waiting if now - one.quiet_since >= IDLE}
         return {handle: await backlog_of(self._host, handle) for handle in sorted(targets)}
 
     async def _worked(self) -> dict[str, datetime]:
-        """For each question that a turn suspended on, the last time at which its run was active."""
+        """Map the id of each message that started a long run to when that run was last active."""
         found: dict[str, datetime] = {}
         for stored in await self._runs.list():
             run = stored.run

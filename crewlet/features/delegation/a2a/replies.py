@@ -1,4 +1,8 @@
-"""The outbox that returns a turn's final text as the answer to a question."""
+"""Returns a turn's final text to the colleague that asked the question.
+
+If A asks B, the answer is normally that of B's turn. If B first asks C, then B has an *inquiry*
+open, and A gets the result of that inquiry when a later turn of B ends it.
+"""
 
 from __future__ import annotations
 
@@ -31,13 +35,11 @@ log = structlog.get_logger(__name__)
 
 
 class ReplyOutbox:
-    """Stores answers in their channel, and sends them once the turn is in the ledger.
+    """Stores answers in their channel (`keep`), and sends them once the turn is complete (`send`).
 
-    It sends only what the channel record holds, so the answer of a fenced turn is never sent.
-
-    `keep` and `send` may be repeated, also by a rerun of the turn. Each returns why an asker does
-    not get its answer, or an empty string. If `keep` raises StoreUnavailable, the turn must not
-    complete.
+    Only what the channel holds is sent, so the answer of a node that has lost the seat is never
+    sent. Both methods may be repeated, also by a rerun of the turn. Each returns why an asker does
+    not get its answer, or ''. If `keep` raises StoreUnavailable, the turn must not complete.
     """
 
     def __init__(
@@ -63,6 +65,7 @@ class ReplyOutbox:
         return "; ".join(filter(None, refused))
 
     def _text_of(self, result: Result, finished: CompletedTurn, channel: Channel) -> str:
+        """Return the text that the asker gets for the result of an inquiry."""
         if result.outcome == FINISHED:
             return reply_text(self._company(), channel.asker, result.answer, result.work)
         if finished.result is not None and finished.result.outcome == result.outcome:
@@ -91,7 +94,11 @@ class ReplyOutbox:
     async def send(
         self, handle: str, messages: Sequence[ReceivedMessage], *inquiries: Inquiry
     ) -> str:
-        """Send the stored answers. The question's next delivery or the sweep retries a failure."""
+        """Send the stored answers.
+
+        An error is only logged. The question's next delivery, or the periodic sweep, sends them
+        then.
+        """
         try:
             channels = await self._asked_on(handle, messages, inquiries)
             channels += [channel.id for channel, _ in await self._ended(handle, inquiries)]
@@ -111,9 +118,11 @@ class ReplyOutbox:
         channel = stored.channel
         reply = stored.channel.reply
         if channel.state == "answered" and reply and reply.by and reply.proof not in worked:
-            return ""  # the answer of a resumed turn that has not completed yet
+            # The stored answer is from another turn, which has resumed the work and is not complete
+            # yet.
+            return ""
         await self.go_on(channel)
-        # The system may have given up between `keep` and the end of the turn.
+        # The question may have expired between `keep` and the end of the turn.
         return f"{REFUSED}{over(channel)}" if channel.given_up else ""
 
     async def go_on(self, channel: Channel) -> None:
@@ -126,9 +135,10 @@ class ReplyOutbox:
     async def _asked_on(
         self, handle: str, messages: Sequence[ReceivedMessage], inquiries: Sequence[Inquiry]
     ) -> list[str]:
-        """The channels that get the turn's own answer, and not that of an inquiry.
+        """Return the ids of the channels that get this turn's own answer.
 
-        A message counts if it is a question, or the end of a run that a question started.
+        Those are the questions among its messages, and the questions that started a long run whose
+        end is among them. A question that waits for one of the `inquiries` is left out.
         """
         events = [event_of(message) for message in messages]
         found = [e.value("channel_id", str, "") for e in events if e.type == types.A2A_REQUEST]
@@ -141,7 +151,7 @@ class ReplyOutbox:
     async def _ended(
         self, handle: str, inquiries: Sequence[Inquiry]
     ) -> list[tuple[Channel, Result]]:
-        """The channels whose inquiry has its result."""
+        """Return each channel whose inquiry has ended, with the inquiry's result."""
         return [
             (channel, one.result)
             for one in inquiries
@@ -150,6 +160,7 @@ class ReplyOutbox:
         ]
 
     async def _of_inquiry(self, handle: str, inquiry: Inquiry) -> list[Channel]:
+        """Return the channels of the questions that wait for this inquiry."""
         if inquiry.channel:
             stored = await self._channels.get(inquiry.channel)
             return [] if stored is None else [stored.channel]
@@ -158,5 +169,6 @@ class ReplyOutbox:
         return []
 
     async def _of_requests(self, handle: str, ids: Collection[str]) -> list[Channel]:
+        """Return the channels of the questions to `handle` whose request events have these ids."""
         channels = (stored.channel for stored in await self._channels.all())
         return [one for one in channels if one.target == handle and request_id(one.id) in ids]

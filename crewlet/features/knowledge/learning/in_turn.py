@@ -93,11 +93,14 @@ IN_VERDICT: Final = (
 PROPOSED: Final = "Proposed. It takes effect only if a person accepts it."
 
 _TAKEN_BACK: Final = "lessons_taken_back"
-"""The log's note of the latest such change for which a program's session was dropped."""
+"""Names a note in the conversation log.
+
+It has the time of the last removal of a lesson for which an agent program's session was dropped.
+"""
 
 
 class TurnLessons:
-    """A `ToolSource`. Its methods raise StoreUnavailable."""
+    """The lessons and the two tools of each turn. Its methods raise StoreUnavailable."""
 
     def __init__(self, host: Host, lessons: Lessons) -> None:
         self._host = host
@@ -112,7 +115,8 @@ class TurnLessons:
                 continue
             new = self._version(turn, one.text)
             new = replace(new, source="person", by=one.by, event=one.event, quote="")
-            with suppress(Refused):  # `part` has the model say so
+            # If the lesson is refused, `part` asks the model to tell its author.
+            with suppress(Refused):
                 key = key_for(checked("text", one.text, MAX_TEXT))
                 await self._lessons.change(handle, key, new.written_to, one.by, turn)
         return turn
@@ -125,7 +129,11 @@ class TurnLessons:
         return self._notices(turn, await self._lessons.of_turn(turn), LOST, LOST_IN_PART)
 
     def _notices(self, turn: Turn, rows: Sequence[Lesson], lost: str, in_part: str) -> list[str]:
-        """Fill in these texts for each author whose line was not kept, or only in part."""
+        """Return a notice for each author whose `remember:` line was not kept whole.
+
+        `lost` and `in_part` are the templates for a line that was not kept, and one kept only in
+        part.
+        """
         kept = {row.active.text for row in rows if row.active}
         notices = {
             (in_part if one.text in kept else lost).format(by=one.by)
@@ -135,7 +143,11 @@ class TurnLessons:
         return sorted(notices)
 
     async def part(self, turn: Turn) -> Part:
-        """The lessons for the start of a turn."""
+        """Return the part of the prompt that lists the seat's lessons.
+
+        Lessons for a tool or a skill are shown elsewhere. One about a sender is shown only if the
+        turn has an event from that sender.
+        """
         company = self._host.company()
         if turn.seat.handle not in company.remembering:
             return Part()
@@ -161,7 +173,10 @@ class TurnLessons:
         )
 
     async def _drop_outdated_session(self, turn: Turn, rows: Sequence[Lesson]) -> None:
-        """A program's session would keep a lesson that was undone or removed since it was read."""
+        """Drop an agent program's session if a lesson was undone or removed since the last turn.
+
+        The program would otherwise still have the old lesson in its own history.
+        """
         times = [
             one.decided_at or one.at
             for row in rows
@@ -177,7 +192,8 @@ class TurnLessons:
         earlier = log.state.earlier
         if not log.note(PROGRAM_SESSION) or not earlier or start is None:
             return
-        # Only between two turns, and once: a rerun goes on with the session of its first attempt.
+        # Only a removal between the last turn and this one counts, and only once. A rerun of this
+        # turn must go on with the session of its first attempt.
         latest = max((at for at in times if earlier[-1].at <= at <= start.at), default=None)
         if latest is not None and log.note(_TAKEN_BACK) != latest.isoformat():
             await log.set_note(PROGRAM_SESSION, "")
@@ -216,13 +232,18 @@ class TurnLessons:
         return ToolResult("Forgotten." if row.active is None else PROPOSED)
 
     async def _change(self, turn: Turn, key: str, new: Version) -> tuple[Lesson, bool]:
+        """Store a lesson that the model wrote, or only propose it if a person must accept it.
+
+        It is only proposed if the turn may have read text from outside, and either the seat's
+        lessons are reviewed or an outsider has written in the conversation.
+        """
         from crewlet.agents.calls.session import agent_session
 
         company = self._host.company()
         handle = turn.seat.handle
         session = await agent_session(turn)
         is_exposed = session.exposed or _reads_unseen(company, handle)
-        # An insider's turn reads the earlier messages of its conversation too.
+        # The turn also reads the conversation's earlier messages, which may be an outsider's.
         is_inside = session.insiders and not session.log.note(OUTSIDER)
         waits = is_exposed and (company.reviews_lessons(handle) or not is_inside)
         change = new.proposed_to if waits else new.written_to
@@ -243,7 +264,10 @@ class TurnLessons:
 
 
 def _reads_unseen(company: Company, handle: str) -> bool:
-    """The node does not see all that is read from a checkout, or by a program's own tools."""
+    """Whether the seat can read text that the node never sees.
+
+    That is so if it has a checkout, or is an agent program with tools of its own.
+    """
     workspace = company.workspaces.get(handle)
     seat = company.seat(handle)
     handler = None if seat is None else company.handler_of(seat)
@@ -254,8 +278,11 @@ def _reads_unseen(company: Company, handle: str) -> bool:
 
 
 def _cached_since(turn: Turn) -> datetime | None:
-    """The start of the first turn that the request has whole. A tool that appeared after it would
-    end the provider's cache, and make the model's earlier reasoning invalid."""
+    """Return the start time of the oldest turn that the model's request still has in full.
+
+    `forget` is only marked as needed if the seat had a lesson by then. A tool that appeared later
+    would end the provider's cache, and make the model's earlier reasoning invalid.
+    """
     from crewlet.agents.calls.session import AgentSession
     from crewlet.agents.conversation.memory.folding import whole_since
 
@@ -266,6 +293,7 @@ def _cached_since(turn: Turn) -> datetime | None:
 
 
 def _verdict_notices(turn: Turn, rows: Sequence[Lesson]) -> Iterator[str]:
+    """Yield a notice for each `remember:` in an answer to a request, which teaches no lesson."""
     kept = {row.active.text for row in rows if row.active}
     for words in filter(None, map(words_of_verdict, turn.events)):
         if any(one.text not in kept for one in paragraphs_in(words.text)):
@@ -273,14 +301,18 @@ def _verdict_notices(turn: Turn, rows: Sequence[Lesson]) -> Iterator[str]:
 
 
 def _is_a_persons(row: Lesson) -> bool:
-    """Any other lesson may repeat what a stranger wrote, so it is sent as data."""
+    """Whether a person wrote or accepted the lesson.
+
+    Any other lesson may repeat what a stranger wrote, so the model gets it as data, not as an
+    instruction.
+    """
     return row.active is not None and (
         row.active.source == "person" or bool(row.active.accepted_by)
     )
 
 
 def lines_of(rows: Sequence[Lesson]) -> Iterator[str]:
-    """Present the active ones to a model, in the order in which they were written."""
+    """Yield a prompt line for each active lesson, oldest first."""
     for row in sorted(rows, key=lambda row: row.active.at.timestamp() if row.active else 0):
         if (one := row.active) is not None:
             source = {"person": f"from {one.by}", "agent": "your own", "unknown": "an old note"}

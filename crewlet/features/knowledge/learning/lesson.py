@@ -1,4 +1,8 @@
-"""A lesson's stored row, and the changes that it allows. No I/O."""
+"""A lesson's stored row, and the changes that it allows. No I/O.
+
+A *lesson* is a rule that a seat reads in all its conversations. Its row has the versions that were
+decided, of which at most one is *active*, and at most one *proposal* that waits for a person.
+"""
 
 from __future__ import annotations
 
@@ -82,6 +86,7 @@ class Version(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def scope(self) -> tuple[str, str, str]:
+        """What the lesson is limited to: a tool, a skill or a sender. At most one is set."""
         return self.tool, self.skill, self.about
 
     def says_the_same(self, other: Version | None) -> bool:
@@ -116,6 +121,10 @@ class Lesson(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def active(self) -> Version | None:
+        """The version that holds now: the latest that was neither rejected nor undone.
+
+        None if there is none, or if that version removed the lesson.
+        """
         standing = (v for v in reversed(self.versions) if v.state != "rejected" and not v.undone_by)
         latest = next(standing, None)
         return latest if latest is not None and latest.state == "active" else None
@@ -130,7 +139,10 @@ class Lesson(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def is_refused(self) -> bool:
-        """Whether it is closed and a person had a part in it. It then stays until it expires."""
+        """Whether the lesson is not in force, and a person had a part in its history.
+
+        Such a row is kept for BARRED_FOR, and is not pruned earlier.
+        """
         by_person = (one.decided_at or one.source == "person" for one in self.versions)
         return self.is_closed and any(by_person)
 
@@ -148,8 +160,11 @@ class Lesson(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
         With `again`, a text that is active already gets a new version too."""
         if new.event and any(one.event == new.event for one in self.versions):
-            return self  # a rerun of the turn must not bring back what was undone since
-        # A person who says it again makes it the latest lesson, which wins over the others.
+            # This message has been applied before. A rerun of its turn must not bring back what was
+            # undone since.
+            return self
+        # A person's repeat does get a new version. That makes it the latest lesson, which wins over
+        # others.
         is_repeat = new.says_the_same(self.active) and not (new.event or again)
         if self.active is None if new.state == "removed" else is_repeat:
             return self
@@ -157,7 +172,11 @@ class Lesson(Struct, frozen=True, kw_only=True, omit_defaults=True):
         return settled._with(replace(new, version=self.count + 1))
 
     def proposed(self, new: Version) -> Lesson:
-        """Make `new` the open proposal. Raises Refused while the key is barred."""
+        """Make `new` the open proposal.
+
+        Raises Refused if it is not a person's, and the lesson was rejected, removed or undone
+        within BARRED_FOR.
+        """
         if new.says_the_same(self.active) or (new.removes and self.active is None):
             return self
         if (old := self.proposal) is not None and new.says_the_same(old):
@@ -207,13 +226,14 @@ class Lesson(Struct, frozen=True, kw_only=True, omit_defaults=True):
         return row.rejected(by, at) if row.proposal is not None and chosen(row.proposal) else row
 
     def latest_undone(self, by: str, at: datetime) -> Lesson:
-        """Take back the last change. A lesson that was said several times in a row is one."""
+        """Take back the last change. Equal versions in a row count as one change."""
         standing = filter(_can_undo, reversed(self.versions))
         changes = groupby(standing, lambda one: (one.state, one.text, one.scope))
         latest = next((list(versions) for _, versions in changes), [])
         return self.undone(by, at, lambda one: one in latest)
 
     def _with(self, new: Version) -> Lesson:
+        """Append a version. Beyond MAX_VERSIONS, the oldest one that is not active is dropped."""
         row = replace(self, versions=(*self.versions, new), count=max(self.count, new.version))
         if len(row.versions) <= MAX_VERSIONS:
             return row
@@ -238,15 +258,18 @@ def check_limits(others: Collection[Lesson], old: Lesson, new: Lesson) -> None:
 
 
 def _kinds(row: Lesson) -> set[str]:
+    """Return the keys of LIMITS that this lesson counts against."""
     general, scoped, proposals = LIMITS
     kinds = set() if row.active is None else {scoped if any(row.active.scope) else general}
     return kinds if row.proposal is None else {*kinds, proposals}
 
 
 def one_line(value: object) -> str:
-    """A lesson has one line, so that it cannot pose as another. It keeps no known secret.
+    """Return a text as one line, without known secrets and invisible characters.
 
-    Characters that a person would not see are dropped, because they accept what they read."""
+    With a line break, a lesson could pose as two in the prompt. Invisible characters could hide
+    text from the person who accepts it.
+    """
     text = " ".join(value.split()) if isinstance(value, str) else ""
     return redacted_for_storage("".join(filter(_is_visible, _BLANK.sub("", text))).strip())
 

@@ -1,7 +1,10 @@
-"""Keeps an episode of each finished turn, and asks the auxiliary model about those with a signal.
+"""Learns from finished turns.
 
-Only the node that creates a turn's episode goes on. So a crash can lose a lesson, but no request
-is paid for twice.
+Each turn gets an *episode*: a short record that the seat can recall later. If the turn has a
+*signal*, such as a person's correction, a model is also asked whether it holds a lesson.
+
+That request is made only by the node that has created the episode. So a crash can lose a lesson,
+but no request is paid for twice.
 """
 
 from __future__ import annotations
@@ -48,7 +51,7 @@ log = structlog.get_logger(__name__)
 
 
 class Reflection:
-    """A `Reflector`. It raises nothing, so that learning never makes a dead letter."""
+    """Implements `Reflector`. It only logs errors, so that learning never makes a dead letter."""
 
     def __init__(
         self, host: Host, lessons: Lessons, episodes: Episodes, auxiliary: Auxiliary
@@ -98,7 +101,7 @@ class Reflection:
             publish(host, done, turn)
 
     async def _count(self, handle: str, episode: Episode, record: Record) -> Skipped:
-        """Count the turn and, unless it is skipped, its request."""
+        """Add the turn to the seat's counts. Return why no model is asked about it, or ''."""
         settings = self._host.company().learning.get(handle)
         skipped: Skipped = ""
         if not (episode.signals and settings and settings.reflect):
@@ -122,6 +125,7 @@ class Reflection:
     async def _ask(
         self, turn: Turn, tools: tuple[str, ...], record: Record, evidence: Evidence
     ) -> Skipped:
+        """Ask the model for a lesson, and store it. Return why the request was not made, or ''."""
         handle = turn.seat.handle
         lessons = await self._lessons.of_seat(handle)
         answer = await self._auxiliary.ask(
@@ -155,6 +159,11 @@ class Reflection:
     async def _keep(
         self, turn: Turn, record: Record, evidence: Evidence, found: judgement.Found
     ) -> Literal["active", "proposed"]:
+        """Store the lesson, and return whether it is active or only proposed.
+
+        A new lesson is active at once if it comes from a correction, or if only insiders took part
+        and the seat's lessons need no review. A change to an active lesson is always only proposed.
+        """
         handle = turn.seat.handle
         unreviewed = record.insiders and not self._host.company().reviews_lessons(handle)
         new = Version(

@@ -51,7 +51,11 @@ class _Answer(Struct):
 
 
 class EndpointEmbedder:
-    """Each request is reserved before it is sent, and recorded as spend without a seat."""
+    """Computes vectors at the endpoint.
+
+    The cost of each request is reserved in the budget before it is sent, and is recorded without a
+    seat.
+    """
 
     def __init__(self, spec: ModelSpec, host: Host, budgets: Budgets) -> None:
         self._spec = spec
@@ -83,7 +87,8 @@ class EndpointEmbedder:
         try:
             await payment.reserve(within_s=REQUEST_S)
         except BudgetExhausted as error:
-            if len(texts) > 1:  # a single one may still fit
+            # TextRefused makes the caller try the texts one by one, and a single one may still fit.
+            if len(texts) > 1:
                 raise TextRefused(str(error)) from None
             raise NotEmbedded(f"{error}; raise the budget" if error.fix else str(error)) from None
         ending = Ending(is_cut=True)

@@ -1,7 +1,7 @@
-"""Decides which servers a cluster has lacked for two minutes. No I/O.
+"""Decides which servers have been missing from a NATS cluster for two minutes. No I/O.
 
-The node counts that time itself. A server's `offline` comes late, and its age is lost with each
-change of leader.
+The node counts that time itself. NATS marks a server `offline` only late, and forgets how long it
+has been away with each change of leader.
 """
 
 from __future__ import annotations
@@ -18,7 +18,10 @@ AFTER_S: Final = 120.0
 
 
 class Absences:
-    """`members` is the number of `stream.cluster.peers`, and `lasting` the result."""
+    """Follows the cluster's state. `lasting` has the servers that have been missing too long.
+
+    `members` is the number of servers that `stream.cluster.peers` lists.
+    """
 
     def __init__(self, members: int) -> None:
         self.lasting: tuple[Absent, ...] = ()
@@ -26,17 +29,22 @@ class Absences:
         self._seen: dict[tuple[str, str], tuple[datetime, float]] = {}
 
     def see(self, found: Replication, nodes: Mapping[str, str], now: datetime) -> None:
-        """Take one look, which counts as LOOK_S. `nodes` has the state of each known node."""
+        """Update `lasting` from the cluster's present state. Call this every LOOK_S.
+
+        `nodes` maps each known node to its state.
+        """
         names = {peer_id(node): node for node in nodes}
         behind = list(found.behind)
         if surplus := len(found.voters) > self._members:
-            # A member with a new id holds no stream, but the majority needs it all the same.
+            # The cluster has more voters than are listed, as after a member got a new id. A missing
+            # voter may hold no stream, but it still counts for the majority.
             alive = {peer for peer, node in names.items() if nodes[node] != "gone"}
             behind += [Replica("", peer) for peer in found.voters if peer not in alive]
         before, self._seen = self._seen, {}
         lasting = {}
         for one in behind:
-            # Each stream counts by itself: under load, some replica lags at any moment.
+            # The time is counted for each stream apart. Under load, a server is often behind on
+            # some stream, but not for long on the same one.
             since, seen_s = before.get((one.stream, one.peer), (now, 0.0))
             self._seen[one.stream, one.peer] = (since, seen_s + LOOK_S)
             if seen_s >= AFTER_S and one.peer not in lasting:

@@ -19,7 +19,11 @@ log = structlog.get_logger(__name__)
 
 
 class Lasting:
-    """`reason` is that of the latest failure, and empty after a success. Logs each change."""
+    """Tracks whether one kind of work keeps failing, and logs when that begins and ends.
+
+    `code`, `what` and `fix` make up the alarm. `reason` is the latest error, and '' after a
+    success.
+    """
 
     def __init__(self, code: str, what: str, fix: str, clock: Clock) -> None:
         self.reason = ""
@@ -53,6 +57,7 @@ class Lasting:
         self.ended()
 
     def alarm(self) -> Alarm | None:
+        """Return the alarm if the work has been failing for at least AFTER, else None."""
         if self._since is None or self._clock.now() - self._since < AFTER:
             return None
         text = f"{self._what}: {self.reason}"

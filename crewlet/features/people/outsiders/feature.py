@@ -28,7 +28,8 @@ async def setup(host: Host) -> Parts:
 
     async def mark(call: Call, turn: Turn) -> Outcome | Stopped:
         state = state_of(turn)
-        # An answer or the end of a run has the mark if the turn that caused it was an outsider's.
+        # A colleague's answer, or the end of a run, counts as from outside if the turn that caused
+        # it was an outsider's.
         state.woken_from_outside = not from_insiders(turn.events, host.company(), origin_was=True)
         if (item := turn.work_item) is not None and item.backend == TRACKER:
             state.insiders_limit = _CopyLimit(host, item.id, state.insiders_limit)
@@ -45,7 +46,10 @@ async def setup(host: Host) -> Parts:
 
 
 class _CopyLimit:
-    """Adds to an earlier `insiders_limit`. It reads the item once in a turn."""
+    """Limits a turn to a guest's tools if its item holds a stranger's text.
+
+    Otherwise the `earlier` limit applies. The item is read only once in a turn.
+    """
 
     def __init__(
         self, host: Host, key: str, earlier: Callable[[], Awaitable[tuple[str, ...]]]

@@ -1,4 +1,7 @@
-"""Makes the change of a form in the text of a company file. `rules` judges the result. No I/O."""
+"""Applies a change from a dashboard form to the text of a company file. No I/O.
+
+rules.py then decides whether the result is allowed.
+"""
 
 from __future__ import annotations
 
@@ -38,7 +41,7 @@ class Change(Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True
 
 
 def changed(text: str, change: Change, env: Variables = os.environ) -> str:
-    """Raises Refused and NotRewritten."""
+    """Return the text with the change made. Raises Refused and NotRewritten."""
     if change.workspace_of and change.op != "hire":
         raise Refused("bad_args", "only `hire` takes `workspace_of`", exit=2)
     for step in _steps(change):
@@ -49,7 +52,11 @@ def changed(text: str, change: Change, env: Variables = os.environ) -> str:
 
 
 def _steps(change: Change) -> Iterator[Callable[[dict[str, Data], Change, Variables], None]]:
-    """A move is a step of its own, so that the role's lines can be recognised and carried along."""
+    """Yield the steps of a change. The text is rewritten after each.
+
+    A move is a step of its own. The role is then unchanged, so its lines are recognised and moved
+    with their comments.
+    """
     if change.op == "edit" and change.seat and change.unit is not None:
         yield _move
     yield {"edit": _edit, "remove": _remove}.get(change.op, _add)
@@ -119,7 +126,7 @@ def _take_out(level: Level) -> None:
 
 
 def _repoint(data: dict[str, Data], env: Variables, names: set[str], handle: str) -> None:
-    """Let the reporting lines that use one of the names use the handle; remove them if it is ''."""
+    """Replace these names by `handle` in each `lead` and `manages`. With '', remove them."""
     for level in levels_of(data, env):
         if level.data.get("lead") in names:
             _put(level.data, "lead", handle)
@@ -135,13 +142,17 @@ def _set_all(level: Level, change: Change) -> None:
         inherits = level.kind == "role" and not level.data.get("handler")
         inherited = (level.outer[0].data.get("handler") if inherits else None) or {}
         if key.startswith("handler.") and "agent" in inherited:
-            # A role's handler replaces the company's as a whole.
+            # A role's handler replaces the company's as a whole, so it starts as a copy of that.
             _put(level.data, "handler", copy.deepcopy(inherited))
         _set(level.data, key.split("."), typed)
 
 
 def _check(level: Level, key: str, value: Data, *, hires: bool) -> None:
-    """Refuse early what `rules` would refuse, before a reference is expanded for any message."""
+    """Refuse a key or value that the dashboard may not set.
+
+    rules.py would refuse most of these too, but only after parsing. That expands `${NAME}`
+    references, whose values could then appear in an error message.
+    """
     is_switch = level.kind == "role" and key.startswith("tools.") and key.count(".") == 1
     if is_switch and value not in ("none", None):
         raise Refused("locked", f"{shown(key)} takes `none` or null; else {IN_THE_FILE}", exit=3)
@@ -163,6 +174,7 @@ def _check(level: Level, key: str, value: Data, *, hires: bool) -> None:
 
 
 def _typed(value: object) -> Data:
+    """Return a form's value as trimmed text, or lists and mappings of it, without empty parts."""
     if isinstance(value, dict):
         return {key: text for key, one in value.items() if (text := _typed(one))}
     if isinstance(value, list):

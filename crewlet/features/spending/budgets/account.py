@@ -1,8 +1,11 @@
-"""The stored account of one scope, and the rules for reserving and settling. No I/O.
+"""The stored account of one budget's scope, and the rules for reserving and settling. No I/O.
 
-A reservation belongs to the windows in which it was made. If its node dies, it lapses: an estimate
-counts as spent, or the whole amount if it has no estimate. Reserving and settling are
-idempotent, so a write with an unknown result can be repeated.
+Before a model request, a node reserves its likely cost with a *claim*. Afterwards it *settles* the
+claim, which replaces it by the real cost. A claim belongs to the *windows* in which it was made,
+such as that day and that month.
+
+If the node dies, the claim *lapses*: an estimate counts as spent, or the whole amount if it has no
+estimate. Reserving and settling are idempotent, so a write with an unknown result can be repeated.
 """
 
 from __future__ import annotations
@@ -24,14 +27,18 @@ KEPT: Final = timedelta(days=1)
 
 
 class ItemBudget(Budget, frozen=True):
-    """`id` outlasts a move of the item. `recorded` is what the tracker knows it to have cost."""
+    """The budget of one item.
+
+    `id` stays the same if the item moves to another project. `recorded` is its cost as the tracker
+    has it.
+    """
 
     id: str
     recorded: Amount
 
 
 class Spender(Struct, frozen=True):
-    """Who made a reservation, and when. `process` tells a node from its restart."""
+    """Who made a reservation, and when. `process` differs after each restart of the node."""
 
     node: str
     process: str
@@ -41,7 +48,7 @@ class Spender(Struct, frozen=True):
 
 
 class Unpublished(Struct, frozen=True):
-    """The settled rounds of a phase that has not ended yet."""
+    """The settled model requests of a phase whose event has not been published yet."""
 
     spender: Spender
     expires: datetime
@@ -49,7 +56,11 @@ class Unpublished(Struct, frozen=True):
 
 
 class Claim(Struct, frozen=True, omit_defaults=True):
-    """A stored reservation. Of its copies in several accounts, one `publishes` the estimate."""
+    """A stored reservation.
+
+    One request has a claim in each account that covers it. If its node dies, only the claim with
+    `publishes` leads to an event, so that the history counts it once.
+    """
 
     amount: Amount
     windows: tuple[Window, ...]
@@ -88,8 +99,11 @@ class Usage(Struct, frozen=True):
 
 
 class Account(Struct):
-    """Totals by window label and claims by id. It counts all periods and both measures, so that
-    a limit that is added later sees the earlier spending."""
+    """The totals by window label, and the open claims by id.
+
+    All periods are counted, in tokens and in money, so a limit that is added later sees the earlier
+    spending.
+    """
 
     totals: dict[str, Total] = field(default_factory=dict)
     claims: dict[str, Claim] = field(default_factory=dict)
@@ -124,21 +138,31 @@ class Account(Struct):
         return True
 
     def lapse(self, claim_id: str, estimate: Round) -> None:
-        """Book an estimate. An empty claim stays, which a node that was only cut off can settle."""
+        """Charge an estimate for the claim of a node that seems dead.
+
+        An empty claim is left in its place, so that a node that was only cut off can still settle
+        it.
+        """
         claim = self.claims[claim_id]
         for total in self._totals_of(claim):
             total.lapsed += amount_of(estimate.tokens, estimate.cost_usd or 0.0)
         self.claims[claim_id] = structs.replace(claim, amount=Amount(), unfinished=None)
 
     def keep_round(self, claim_id: str, phase_id: str, made: Round) -> None:
-        """Keep the round of a claim that is about to be settled, until its phase has ended."""
+        """Keep a claim's request until its phase has ended, so that a crash
+        cannot lose its record.
+        """
         if (claim := self.claims.get(claim_id)) and claim.publishes and claim.spender:
             known = self.unpublished.get(phase_id)
             rounds = summed_by_model([*(known.rounds if known else ()), made])
             self.unpublished[phase_id] = Unpublished(claim.spender, claim.expires, rounds)
 
     def count_at_least(self, recorded: Amount) -> bool:
-        """Add what an item cost while it had no account. An open claim may be a part of that."""
+        """Raise the total to the item's `recorded` cost, and return whether it was lower.
+
+        That adds what the item cost before it had an account. Open claims are taken to be a part of
+        that cost.
+        """
         total = self.totals.setdefault(TOTAL.label, Total(TOTAL.ends))
         missing = recorded.micro_usd - total.settled.micro_usd - total.lapsed.micro_usd
         missing -= sum(claim.amount.micro_usd for claim in self.claims.values())

@@ -26,7 +26,7 @@ from crewlet.storage.event_store.rows import NANO
 from crewlet.storage.history.spend import MAX_GROUPS
 
 STEP_BYTES: Final = 200_000
-"""A sum lets the node's other work run after this much of the records: about 5 ms."""
+"""A sum yields to the event loop after this many bytes of records, which take about 5 ms."""
 
 _UNREADABLE: Final = (msgspec.MsgspecError, UnicodeError, RecursionError)
 _RECORD: Final = msgspec.json.Decoder(SeatDay[Raw])
@@ -40,7 +40,10 @@ class Sums(NamedTuple):
 
 
 class UsageTable:
-    """The lists of a record stay encoded until a sum needs them, at a fifth of the memory."""
+    """The usage records in memory, one for each node, seat and day.
+
+    A record's breakdowns stay encoded until a sum needs them. That takes a fifth of the memory.
+    """
 
     def __init__(self) -> None:
         self._records: dict[str, SeatDay[Raw]] = {}
@@ -59,6 +62,7 @@ class UsageTable:
         self._progress.pop(subject, None)
 
     def horizon(self) -> dict[str, datetime]:
+        """Return, for each node, the time up to which it has published its usage."""
         return dict(sorted((one.node, one.at) for one in self._progress.values()))
 
     def has_seat(self, seat: str) -> bool:

@@ -37,19 +37,22 @@ SWEEP_S: Final = 3.0
 
 
 async def setup_turns(host: Host) -> Parts:
-    """Govern running turns."""
+    """Add the hook that watches an item while a turn works on it."""
     return Parts(hooks=TurnHooks(wrap=(partial(_watch, host),)).only_for(_governs))
 
 
 async def setup(host: Host) -> Parts:
-    """Govern waiting messages, and requests that wait for a person."""
+    """Add the hook that skips needless messages, and the sweep that withdraws needless requests."""
     hooks = TurnHooks(guards=(partial(_skip_needless, host),)).only_for(_governs)
     sweep = Chore("board", partial(_sweep_requests, host), SWEEP_S, first_s=SWEEP_S)
     return Parts(hooks=hooks, chores=(sweep,), provides=(Answering(host),))
 
 
 def _governs(company: Company, handle: str, runs_model: bool = True) -> bool:
-    """Other handlers get every event, and decide for themselves."""
+    """Whether these hooks apply to the seat: only to a model or an agent program, with a tracker.
+
+    Other handlers get every event, and decide for themselves.
+    """
     return bool(company.projects) and is_agent_or_program(company, handle, runs_model)
 
 
@@ -73,12 +76,15 @@ async def _item_of_branch(turn: Turn) -> str:
     """The key of the item for which the seat made the branch of this pull request, or ''."""
     handle = turn.seat.handle
     names = [one.metadata.get(fact) for one in turn.events for fact in ("head", "branch")]
-    if (agents := agents_of(turn)) and agents.workspaces:  # a plain comment names no branch
+    # A plain comment names no branch, so also look for the checkouts of this pull request.
+    if (agents := agents_of(turn)) and agents.workspaces:
         records = (await asyncio.to_thread(agents.workspaces.records, handle)).values()
         names += [
             one.origin.branch for one in records if conversation_in(turn) in one.pull_requests
         ]
-        for one in records:  # its name may have a suffix, or be that of a former assignee
+        # Prefer the checkout's record to the branch's name, which may have a suffix or be a former
+        # assignee's.
+        for one in records:
             if one.origin.branch in names and one.conversation.startswith(f"{TRACKER}:"):
                 return one.conversation.removeprefix(f"{TRACKER}:")
     for name in map(str, names):
@@ -89,7 +95,7 @@ async def _item_of_branch(turn: Turn) -> str:
 
 
 async def _skip_needless(host: Host, work: PendingTurn) -> Defer | None:
-    # Only its turn can end the program of an adopted run.
+    # An adopted turn is never skipped: its agent program still runs, and only the turn can end it.
     if work.adopted_turn or not _governs(host.company(), work.seat.handle, work.runs_model):
         return None
     item = charge_of([whatever_of(event_of(message)) for message in work.messages]).work_item
@@ -106,7 +112,11 @@ async def _skip_needless(host: Host, work: PendingTurn) -> Defer | None:
 
 
 async def _sweep_requests(host: Host) -> None:
-    """A busy or paused seat reads no mail, and its requests must still leave people's inboxes."""
+    """Withdraw the open requests whose item was closed or reassigned.
+
+    This cannot be left to the seat's next turn. A busy or paused seat reads no messages, and its
+    requests would stay in people's inboxes.
+    """
     if host.company().projects:
         await try_each(partial(_sweep, host, run) for run in host.runs.open_requests())
 

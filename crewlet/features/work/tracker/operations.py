@@ -95,7 +95,10 @@ CLOSES_UNHEARD: Final = (
 
 
 async def list_items(access: Access, args: ListItems) -> Answer[Listing]:
-    """A seat that has left the company can be named for as long as it has items."""
+    """List or search items. An unknown seat or project is an error only if nothing is found.
+
+    So a seat that has left the company can be named for as long as it has items.
+    """
     company = access.company
     by = access.by
     given = asdict(args)
@@ -178,7 +181,7 @@ async def create(access: Access, args: Create) -> Written:
 
 
 def _about_wakes(item: CreateItem, author: str) -> str:
-    """Name a wake that the author may expect, and will not get."""
+    """Return a note for a model that may wrongly expect its new item to wake it, or ''."""
     if item.assignee == author:
         return "" if item.blocked_by else STARTS_NO_TURN
     return "" if item.parent else CLOSES_UNHEARD
@@ -215,7 +218,10 @@ async def update(access: Access, args: Update) -> Written:
 
 
 async def _take_if_free(access: Access, parent: str | None) -> None:
-    """A model that splits a free item takes it, so that the end of its parts wakes a seat."""
+    """Assign the item `parent` to the model that adds a part to it, if it has no assignee.
+
+    Otherwise no seat would be woken when its parts have closed.
+    """
     if parent and _is_model(access):
         # If this fails, the report lists the parent as unassigned once its parts have closed.
         with suppress(Rejected, BadParams, LogRefusal):
@@ -230,16 +236,25 @@ def _is_model(access: Access) -> bool:
 
 
 def _gate_of(access: Access) -> StateGate | None:
-    """People are never refused."""
+    """Return the gate that checks a seat's changes of state, such as to `done`.
+
+    None if there is no gate, or if the call is not from a turn: people's changes are not checked.
+    """
     gates = (one for one in access.provided if isinstance(one, StateGate))
     return None if access.turn is None else next(gates, None)
 
 
 async def _write_or_claim(access: Access, args: UpdateItem) -> Written:
+    """Write an update, but keep back a new state that must first pass a check.
+
+    If an agent sets its item to `done` and the gate takes that as a claim, the other fields are
+    written now, and the state is handed to the gate.
+    """
     if (gate := _gate_of(access)) is None or access.turn is None or args.state is UNSET:
         return await _write_update(access, args)
     claimed = args.state if await gate.is_claim(access.turn, args.key, args.state) else None
-    if claimed:  # its comment would report a result that no check has seen
+    # The comment is dropped too, because it would report a result that no check has seen.
+    if claimed:
         mentions = mentioned(access.company, (args.body or "",))
         args = replace(args, state=UNSET, comment="", mentions=mentions)
     written = await _write_update(access, args)
@@ -266,7 +281,10 @@ async def comment(access: Access, args: Comment) -> Written:
 async def _giver(
     access: Access, args: CreateItem | UpdateItem | AddComment, assignee: str, key: str = ""
 ) -> Giver | None:
-    """Refuse `automerge` before the write, if it could cover nothing."""
+    """Return the approver who sets `automerge` with this write, or None if it is not set.
+
+    This is called before the write, so that nothing is written if `automerge` is refused.
+    """
     if not args.automerge:
         return None
     if access.caller is None or access.turn is not None:
@@ -275,6 +293,7 @@ async def _giver(
 
 
 async def _with_automerge(access: Access, written: Written, giver: Giver | None) -> Written:
+    """Record the `automerge` of `giver` on the item, once the write is known to have succeeded."""
     if giver is None:
         return written
     if written.outcome not in ("applied", "unchanged"):
@@ -285,6 +304,7 @@ async def _with_automerge(access: Access, written: Written, giver: Giver | None)
 
 
 async def _write_comment(access: Access, checked: AddComment) -> Written:
+    """Add a comment, and note in the result if it leaves open the question that it answers."""
     if await _is_reply(access, checked):
         return await access.write(ADD_COMMENT, replace(checked, replies=True))
     await _check_not_asked(access, checked)
@@ -304,6 +324,7 @@ def _with_note(written: Written, note: str) -> Written:
 
 
 async def _check_not_asked(access: Access, args: AddComment) -> None:
+    """Refuse a model's question if it has asked the same one, and that is still open."""
     if args.ask and _is_model(access):
         item = await _as_known(access, Show(key=args.key))
         if item and item.has_open_question(access.by.seat, args.ask, args.text):
@@ -312,7 +333,10 @@ async def _check_not_asked(access: Access, args: AddComment) -> None:
 
 
 async def _person_in_whose_place(access: Access, args: AddComment) -> str:
-    """Return the person or reviewer whose open question a seat is about to answer, or ''."""
+    """Return whose open question a seat is about to answer in their place, or ''.
+
+    Only a question to a person, or a review asked of another seat, is protected like this.
+    """
     if not args.answers or access.by.role != SEAT:
         return ""
     show = Show(key=args.key, comments=1, comments_before=args.answers + 1)
@@ -324,7 +348,10 @@ async def _person_in_whose_place(access: Access, args: AddComment) -> str:
 
 
 async def _is_reply(access: Access, args: AddComment) -> bool:
-    """A person's plain comment to an agent answers its question, as a reply does elsewhere."""
+    """Whether this is a person's plain comment on an agent's item that mentions no one else.
+
+    Such a comment answers the agent's open question, as a reply in a chat does.
+    """
     by = access.by
     if by.role != OPERATOR or not by.seat or by.assistant or args.ask or args.answers:
         return False
@@ -334,6 +361,7 @@ async def _is_reply(access: Access, args: AddComment) -> bool:
 
 
 async def _open_options(access: Access, args: Comment) -> tuple[str, ...]:
+    """Return the choices of the question that the comment answers, if it is still open."""
     after = (args.answers or 0) + 1
     item = await _as_known(access, Show(key=args.key, comments=1, comments_before=after))
     questions = [one for one in item.comments if not one.answered_in] if item else []
@@ -341,7 +369,10 @@ async def _open_options(access: Access, args: Comment) -> tuple[str, ...]:
 
 
 async def _as_known(access: Access, args: Show) -> Detail | None:
-    """A cheap read beside a write, which must not fail because of it."""
+    """Read an item without waiting for the newest state. Return None if it cannot be read.
+
+    This serves checks beside a write, which must not fail because of them.
+    """
     known = Freshness(level="stale", min_position=access.service.floors.of(STREAM))
     try:
         return (await access.service.read(SHOW, args, surface="rest", freshness=known)).value
@@ -381,7 +412,10 @@ async def _erase_conversations(access: Access, keys: set[str]) -> None:
 
 
 def _noted(access: Access, written: Written) -> Written:
-    """A turn that no item woke is charged to the item that it wrote to, if there is only one."""
+    """Note in the turn's state that it has written to this item, and return `written`.
+
+    A turn that no item woke is charged to the item that it wrote to, if there is only one.
+    """
     if access.turn is not None and written.outcome == "applied":
         key = written.result["key"]
         item = WorkItem(backend=TRACKER, id=key, key=key, project=key.rpartition("-")[0])
@@ -395,7 +429,7 @@ async def _check_may_budget(access: Access) -> None:
 
 
 async def _check_readable(access: Access, key: str) -> None:
-    """A project that has left the company file can still be read."""
+    """Refuse a project that is neither in the company file nor has ever had an item."""
     if key not in access.company.projects:
         recorded = (await access.read(PROJECTS, Arguments())).value.projects
         if all(one.key != key for one in recorded):

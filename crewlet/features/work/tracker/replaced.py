@@ -1,4 +1,7 @@
-"""Finds what an item asked for before a turn rewrote it. A reviewer judges by that too."""
+"""Finds what an item's title and description said before an agent rewrote them.
+
+The reviewer is shown that too, so that an agent cannot pass a review by changing its own task.
+"""
 
 from __future__ import annotations
 
@@ -14,11 +17,11 @@ from crewlet.storage.statelog.service import StateLogService
 
 MAX_CHARS: Final = 16_000
 PAGE: Final = 20
-"""Changes in one read. Each may have two whole descriptions."""
+"""The changes in one read of the history. Each may have two whole descriptions."""
 
 
 async def replaced_texts(logs: StateLogService, key: str) -> list[str]:
-    """Return a paragraph for each such text of the item and of its goals. Raises LogRefusal."""
+    """Return a paragraph for each replaced text of the item and its goals. Raises LogRefusal."""
     texts: list[str] = []
     while key and (item := await read_item(logs, key, stale=True)) is not None:
         texts += _replaced(item, await _edits(logs, key))
@@ -27,7 +30,10 @@ async def replaced_texts(logs: StateLogService, key: str) -> list[str]:
 
 
 def _replaced(item: Detail, edits: Sequence[Entry]) -> Iterator[str]:
-    """A person's later edit accepts what turns had made of the text."""
+    """Yield the title and the description as they were before turns changed them.
+
+    Only changes since a person's last edit count, because that edit accepted the earlier ones.
+    """
     for field, name, now in (("title", "title", item.title), ("body", "description", item.body)):
         first = None
         for edit in (one for one in edits if one.field == field):

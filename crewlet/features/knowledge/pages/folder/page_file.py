@@ -40,7 +40,11 @@ class BadFile(Exception):
 
 
 class PageFile(Struct, frozen=True):
-    """`fields` has the keys that the file gives, "" for null; `lines` has their line numbers."""
+    """A parsed file.
+
+    `fields` has crewlet's keys of the front matter, with '' for null, and `lines` their line
+    numbers. Any other front matter stays in `body`.
+    """
 
     fields: Mapping[str, str]
     lines: Mapping[str, int]
@@ -114,7 +118,10 @@ def aliases(body: str) -> list[str]:
 
 
 def _entries(block: str, first_line: int) -> list[tuple[yaml.Node, yaml.Node]]:
-    """Compose without constructing, so that `title: 2024` and `title: No` stay text."""
+    """Return the keys and values of the front matter as YAML nodes. Raises BadFile.
+
+    They are not converted to Python values, so `title: 2024` and `title: No` stay text.
+    """
     if len(block) > MAX_FRONT_MATTER_CHARS:
         raise BadFile(1, f"the front matter has more than {MAX_FRONT_MATTER_CHARS:,} characters")
     try:
@@ -135,7 +142,10 @@ def _entries(block: str, first_line: int) -> list[tuple[yaml.Node, yaml.Node]]:
 
 
 def _blame_odd_space(block: str, first_line: int) -> None:
-    """Such a space changes the structure, so the parser's own error would mislead."""
+    """Raise BadFile if the YAML has an unusual space character, such as a no-break space.
+
+    Such a space changes the structure, so the parser's own error would mislead.
+    """
     for mark, problem in odd_spaces(block)[:1]:
         raise BadFile(first_line + mark.line - 1, problem) from None
 

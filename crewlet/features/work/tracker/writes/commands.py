@@ -1,10 +1,12 @@
 """The tracker's writes: each turns checked arguments into one record for its state log.
 
-A record's *scope* names what it may change, and its *bases* the versions that its writer saw. If
-one has changed meanwhile, the write is decided again.
+A record's *scope* names what it may change. It *rests on* the items whose present version its
+writer relied on. If one of those has changed before the record is applied, the write is decided
+again.
 
-A change of state must have the items that wait for it in its scope. So a new link rests on both of
-its ends: if it lands first, the change of state loses the race and is decided again.
+For example, a change of A's state must have the items that A blocks in its scope. So a record that
+makes A a blocker of B rests on both. If it lands first, the change of state is decided again, now
+with B.
 """
 
 from __future__ import annotations
@@ -175,9 +177,11 @@ def _update(tables: Tables, args: UpdateItem, deciding: Deciding) -> Draft | Unc
 def _parent_follows(
     tables: Tables, part: Item, parent_id: str, tags: dict[str, SetEdit], deciding: Deciding
 ) -> dict[str, SetEdit]:
-    """Let the assignee of an open parent follow a part that ends, which wakes that seat.
+    """Return an edit that makes the parent's assignee a follower of a part that is being closed.
 
-    The record says so, because nodes of every release must derive the same wakes from it."""
+    That wakes the seat. It is put into the record, and not left to a rule when the record is
+    applied, because nodes of every release must derive the same wakes from it.
+    """
     parent = by_id(tables, parent_id) if parent_id else None
     edit = tags.get("followers", SetEdit())
     if parent is None or not parent.open or parent.assignee in ("", deciding.by.seat):
@@ -188,7 +192,11 @@ def _parent_follows(
 
 
 def _rests_on_item(args: UpdateItem) -> bool:
-    """Also a field that seemed to be as asked is a decision on the item, which may be stale."""
+    """Whether the update depends on the item's present version.
+
+    It does if it names any single field, even one that seemed to have the wanted value already,
+    because that reading may have been stale.
+    """
     given = (args.state, args.assignee, args.title, args.body, args.priority, args.due)
     linked = (args.parent, args.project, args.blocked_by)
     return args.take or any(value is not UNSET for value in (*given, *linked))
@@ -245,7 +253,10 @@ def _changed_blockers(
 
 
 def _tag_edits(args: UpdateItem) -> dict[str, SetEdit]:
-    """Return the edits as given. They rest on nothing, so only `apply` knows their effect."""
+    """Return the edits of labels, followers and other tags, as the caller gave them.
+
+    They do not depend on the item's version, so their effect is known only when they are applied.
+    """
     given = {"labels": args.labels, "followers": args.followers, "references": args.references}
     edits = {kind: SetEdit(**structs.asdict(edit)) for kind, edit in given.items() if edit}
     if args.stopped:
@@ -291,7 +302,8 @@ def _turn(tables: Tables, args: TurnCost, deciding: Deciding) -> Draft:
     item = by_key(tables, args.key)
     spent = structs.asdict(args)
     del spent["key"]
-    if args.outcome == "interrupted":  # a later attempt of that turn may have ended already
+    # Keep the turn's outcome if it has one, because a later attempt of it may have ended already.
+    if args.outcome == "interrupted":
         sql = "SELECT outcome FROM cost WHERE item = ? AND turn = ?"
         (spent["outcome"],) = tables.one(sql, (item.id, args.turn)) or (args.outcome,)
     return _draft(TURN, item.id, TurnRecord(item=item.id, **spent), item.paths, [])
