@@ -152,7 +152,11 @@ class SeatFactory:
         )
 
     def _admit(self, handle: str, partition: Partition) -> AbstractAsyncContextManager[object]:
-        """A turn that adopts a program's run starts no work, and all others wait for it."""
+        """Wait until the seat's pace allows the turn.
+
+        A turn that adopts a program's run passes at once: it starts no work, and the seat's other
+        turns wait for it.
+        """
         awaited = self._services.runs.programs.triggers(handle)
         if any(message.id in awaited for message in partition.letters):
             return nullcontext()

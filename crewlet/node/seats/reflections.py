@@ -38,7 +38,11 @@ def turn_id_in(event: Event) -> str:
 
 
 class Reflections:
-    """`running` and `failures` are by seat. A failure is that of its last reflection here."""
+    """Runs the reflections of a node's seats.
+
+    `running` and `failures` are keyed by seat. A failure is that of the seat's last reflection on
+    this node.
+    """
 
     def __init__(
         self,

@@ -40,8 +40,11 @@ READ_S: Final = 3.0
 """The least time for a read, so that a caller that does not wait still gets a stored answer."""
 
 FIRST_READ_S: Final = 1.0
-"""When the rows of a newly stored named task are first read. They have an earlier end only if an
-earlier send was cut between its two writes."""
+"""When the rows of a named task are first read, if the caller has just stored it.
+
+The read can wait, because such a task has an earlier result only in a rare case: an earlier send
+was interrupted between publishing the task and writing its row.
+"""
 
 REST_S: Final = 600.0
 """When a resting caller reads all the same, in case its task has ended without an event."""
@@ -50,12 +53,19 @@ MAX_EXPECTED: Final = 128
 """For how many sent tasks the node collects events before any caller waits for them."""
 
 Hearing: TypeAlias = tuple[int, int] | None
-"""The epoch of this node's lease on a seat, and the number of its reconnects. While they stay the
-same, the node has missed no event of that seat. None if it is not the seat's connected owner."""
+"""The epoch of this node's lease on a seat, and the number of the node's reconnects.
+
+While both stay the same, the node has missed no event of that seat. None if the node does not run
+the seat, or is not connected.
+"""
 
 
 class Waiter:
-    """One caller's wait for one task. None among its `rows` wakes it to read, or to stop."""
+    """One caller's wait for one task.
+
+    `rows` queues the task's progress for the caller. A None in it tells the caller to read what is
+    stored, or that the node stops.
+    """
 
     def __init__(self, event_id: str, reads: int) -> None:
         self.event_id = event_id
@@ -64,17 +74,19 @@ class Waiter:
         self.ids: set[str] = set()
         """The task's id, and those of its suspended turns and of the replies that it waits for."""
         self.reads = reads
-        """Reads of stored events up to this number began too early for it."""
+        """How many reads of the stored events had begun when it last took part. It needs a later
+        one.
+        """
         self.task: TaskRow | None = None
         """The row of a named task, as last read."""
         self.is_late = False
-        """It began to listen after the send."""
+        """Whether it began to listen only after the send, and so may have missed events."""
         self.is_new = False
-        """It listened before the task was stored."""
+        """Whether it listened before the send, and that send stored a new task."""
         self.worked: Worked | None = None
         """The ledger's row of a named task, if this node has written or read it."""
         self.hearing: Hearing = None
-        """That of its last read. None if the next round must read, whatever the node hears."""
+        """The node's `Hearing` at this waiter's last read. None makes it read in the next round."""
 
     def is_before_task(self, event: Event) -> bool:
         """Whether the event is about an earlier task with the same id."""
@@ -82,7 +94,9 @@ class Waiter:
         return at is not None and event.timestamp + SAME_TASK < at
 
     def stored(self, handle: str, receipt: Receipt, at: datetime) -> None:
-        """Take the result of the caller's own send."""
+        """Note the receipt of the caller's own send. If the task is new, its row need not
+        be read.
+        """
         if not (self.is_late or receipt.duplicate):
             self.is_new = True
             self.task = TaskRow(handle, receipt.position, at=at)
@@ -157,7 +171,7 @@ class Answers:
 
     @contextmanager
     def waiter(self, event_id: str) -> Iterator[Waiter]:
-        """Take over what `expect` has collected, or begin late."""
+        """Yield the task's waiter: the one that `expect` has made, or a new one that is late."""
         waiter = self._expected.pop(event_id, None)
         if waiter is None:
             waiter = self._add(event_id)
@@ -228,7 +242,7 @@ class Answers:
     def _hear_result(self, row: Worked) -> None:
         for waiter in self._waiters.get(row.event_id, ()):
             waiter.worked = row
-            waiter.hearing = None  # its event may fail
+            waiter.hearing = None  # the event of this result may get lost, so it must not rest
 
     # -- resting ----------------------------------------------------------------------
 
@@ -249,7 +263,7 @@ class Answers:
             self._next_look = asyncio.get_running_loop().call_later(REREAD_S, self._look)
 
     def _look(self) -> None:
-        """One timer for all resting callers wakes those that may have missed an event."""
+        """Wake the resting callers that may have missed an event. One timer serves them all."""
         self._next_look = None
         resting, self._resting = self._resting, {}
         for waiter in resting:
@@ -263,8 +277,9 @@ class Answers:
     async def _catch_up(self, waiter: Waiter, left_s: float, *, with_events: bool) -> None:
         """Read what the waiter may have missed, and let it rest if it can miss nothing more.
 
-        That needs a read since which the node has heard every event, and one read of the stored
-        events, which tell of earlier progress.
+        It may rest once two things hold: the node has heard every event since the waiter's last
+        read of the task's rows, and the stored events, which tell of earlier progress, were read
+        once.
         """
         named = is_named(waiter.event_id)
         was_resting = waiter in self._resting
@@ -328,8 +343,9 @@ class Answers:
     async def _confirmed(self, waiter: Waiter, heard: Progress) -> Progress | None:
         """Return the task's stored end, or None if the event that was heard is not its end.
 
-        The event may be of a second turn, of an old failure, or of an earlier task with this id. So
-        only the rows end a named task. They are written before the event.
+        That event may belong to a second turn, to an old failure, or to an earlier task with this
+        id. So a named task counts as ended only if its rows say so. They are written before the
+        event.
         """
         task = waiter.task
         known = None if task is None else final_row(task, waiter.worked)

@@ -1,4 +1,7 @@
-"""The finished turns of one conversation: values of one key, each naming the one before it."""
+"""Stores the finished turns of one conversation as compressed *segments*.
+
+All segments are values of one key, and each names the one before it.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +36,9 @@ _rows: Final = msgspec.json.Decoder(tuple[Raw, ...])
 class Label(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The first line of a segment. The rest is its rows as JSON under zlib, unless it has `parts`.
 
-    `previous` and `parts` are places. `at` is the turn's start, and `until` the segment's expiry.
+    `first` and `last` are the positions of its rows in the log. `previous` and `parts` locate other
+    values in the bucket (see `Archive.place_of`). `at` is the turn's start, and `until` the
+    segment's expiry.
     """
 
     conversation: str
@@ -75,7 +80,7 @@ def segment_of(store: Archive, entry: Entry) -> Segment:
 
 
 class Segments:
-    """`key` is `HANDLE.DIGEST`. Every method raises StoreUnavailable."""
+    """The segments of one log, whose `key` is `HANDLE.DIGEST`. Methods raise StoreUnavailable."""
 
     def __init__(self, store: Archive, key: str) -> None:
         self._store = store
@@ -94,7 +99,7 @@ class Segments:
             segment = None if entry is None else segment_of(self._store, entry)
 
     async def rows_of(self, segment: Segment) -> Span | None:
-        """None if its parts have expired."""
+        """Return the segment's rows, or None if its parts have expired."""
         label = segment.label
         parts = [segment.data]
         for place in label.parts:

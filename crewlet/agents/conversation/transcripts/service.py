@@ -1,4 +1,7 @@
-"""A node's conversation logs: opens them, and folds finished turns in the background."""
+"""Opens a node's conversation logs, and folds their finished turns in the background.
+
+To *fold* a turn is to pack its rows into one compressed value (see this package's docstring).
+"""
 
 from __future__ import annotations
 
@@ -30,7 +33,10 @@ from crewlet.broker.coordination.store import Conflict, Store
 from crewlet.errors import StoreUnavailable
 
 FOLD_AFTER_S: Final = 3.0
-"""The notes of a posted answer follow the turn's end, and should be in the same segment."""
+"""The wait between a turn's end and its fold.
+
+The notes of a posted answer are written after the end, and should be in the same segment.
+"""
 
 AT_ONCE: Final = 16
 
@@ -64,9 +70,10 @@ class _Announced:
 
 
 class Transcripts:
-    """A fold or an erasure that fails or is interrupted is left to the `Sweeper`.
+    """A node's conversation logs. `on_rows` gets the handle of a seat whose turn has stored rows.
 
-    `on_rows` gets the handle of a seat whose turn has stored rows."""
+    A fold or an erasure that fails or is interrupted is left to the `Sweeper`.
+    """
 
     def __init__(
         self,
@@ -92,7 +99,8 @@ class Transcripts:
         self, handle: str, conversation: str, fence: Fence | None, event_ids: Collection[str] = ()
     ) -> StoredLog:
         """The log for one attempt at these messages."""
-        # Otherwise each turn of a busy conversation would read all that wait for their fold.
+        # Fold the last turn now. Otherwise each turn of a busy conversation would have to read the
+        # open rows of all turns that still wait for their fold.
         if (due := self._ended.pop(key_of(handle, conversation), None)) is not None:
             await self._fold(due[1])
         stored = Transcript(

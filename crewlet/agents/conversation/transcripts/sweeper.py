@@ -27,7 +27,10 @@ EVERY_S: Final = 300.0
 
 
 class Sweeper:
-    """`owner_of` returns a seat's node as this node last heard."""
+    """Folds the logs whose open rows no longer change, except those of other nodes' seats.
+
+    `owner_of` returns a seat's node as this node last heard.
+    """
 
     def __init__(
         self,
