@@ -36,8 +36,9 @@ _CODE_BLOCK: Final = re.compile(
     r"|^(?: {4}|\t).*$",
     re.MULTILINE,
 )
-"""A code block in Markdown, Jira's markup or HTML, or an HTML comment, which its sender may not
-see.
+"""A code block in Markdown, Jira's markup or HTML.
+
+An HTML comment matches too, because its sender may not see that text.
 """
 
 _ITEM: Final = r"(?:[-*+\u2022]|\d{1,3}[.)]) .*"

@@ -44,9 +44,7 @@ class VendorThread(Protocol):
         """Post a text that is already escaped."""
 
     async def explain(self, failure: PostFailed) -> PostFailed:
-        """Find out whether a failure is due to the token, or to a locked or
-        deleted conversation.
-        """
+        """Find out whether a failure is due to the token, or to a closed conversation."""
 
 
 class ChatThread(VendorThread, Protocol):

@@ -74,8 +74,9 @@ class SeatCleanup:
         self._void.update(in_flight)
 
     def unowned(self, topic: str, position: int) -> None:
-        """Queue the deletion of a topic's messages up to `position`, unless it has a seat's
-        mailbox.
+        """Queue the deletion of a topic's messages up to `position`.
+
+        They are kept if the topic has a seat's mailbox by then.
         """
         self._unowned[topic] = position
         self._start()

@@ -115,9 +115,7 @@ class Coding:
     async def preview(
         self, turn: Turn, name: str, arguments: Mapping[str, Any]
     ) -> Mapping[str, Any] | ToolResult:
-        """Return what a person who must approve the call is shown: for a push, all that it
-        publishes.
-        """
+        """Return what the approver of a call is shown: for a push, all that it publishes."""
         spec = _spec_for_tools(turn)
         workspace = open_workspace(turn)
         bench = None if workspace is None else self._benches.get(workspace.path)

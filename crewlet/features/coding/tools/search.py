@@ -84,9 +84,7 @@ class FileSearch:
         return await self._grep(script, *self._numbered, "-E", "-e", pattern)
 
     async def _without_match(self, script: str, pattern: str) -> str:
-        """Try looser readings of a pattern that found nothing, or else say what
-        was not searched.
-        """
+        """Try looser readings of a pattern without a match, or say what was not searched."""
         # Models often mean a pattern such as `add(a, b)` as plain text.
         as_text = (*self._numbered, "-F", "-e", pattern)
         if re.escape(pattern) != pattern and (hits := await self._grep(script, *as_text)):

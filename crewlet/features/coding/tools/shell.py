@@ -135,9 +135,7 @@ class Shell:
         return ended if by == "node" else self._explained(ended, hidden)
 
     def _explained(self, ended: Ended, hidden: list[Path]) -> Ended:
-        """Add to the output which settings would open the hosts and paths that
-        the sandbox refused.
-        """
+        """Add the settings that would open the hosts and paths that the sandbox refused."""
         from crewlet.agents.gateway.closed_doors import explained  # it imports httpx2
 
         output = (ended.stdout + ended.tail).decode("utf-8", "replace")
@@ -197,9 +195,7 @@ def without_middle(text: str, dropped: int = 0, name: str = "") -> str:
 
 
 def last_words(output: str, limit: int) -> str:
-    """Return about the last `limit` characters of an output, on one line and
-    from a word's start.
-    """
+    """Return about the last `limit` characters of an output as one line, in whole words."""
     line = " ".join(output.split())
     if len(line) <= limit:
         return line or "no output"

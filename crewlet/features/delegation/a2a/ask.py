@@ -154,8 +154,7 @@ class AskService:
         self._queue.record_soon(event)
 
     async def _channel_id(self, asker: AskOrigin, handle: str, ordinal: int) -> str:
-        """Return the id of the channel that an earlier attempt of this work opened, or else a new
-        one.
+        """Return the id of the channel that an earlier attempt opened, or else a new one.
 
         A rerun may have more or fewer events than the first attempt. So an id derives from a single
         event, and the id for each of the turn's events is looked up. So is the id for the whole

@@ -48,8 +48,9 @@ class ChannelReply(Struct, frozen=True, kw_only=True):
 
 
 class Channel(Struct, frozen=True, kw_only=True):
-    """The stored record of a channel. The question (`brief`) and the answer are erased at its
-    close.
+    """The stored record of a channel.
+
+    The question (`brief`) and the answer are erased when it is closed.
 
     - `depth`, `chain`: how often, and by which seats, the work was handed on.
     - `turn_id`, `work_key`, `asked_in`, `work_item`: the asking turn, its events' key, its

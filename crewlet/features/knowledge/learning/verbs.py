@@ -44,9 +44,7 @@ VERBS: Final = Verbs[Subject]()
 
 _ACT: Final[Mapping[str, Any]] = {"route": ACT, "people_only": True, "row": LessonDone}
 _READ: Final[Mapping[str, Any]] = {"people_only": lambda company: False}
-"""Options that close a route to viewers, as for a transcript, while turns may
-still use the verb.
-"""
+"""Options that close a route to viewers, as for a transcript. Turns may still use the verb."""
 
 
 class ListLessons(Struct, frozen=True, forbid_unknown_fields=True):

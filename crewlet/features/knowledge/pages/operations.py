@@ -119,9 +119,7 @@ async def _recorded_spaces(access: Access) -> list[str]:
 
 
 async def _writable_space(access: Access, text: str) -> str:
-    """Return the key of a space that the company file has, and make sure that
-    the log has it too.
-    """
+    """Return the key of a space of the company file, and make sure that the log has it."""
     key = names.space_key(text)
     if key not in access.company.spaces:
         raise _unknown_space(access, text)

@@ -27,9 +27,7 @@ def export_of(signal: Signal, environment: Mapping[str, str]) -> Export:
         return environment.get(name, "").strip().lower()
 
     def otlp(option: str) -> str:
-        """Return the name of the variable for this option: the signal's own if set, else the
-        shared.
-        """
+        """Return the variable for an option: the signal's own if set, else the shared one."""
         own = f"OTEL_EXPORTER_OTLP_{signal.upper()}_{option}"
         return own if value(own) else f"OTEL_EXPORTER_OTLP_{option}"
 

@@ -58,8 +58,9 @@ def rewritten(text: str, wanted: Data) -> str:
 
 
 class _Pass:
-    """Collects edits of one text, each a start, an end and the new text, and
-    applies them at once.
+    """Collects edits of one text, and applies them at once.
+
+    An edit is a start, an end, and the new text for that range.
     """
 
     def __init__(self, text: str, *, blocks: bool) -> None:

@@ -149,9 +149,7 @@ class Account(Struct):
         self.claims[claim_id] = structs.replace(claim, amount=Amount(), unfinished=None)
 
     def keep_round(self, claim_id: str, phase_id: str, made: Round) -> None:
-        """Keep a claim's request until its phase has ended, so that a crash
-        cannot lose its record.
-        """
+        """Keep a claim's request until its phase has ended, so that a crash cannot lose it."""
         if (claim := self.claims.get(claim_id)) and claim.publishes and claim.spender:
             known = self.unpublished.get(phase_id)
             rounds = summed_by_model([*(known.rounds if known else ()), made])

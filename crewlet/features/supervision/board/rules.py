@@ -67,9 +67,7 @@ class Rules:
 
     @property
     def ending(self) -> Act | None:
-        """The latest act by someone else that ended the seat's work, even if it
-        was resumed later.
-        """
+        """The latest act by someone else that ended the seat's work. It may have resumed since."""
         acts = (act for act in reversed(self.item.acts) if not self._is_own(act))
         return next(filter(self.ends_work, acts), None)
 
@@ -148,9 +146,7 @@ class Rules:
         return ""
 
     def needs_recap(self, cause: Cause) -> bool:
-        """Whether the turn must be told of earlier changes, because they may
-        have started no turn.
-        """
+        """Whether the turn must be told of earlier changes, which may have started no turn."""
         item = self.item
         if cause.reason in (UNBLOCKED, UNCLAIMED):
             return True
@@ -202,9 +198,7 @@ class Rules:
         return is_assignee and not cause.to_others and "comment" in self._fields_by_person(cause)
 
     def _fields_by_person(self, cause: Cause) -> set[str]:
-        """Return the fields that a person changed in the change `cause`; none
-        if no person made it.
-        """
+        """Return the fields that `cause` has changed, if a person made that change."""
         return {act.field for act in self.acts_of_people if act.position == cause.position}
 
     def _is_own(self, act: Act) -> bool:

@@ -98,19 +98,17 @@ def of_item(
 
 
 def _commit_to_merge(progress: OpenItem, facts: rules.Facts | None) -> str:
-    """Return the commit that a yes on this item would merge, or '' if it only
-    answers a question.
-    """
+    """Return the commit that a yes on this item would merge, or '' if it merges none."""
     if facts is None or not questions.is_only_chased(progress):
         return ""
     return facts.mergeable.get((progress.item.key, progress.item.assignee or ""), "")
 
 
 def _in_review(row: Need, facts: rules.Facts) -> Need | None:
-    """Return the row of an item in review, or None if the node is still merging, checking or
-    holding it.
+    """Return the row of an item in review.
 
-    If its pull request waits for a review, the row says what that needs.
+    Return None while the node is still merging, checking or holding its work. If its pull request
+    waits for a review, the row says what that needs.
     """
     wait = facts.pending.get(row.conversation)
     if row.id in facts.merging or (wait and wait.code in ("unread", "check", "held")):

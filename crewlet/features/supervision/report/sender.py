@@ -124,9 +124,7 @@ class Sender:
         self._sent.reminded = await remind(self._host, self._sent.reminded)
 
     async def _tell(self, found: Sequence[Trouble]) -> None:
-        """Send, in one notice, the troubles that have lasted long enough and
-        were not sent before.
-        """
+        """Send the new troubles that have lasted long enough, in one notice."""
         now = self._host.clock.now()
         lasted = timedelta(seconds=self._host.company().approvals.alarms_after_s)
         due = troubles.due(found, self._sent.told, self._seen, now - lasted)

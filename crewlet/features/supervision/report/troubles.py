@@ -63,12 +63,11 @@ def of_need(row: Need) -> Trouble | None:
 def due(
     troubles: Sequence[Trouble], told: Told, seen: Set[str], begun_by: datetime
 ) -> list[Trouble]:
-    """Return the troubles to send now, as many as fit one notice. The rest follow in the next
-    round.
+    """Return the troubles to send now, as many as fit one notice.
 
-    A trouble must have begun by `begun_by`, and have a key that was not `told` yet. That key must
-    also have been `seen` in the round before, because after a start or a sleep, old messages look
-    stalled for a moment.
+    The rest follow in the next round. A trouble must have begun by `begun_by`, and have a key that
+    was not `told` yet. That key must also have been `seen` in the round before, because after a
+    start or a sleep, old messages look stalled for a moment.
     """
     found: list[Trouble] = []
     size = 0

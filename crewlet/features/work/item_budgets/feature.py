@@ -171,9 +171,7 @@ class ItemBudgets:
         return await self._approver.decide(turn, call, fence=fence_of(turn))
 
     async def _raise(self, turn: Turn, asked: Raise, by: str) -> None:
-        """Raise the item's budget as approved, unless a person has changed it
-        since the question.
-        """
+        """Raise the item's budget as approved, unless it has changed since the question."""
         from crewlet.features.work.tracker.writes import commands
 
         if await self._ceiling(asked.item) != round(asked.from_usd * MICRO):

@@ -95,9 +95,7 @@ class LastResults:
         return tuple(filter(None, (self._found.get((entry.id, seat)) for seat in entry.targets)))
 
     def is_complete(self, entry: Schedule) -> bool:
-        """Whether all nodes answered for all seats of the schedule, so that no
-        result is missing.
-        """
+        """Whether the history was read in full for each of the schedule's seats."""
         return all((entry.id, seat) in self._certain for seat in entry.targets)
 
     async def _try(self, entry: Schedule, seat: str) -> None:

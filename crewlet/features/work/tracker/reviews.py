@@ -51,9 +51,7 @@ def for_the_node(comments: Sequence[CommentView]) -> set[str]:
 
 
 def only_gave_verdict(turns: Sequence[str], comments: Sequence[CommentView]) -> bool:
-    """Whether one of the `turns` answered a review, and no person has commented
-    since it was asked.
-    """
+    """Whether one of `turns` answered a review, with no person's comment since its request."""
     own = {one.number for one in comments if one.turn and one.turn in turns}
     review = next((one for one in comments if is_review(one) and one.answered_in in own), None)
     if review is None:

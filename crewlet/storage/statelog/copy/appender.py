@@ -60,9 +60,7 @@ class Appender:
         return await reader
 
     async def lack_of_room(self, subject: str, body: bytes) -> Refuse | None:
-        """Return a refusal if this record would use the room that is reserved
-        for gates, else None.
-        """
+        """Return a refusal if this record would use the room reserved for gates, else None."""
         if self._lack_of_room(subject, body) is None:
             return None
         with contextlib.suppress(LogError):  # a trim or a new capacity may have made room

@@ -90,9 +90,7 @@ class ImportPlan:
             raise FolderRefused(*problems)
 
     def _identify(self, files: list[Local]) -> dict[str, str]:
-        """Map each file's place to its page's id: by the id in it, else its
-        path, else its title.
-        """
+        """Find the id of each file's page: by the id in it, else by its path or its title."""
         by_place = {page.place: id for id, page in self._state.pages.items()}
         known = {*self._pages, *self._state.pages}
         ids = {one.place: id for one in files if (id := one.fields.get(ID, "")) in known}

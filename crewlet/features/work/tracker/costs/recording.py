@@ -42,9 +42,7 @@ class ItemCosts:
         self._tasks = Tasks()
 
     async def prepare(self, turn: Turn) -> Turn:
-        """Return the turn with what its item has cost so far, or with None if that is not known in
-        time.
-        """
+        """Return the turn with what its item has cost so far, if that can be read in time."""
         if turn.work_item is None or turn.work_item.backend != TRACKER or not self.is_on():
             return turn
         return structs.replace(turn, work_item_cost=await self._cost_of(turn.work_item.id))

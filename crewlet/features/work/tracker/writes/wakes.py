@@ -73,9 +73,7 @@ def metadata_of(tables: Tables, item: Item) -> dict[str, str | tuple[str, ...]]:
 
 
 def _said(change: Change) -> dict[str, str]:
-    """Return the text of a short comment as metadata, so that it can be read as
-    a person's answer.
-    """
+    """Return a short comment's text as metadata, so that it can count as an answer."""
     text = change.comment.text if change.comment else ""
     return {"said": text} if 0 < len(text) <= MAX_SAID else {}
 
