@@ -66,11 +66,13 @@ class TaskStart(Protocol):
 class PendingTurn:
     """The messages of a partition that still need a turn, and those that are already done.
 
-    `trigger` is set once the remaining messages have been merged. `adopted_turn` is the id of
-    their earlier turn, if its program still has a run. Closing `slot` frees the turn's slot of the
-    node. `running` is set once the turn has started, and `cancel` once its tasks are cancelled.
-    `resumed_ids` are the own ids of the tasks that it continues. `admission` is set if its seat
-    is paced. `start` is None unless a task can expire.
+    - `trigger` is set once the remaining messages have been merged.
+    - `adopted_turn` is the id of their earlier turn, if its program still has a run.
+    - `slot` holds one of the node's slots for turns, until it is closed.
+    - `admission` is set if the seat is paced.
+    - `running` is set once the turn has started, and `cancel` once its tasks are cancelled.
+    - `resumed_ids` are the senders' ids of the tasks that the turn continues.
+    - `start` is None unless a task can expire.
     """
 
     def __init__(self, partition: Partition, at: SeatHandler) -> None:
@@ -98,7 +100,7 @@ class PendingTurn:
 
     @property
     def tasks(self) -> tuple[TaskRef, ...]:
-        """What a later turn must continue, to share this one's steps. A model has no steps."""
+        """The tasks whose durable steps a later turn shares with this one. A model has none."""
         events = () if self.has_model else map(event_of, self.messages)
         return tuple(dict.fromkeys(task for event in events for task in tasks_of(event)))
 
@@ -118,7 +120,7 @@ class PendingTurn:
         return id in self._done
 
     def postpone(self, ids: Collection[str]) -> None:
-        """Leave these messages to a later turn. They use no delivery."""
+        """Leave these messages to a later turn. That does not count as a delivery attempt."""
         self._postponed += [message.id for message in self.messages if message.id in ids]
         self.messages = tuple(message for message in self.messages if message.id not in ids)
 

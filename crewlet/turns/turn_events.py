@@ -62,6 +62,7 @@ def started(attempt: Attempt, woken_by: str) -> Event:
 
 
 def _charge(attempt: Attempt) -> tuple[WorkItem | None, Basis | None]:
+    """Return the item that pays for the turn, and the reason why it does."""
     if (helped := attempt.context.state.helped_item) is not None:
         return helped, "asked_by"
     return attempt.turn.work_item, attempt.turn.work_item_basis
@@ -160,7 +161,10 @@ def _continued(attempt: Attempt) -> tuple[str, ...]:
 
 
 def _conversation(attempt: Attempt) -> str:
-    """A chat lists its turns, so it needs the one in which a model hears its colleague."""
+    """Return the conversation under which the turn is recorded.
+
+    A turn that hears a colleague's reply counts for the asking chat, so that the chat lists it.
+    """
     if attempt.context.inquiries is not None:
         return conversation_in(attempt.turn)
     return attempt.turn.conversation.conversation_identity

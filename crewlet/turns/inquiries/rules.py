@@ -64,10 +64,13 @@ class TurnEnd(Struct, frozen=True, kw_only=True):
 
 
 class Inquiry(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """`callers` are the messages that wait for the answer, and `due` those that still need a turn.
+    """The stored state of one inquiry.
 
-    `channel` is that of a caller that is a colleague's question, if it is known. `words` and `work`
-    are from the turns so far. Once the turn `ended_by` has given the `result`, nothing changes.
+    - `callers` are the messages that wait for the answer.
+    - `channel` is the channel of a caller that is a colleague's question, if it is known.
+    - `due` are the messages that still need a turn.
+    - `words` and `work` are the answer and the lines about work from the turns so far.
+    - `result` is the final answer, given by the turn `ended_by`. After that, nothing changes.
     """
 
     id: str
@@ -101,6 +104,7 @@ def still_due(inquiry: Inquiry, handled: Collection[str]) -> tuple[str, ...]:
 
 
 def hears_last_reply(inquiry: Inquiry, handled: Collection[str]) -> bool:
+    """Whether the `handled` messages include a due one, and leave no reply outstanding."""
     left = still_due(inquiry, handled)
     return left != inquiry.due and inquiry.replies.isdisjoint(left)
 
@@ -120,7 +124,10 @@ def _words_that_stand(inquiry: Inquiry, handled: Collection[str]) -> str:
 
 
 def with_callers(inquiry: Inquiry, callers: Collection[str], triggers: Collection[str]) -> Inquiry:
-    """Add callers. One is due if it is among the `triggers`, which return if the turn fails."""
+    """Add callers.
+
+    A caller among the turn's `triggers` is also due, because it comes back if the turn fails.
+    """
     if inquiry.result is not None:
         return inquiry
     new = [id for id in callers if id not in inquiry.callers]

@@ -41,7 +41,9 @@ class ActiveRuns:
         self._holds = holds
         self._cache: defaultdict[str, dict[str, StoredRun]] = defaultdict(dict)
         self._holding: defaultdict[str, set[str]] = defaultdict(set)
-        """The runs that hold each seat. Each message asks, also while a thousand others wait."""
+        """The runs that hold each seat. Kept apart from the cache, because every message
+        checks it.
+        """
         self._hold_locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self.on_request: Callable[[str], None] = lambda handle: None
         self.on_change: Callable[[Run], None] = lambda run: None

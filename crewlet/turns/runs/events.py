@@ -116,7 +116,7 @@ def handed_back(run: Run, reply: RunReply) -> Event:
 
 
 def held_for(handle: str, event: Event) -> str:
-    """The form in which the loop guard keeps a seat's event, perhaps in another seat's run."""
+    """Serialize an event for the loop guard, with its seat: the run may be another seat's."""
     payload = {**event.payload, HELD_FOR: Raw(msgspec.json.encode(handle))}
     return encode(msgspec.structs.replace(event, payload=payload)).decode()
 

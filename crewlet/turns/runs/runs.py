@@ -70,7 +70,7 @@ LARGEST_REPLY: Final = 1024 * 1024
 """The largest reply event in bytes. A row must fit into one message of the store."""
 
 AT_ONCE: Final = 32
-"""How many runs that do not hold their seat a new owner takes over at a time."""
+"""How many runs a seat's new owner takes over at a time, of those that do not hold the seat."""
 
 AGAIN_S: Final = 5.0
 CONTROL_TRIES: Final = 60
