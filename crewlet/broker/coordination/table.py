@@ -25,14 +25,14 @@ from crewlet.broker.coordination.unreadable import DECODE_ERRORS, UnreadableRow,
 from crewlet.errors import StoreUnavailable
 
 TRIES: Final = 50
-"""The most conflicting writes that one change outlasts."""
+"""The most tries of one `change`, if other writes keep coming first."""
 
 TABLES: Final[list[StoreTable[Any]]] = []
 """The registry. A table enters it when its module is imported."""
 
 
 class Codec[T](Struct, frozen=True):
-    """The form of values that are not plain JSON. `decode` raises ValueError for any other."""
+    """How values that are not plain JSON are stored. `decode` raises ValueError for bad bytes."""
 
     encode: Callable[[T], bytes]
     decode: Callable[[bytes], T]
@@ -58,7 +58,10 @@ class Row[T](Struct, frozen=True):
 
 
 class Changed[T](Struct, frozen=True):
-    """The result of `StoreTable.change`. `revision` is 0 if there is still no row."""
+    """The result of `change` or `claim`: the value `before` the call, and the `value` after it.
+
+    `revision` is 0 if there is still no row.
+    """
 
     before: T
     value: T
@@ -69,18 +72,26 @@ class Changed[T](Struct, frozen=True):
 class StoreTable[T]:
     """One kind of row. A method raises StoreUnavailable if its result is unknown.
 
-    `layout` is the form of the stored keys, such as `due.{handle}.{event}`. A method's `key` has
-    only the variable tokens, with dots between them; the last may have dots itself. A `prefix` has
-    the first of them, and ends with a dot.
+    `layout` is the form of the stored keys. Methods take only its variable parts, joined by dots.
+    With the layout `due.{handle}.{event}`, the `key` "dev.42" is stored as "due.dev.42", and the
+    `prefix` "dev." selects all rows of dev. Only the last part may contain dots.
 
-    `until` says what ends a row. It is required unless the bucket has an age.
+    `until` says in words when a row is removed. It is required unless the bucket's rows expire.
 
-    `erasure` says what the erasure of a conversation does to its rows: nothing, because they have
-    `no_text` of it or because that text is `published`; `delete` them; or `redact` their text.
-    The last two need a `crewlet.framework.erasure.Eraser`.
+    `erasure` says what the erasure of a conversation does to these rows:
 
-    `backup` says whether the rows are `copied`; copied `first`, because they record that work is
-    done; copied but `not_restored`; or `never` copied."""
+    - `no_text`: nothing, because they have no text of a conversation.
+    - `published`: nothing, because their text was published.
+    - `delete` deletes them, and `redact` removes their text. Both need a
+      `crewlet.framework.erasure.Eraser`.
+
+    `backup` says what a backup does with them:
+
+    - `copied`: it copies and restores them.
+    - `first`: the same, but it copies them before all else, because they record that work is done.
+    - `not_restored`: it copies them, but a restore leaves them out.
+    - `never`: it does not copy them.
+    """
 
     def __init__(
         self,
@@ -102,7 +113,9 @@ class StoreTable[T]:
         self.until = until
         self.backup = backup
         self._fixed = re.split(r"\{\w+\}", layout)
+        # True for a layout like `due.{handle}.{event}`: only dots follow its first variable.
         self._has_only_prefix = self._fixed[1:] in ([], [*"." * (len(self._fixed) - 2), ""])
+        # The bucket's other tables with more fixed text. A key that fits one of them is theirs.
         self._narrower: list[StoreTable[Any]] = []
         for other in TABLES:
             if other.bucket.name == bucket.name:
@@ -117,6 +130,7 @@ class StoreTable[T]:
         return table
 
     def stored_key(self, key: str = "") -> str:
+        """Return the key in the bucket for a method's `key` or `prefix`."""
         if self._has_only_prefix:
             return self._fixed[0] + key
         tokens = key.split(".", len(self._fixed) - 2)
@@ -126,7 +140,9 @@ class StoreTable[T]:
     def key_in(self, stored_key: str) -> str | None:
         """The inverse of `stored_key`, or None for a key of another table.
 
-        Of two layouts that fit, such as `{digest}` and `loop.{digest}`, the narrower has it."""
+        If two layouts fit, such as `{digest}` and `loop.{digest}`, the key belongs to the one with
+        more fixed text.
+        """
         match = self._pattern.fullmatch(stored_key)
         if match is None or any(one._pattern.fullmatch(stored_key) for one in self._narrower):
             return None
@@ -142,7 +158,7 @@ class StoreTable[T]:
         return Row(self.key_in(entry.key) or "", self._value(store, entry), entry.revision)
 
     def if_readable(self, store: Store, entry: Entry) -> Row[T] | None:
-        """For a watch. None if the entry is a deletion, of another table, or unreadable."""
+        """Decode an entry of a watch. None for a deletion, another table's row or a bad value."""
         if not entry.gone and (key := self.key_in(entry.key)) is not None:
             with suppress(UnreadableRow):
                 return Row(key, self._value(store, entry), entry.revision)
@@ -172,7 +188,7 @@ class StoreTable[T]:
         return [row.value for row in await self.rows(store, prefix)]
 
     async def readable(self, store: Store, prefix: str = "") -> list[Row[T]]:
-        """The readable rows, for a caller that concludes nothing from a row's absence."""
+        """Return the rows, and skip unreadable ones. So a missing row may still exist."""
         entries = await store.list(self.bucket, self.stored_key(prefix))
         return [row for entry in entries if (row := self.if_readable(store, entry))]
 
@@ -214,9 +230,11 @@ class StoreTable[T]:
         return Changed(row.value, row.value, row.revision, written=False)
 
     async def put(self, store: Store, key: str, value: T, *, check: bool = True) -> int:
-        """Write over any readable value. Return the revision.
+        """Write the value whatever the row's revision is, and return the new revision.
 
-        `check=False` saves a read, for a key that is new or that the caller has just read."""
+        It first reads the row, and raises UnreadableRow in place of overwriting an unreadable one.
+        `check=False` saves that read, for a key that is new or that the caller has just read.
+        """
         if check and self.codec is not MARK:
             await self.get(store, key)
         return await store.put(self.bucket, self.stored_key(key), self.codec.encode(value))
@@ -233,8 +251,10 @@ class StoreTable[T]:
     ) -> Changed[T | A]:
         """Read the row, change it and write it; start again if another write came first.
 
-        `change` gets the value, or `absent` if there is no row. Nothing is written if it returns
-        None or, without `touch`, an equal value. `known` replaces the first read."""
+        `change` gets the value, or `absent` if there is no row, and may be called several times.
+        Nothing is written if it returns None, or an equal value unless `touch` is set. A caller
+        that has just read the row passes it (or None) as `known`, which saves the first read.
+        """
         for _ in range(TRIES):
             row = await self.read(store, key) if known is UNSET else known
             known = UNSET
@@ -248,7 +268,7 @@ class StoreTable[T]:
         raise StoreUnavailable(f"{self._title(key)} has too many concurrent changes; try again")
 
     async def renew(self, store: Store, key: str) -> None:
-        """Write the row's bytes again, which gives them this table's age."""
+        """Write the row again unchanged, so that its time until expiry starts anew."""
         if (entry := await store.get(self.bucket, self.stored_key(key))) is not None:
             await store.put(self.bucket, entry.key, entry.value)
 
@@ -263,8 +283,11 @@ class StoreTable[T]:
             await discard(store, self.bucket, self.stored_key(key), revision)
 
     async def erase(self, store: Store, row: Row[T]) -> None:
-        """Delete the row and its earlier values. The tombstone outlasts a kill of the broker,
-        which may bring those back."""
+        """Delete the row, and remove its stored value too.
+
+        `discard` alone is not enough: a broker that is killed may bring a discarded value back. The
+        tombstone that `delete` writes survives that.
+        """
         await self.delete(store, row.key)
         await self.discard(store, row.key, row.revision)
 

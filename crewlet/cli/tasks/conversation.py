@@ -140,5 +140,5 @@ def _state(exchange: Mapping[str, Any]) -> str:
 
 
 def _indented(text: str) -> str:
-    """No line of a text can then pass for a line of the listing."""
+    """Indent a task or an answer, so that none of its lines can pass for the listing's own."""
     return "\n".join(f"    {line}" for line in visible_lines(text).split("\n"))

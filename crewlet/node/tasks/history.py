@@ -1,8 +1,8 @@
 """Reads a page of a chat's history: the tasks that were sent, each with its answer or state.
 
-The texts come from the event stores of all nodes, which index them by conversation. A task whose
-end is not there gets its state from its own rows, as `status` does. If a crash may have lost a task
-or an answer, the page says that it is not `complete`.
+The texts come from the event stores of all nodes, which index them by conversation. If no event
+there shows how a task has ended, its state comes from the shared store, as for `task.show`. If a
+crash may have lost a task or an answer, the page says that it is not `complete`.
 """
 
 from __future__ import annotations
@@ -43,13 +43,13 @@ from crewlet.turns.attempt import FINISHED
 from crewlet.turns.ledger.store import Ledger
 
 MAX_CHARS: Final = 4_000_000
-"""A page ends before its texts pass this, unless it would be empty."""
+"""The most characters of tasks and answers on a page. A single larger task is still shown."""
 
 SKEW: Final = timedelta(seconds=5)
-"""A turn's events may seem this much older than its task, if another node has sent that."""
+"""The allowance for nodes' clocks: a turn's events may seem this much older than its task."""
 
 EVENT_LATE: Final = timedelta(minutes=1)
-"""After this time, a turn in the ledger without an event of its end has lost that to a crash."""
+"""If a finished turn has no event of its end after this long, a crash has lost that event."""
 
 PEEKED: Final = 100
 """The most messages that one look into an inbox shows."""
@@ -127,8 +127,9 @@ class _PageReader:
     async def _find_ends(self, until: datetime | None) -> None:
         """Find how each task of the page has ended.
 
-        Most tasks end before the conversation's next one, which begins the newer page at `until`.
-        So the time after it is read only for the others, in growing periods.
+        `until` is the time at which the next newer page begins, or None for the newest page. Most
+        tasks have ended by then. Only while some have not are later events read, in periods that
+        double in length.
         """
         since = self._page.tasks[-1].timestamp - SKEW
         await self._read_turns(since, until)
@@ -141,10 +142,11 @@ class _PageReader:
         await self._for_each_open(self._read_other_ends)
 
     async def _may_lack_task(self, cursor: str, until: datetime | None) -> bool:
-        """Whether a gap that a crash has left in an event store may hide a task of this page.
+        """Whether a task of this page may be missing, because a crash left a gap in an event store.
 
-        A task that was lost there still waits in the inbox, or has had a turn, whose events the
-        broker has given back.
+        Even if its own event is lost, a task leaves a trace: it still waits in the inbox, or a
+        turn's start names it. So this looks for such traces whose task has no event. It also
+        returns True if there are too many traces to read.
         """
         waiting = await self._broker.peek(topics.inbox_of(self._handle), PEEKED)
         starts = structs.replace(
@@ -163,12 +165,14 @@ class _PageReader:
         return False
 
     async def _recorded(self, id: str) -> Event | None:
+        """Return the event with this id from any node's event store, or None."""
         with suppress(Refused):  # no node has it
             if (found := await self._events.event(ById(id))).event != NO_BODY:
                 return decode(bytes(found.event))
         return None
 
     def _open(self) -> list[Event]:
+        """Return the page's tasks whose state is not settled yet."""
         unended = (task for task in self._page.tasks if not self._page.has_ended(task))
         return [task for task in unended if (task.id, task.timestamp) not in self._from_rows]
 
@@ -178,7 +182,7 @@ class _PageReader:
             await asyncio.gather(*map(read, tasks[at : at + AT_ONCE]))
 
     async def _read_turns(self, since: datetime, until: datetime | None) -> None:
-        """Read the period from its end, until each task has ended."""
+        """Read the period's turn events, the newest first, until no task is left open."""
         limit = min(MAX_PAGE, 2 * len(self._page.tasks) + 10)  # a start and an end for each
         wanted = structs.replace(self._own, type=TURNS, since=since, until=until, limit=limit)
         while self._open():
@@ -190,6 +194,7 @@ class _PageReader:
             wanted = structs.replace(wanted, cursor=page.cursor, limit=MAX_PAGE)
 
     async def _read_rows(self, task: Event) -> None:
+        """Take the task's state from the shared store. Only a task with a sender's id has it."""
         if not (id := task_id_of(task)):
             return
         if not is_row_of(await self._rows.get(task.id), TaskRef(task.id, task.timestamp)):
@@ -208,7 +213,7 @@ class _PageReader:
             )
 
     async def _read_other_ends(self, task: Event) -> None:
-        """Look for a dead letter or a cancel of the task, which are in no conversation's events."""
+        """Look for the task's dead letter or cancel, which are not indexed by conversation."""
         dead = EventsArgs(trace=task.trace.trace_id, type=types.DEAD_LETTER_STORED, limit=MAX_PAGE)
         for event in self._opened(await self._events.details(dead)):
             self._page.add(event)
@@ -219,7 +224,11 @@ class _PageReader:
             await self._read_ledger(task)
 
     async def _read_ledger(self, task: Event) -> None:
-        """A task that was taken as the answer to a question has no turn, and so no events."""
+        """Look in the ledger of finished turns for an end that no event shows.
+
+        A task that was taken as the answer to an agent's question has had no turn, and counts as
+        done. If a real turn has finished long ago without an event, its answer is lost.
+        """
         worked = await self._ledger.with_result(self._handle, task.id)
         mark = self._page.mark_of(task)
         if worked is None:
@@ -240,6 +249,7 @@ class _PageReader:
         return _unknown(exchange) if has_lost_its_row else exchange
 
     def _opened(self, page: EventDetailPage) -> list[Event]:
+        """Decode the page's events. If a node has not answered, mark the result as incomplete."""
         self._is_complete &= page.coverage.complete
         return [decode(bytes(one.event)) for one in page.rows if one.event != NO_BODY]
 
@@ -264,6 +274,7 @@ def _unknown(exchange: Exchange) -> Exchange:
 
 
 def _fitting(exchanges: Sequence[Exchange]) -> list[Exchange]:
+    """Return the first exchanges whose texts fit into MAX_CHARS, but at least one."""
     kept: list[Exchange] = []
     chars = 0
     for one in exchanges:

@@ -1,7 +1,8 @@
 """Does what the merge rules have decided: comments on items, asks people, wakes the agent.
 
-The rules (machine/) only store such *effects* in the branch's row. A crash may repeat each, so each
-has an id that derives from that row.
+The rules (machine/) only store such *effects* in the branch's row. After a crash, an effect may be
+carried out again. So each write gets an id that is derived from the row, and a repeat changes
+nothing.
 """
 
 from __future__ import annotations
@@ -46,7 +47,7 @@ from crewlet.storage.statelog.operation_id import derived_op_id
 from crewlet.turns.contract.outcomes import reason_of
 
 POST_WITHIN_S: Final = 600.0
-"""A chat that is down for longer must not hold up the branch."""
+"""How long a failed post to a chat is retried, before the branch goes on without it."""
 
 log = structlog.get_logger(__name__)
 
@@ -138,7 +139,10 @@ async def _record(host: Host, row: Landing, found: Finding) -> None:
 
 
 async def _update_inbox(store: UnfinishedStore, row: Landing, found: Finding, trace: Trace) -> None:
-    """Without an item, no person can be asked about a failure. It may come long after the turn."""
+    """List a failed check in people's inbox, or take it off once the branch is mended.
+
+    This is for work without an item, on which a person could otherwise be asked.
+    """
     origin = row.source.origin
     is_reverted = found.verdict == "unchanged" and not row.work.files
     if found.verdict in ("passed", "merged") or is_reverted:

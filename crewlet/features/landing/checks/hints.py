@@ -34,7 +34,7 @@ from crewlet.storage.statelog.operation_id import derived_op_id
 from crewlet.turns.runs.state_machine import Run
 
 REPLY_WITHIN: Final = timedelta(minutes=10)
-"""So long a hint waits for the agent's reply, which ends with it."""
+"""How long a hint waits for the agent's reply, so that it can be appended to that."""
 
 
 async def hints_on(
@@ -109,7 +109,10 @@ def _is_told(host: Host, hint: Hint, record: Record) -> bool:
 async def awaits_reply(
     host: Host, row: Landing, hint: Hint, record: Record, posted: int | None = None
 ) -> bool:
-    """On a forge, the agent's comments are `posted` up to that position."""
+    """Whether to hold the hint back, because the agent's reply to the comment is still to come.
+
+    For a hint on a forge, `posted` is the position up to which the agent's comments are there.
+    """
     post = hint.post
     is_overdue = host.clock.now() - (post.read_at or post.at) > REPLY_WITHIN
     if is_overdue or not (hint.follows_words and row.source.posts):
@@ -129,7 +132,11 @@ def _latest_reply(row: Landing, record: Record) -> int:
 
 
 async def _has_turn_ended(host: Host, row: Landing, key: str, position: int) -> bool:
-    """The turn may run on another node, but its message stays in the mailbox until it ends."""
+    """Whether the agent has read the comment at `position`, and its turn is over.
+
+    The turn may run on another node, so the mailbox is checked: a message stays until its turn
+    ends.
+    """
     if any(item.key == key and item.read < position for item in row.items):
         return False
     for message in await host.broker.peek(topics.inbox_of(row.seat), MAX_BATCH):

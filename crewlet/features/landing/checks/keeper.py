@@ -35,11 +35,16 @@ Apply: TypeAlias = Callable[[Input | None], Awaitable[Landing]]
 
 
 class Keeper:
-    """The only writer of a seat's rows while `fence` holds. Turns and the lander share it.
+    """The only writer of a seat's landings, while the node holds the seat's lease (`fence`).
 
-    `rows` has the open rows, and `doing` what the lander does for each. `unmerged` has the rows
-    for leftovers.py, open or not. Methods raise Stale and Fenced. After any other error the row may
-    still owe effects, which the next call makes."""
+    - `rows` has the open landings, by id.
+    - `doing` has a phrase for what the lander is doing with each.
+    - `unmerged` has those with passed work and no open item, for leftovers.py.
+    - `changed` wakes the lander.
+
+    Methods raise Stale and Fenced. After any other error, a row may be stored with effects that
+    were not carried out. The next call for that row carries them out.
+    """
 
     def __init__(self, host: Host, seat: str, fence: Fence | None, bases: Bases) -> None:
         self.host = host
@@ -54,13 +59,16 @@ class Keeper:
         self._locks = WeakValueDictionary[str, asyncio.Lock]()
 
     async def apply(self, row: Landing, given: Input | None = None) -> Landing:
-        """Return the stored row after the input. `row` names it, and stands in if there is none."""
+        """Apply the input to the stored row, and return the result. Without an input, only read.
+
+        `row` says which row that is. It is also the starting state if none is stored yet.
+        """
         async with self._lock(row.id):
             return await self._apply(row, given)
 
     @asynccontextmanager
     async def alone(self, row: Landing) -> AsyncIterator[Apply]:
-        """No other input reaches the row during the block."""
+        """Lock the row, and yield an `apply` for it. No other input reaches it during the block."""
         async with self._lock(row.id):
             yield partial(self._apply, row)
 
@@ -77,6 +85,7 @@ class Keeper:
         return blank
 
     async def load(self) -> None:
+        """Read the seat's open landings from the store into `rows`."""
         for id in await self.store.listed(self.seat):
             async with self._lock(id):
                 with suppress(UnreadableRow):  # it stays listed, and each input for it fails
@@ -97,6 +106,7 @@ class Keeper:
             self.unmerged.pop(id, None)
 
     async def check_fence(self) -> None:
+        """Raise Fenced if this node no longer holds the seat's lease."""
         if self.fence is None:
             return
         lease = await self.host.store.get(LEASES, lease_key(self.fence.resource))
@@ -129,6 +139,7 @@ class Keeper:
         return new
 
     async def _settle(self, row: Landing, revision: int) -> tuple[Landing, int]:
+        """Carry out the row's effects, and store it without them. Return it with its revision."""
         for effect in row.effects:
             await carry_out(self.host, row, effect, self.fence)
         done = replace(row, effects=())
@@ -167,6 +178,7 @@ class Keepers:
         return list(self._keepers.values())
 
     def of(self, seat: str, fence: Fence | None) -> Keeper:
+        """Return the seat's keeper for this lease. One for an older lease is not remembered."""
         known = self._keepers.get(seat)
         if known is not None and known.fence == fence:
             return known
@@ -176,12 +188,13 @@ class Keepers:
         return keeper
 
     def latest(self, seat: str) -> Keeper | None:
-        """None unless this node has the seat."""
+        """Return the seat's keeper, or None if this node does not have the seat."""
         is_here = self._host.fleet.owner_of(seat) == self._host.node_id
         return self._keepers.get(seat) if is_here else None
 
 
 def is_in_turn(keeper: Keeper, row: Landing) -> bool:
+    """Whether a turn is running that may change or claim this branch."""
     turns = keeper.host.turns.all_of(row.seat)
     return any(turn.conversation in row.conversations for turn in turns)
 

@@ -1,7 +1,7 @@
 """Stores each agent's branch on its way to a merge (a `Landing`), with indexes to find it.
 
-Further keys list the rows by seat and by item. Such a key is written before its row, so a crash
-leaves at most a needless key.
+The indexes list the rows by seat and by item. An index entry is written before its row, so a crash
+leaves at most an entry that readers skip.
 """
 
 from __future__ import annotations
@@ -28,7 +28,10 @@ _BRIEF: Final = replace(LANDINGS, age_s=MERGES.age_s)
 
 
 class Unmerged(Struct, frozen=True):
-    """Lists the row `id`. `at` is its `left_at` if it `is_left`, and else the time of its pass."""
+    """An index entry for the row `id`, whose passed work no open item looks after.
+
+    If it `is_left`, its task has ended, and `at` says when. Otherwise `at` is the time of its pass.
+    """
 
     id: str
     seat: str
@@ -44,10 +47,10 @@ ROWS: Final = StoreTable(
 _WITHOUT_ITEM: Final = ROWS.aged(KEPT.total_seconds())
 
 OPEN: Final = StoreTable(LANDINGS, "open.{handle}.{id}", MARK, until="it ends", erasure="no_text")
-"""Lists a row for the seat's lander."""
+"""The index of a seat's open rows, which its background task moves on."""
 
 COPIES: Final = StoreTable(LANDINGS, "item.{item}.{id}", _ROW, until="a purge", erasure="redact")
-"""The row as the item last had it, because a branch may go on for other items."""
+"""The index by item. Each entry is a copy of the row, for when the branch leaves that item."""
 
 UNMERGED: Final = StoreTable(_BRIEF, "unmerged.{handle}.{id}", Unmerged, erasure="no_text")
 """Lists passed work that no item looks after."""
@@ -58,10 +61,10 @@ HELP: Final = StoreTable(_BRIEF, "help.{name}.{id}", MARK, erasure="no_text")
 SEARCHED: Final = StoreTable(
     LANDINGS, "searched.{handle}", datetime, until="for good", erasure="no_text"
 )
-"""When the seat's rows were searched for such work that has no note."""
+"""When all rows of the seat were last searched for work that UNMERGED lacks."""
 
 MERGED: Final = StoreTable(MERGES, "merged.{day}.{id}.{head}", _ROW, erasure="redact")
-"""The row at a merge, without its files."""
+"""The log of merges, by day: each row as it was at its merge, without commits and files."""
 
 
 class LandingStore:
@@ -71,7 +74,7 @@ class LandingStore:
         self._store = store
 
     async def read(self, id: str) -> tuple[Landing | None, int]:
-        """Also return the revision for `write`."""
+        """Return the row and its revision for `write`, or (None, 0)."""
         row = await ROWS.read(self._store, id)
         return (None, 0) if row is None else (row.value, row.revision)
 
@@ -104,7 +107,10 @@ class LandingStore:
         return sorted(rows, key=lambda row: row.changed_at, reverse=True)
 
     async def help_for(self, key: str) -> list[Landing]:
-        """The rows of the work that colleagues were asked for, by the item's key or their task."""
+        """Return the rows of work that was done at a colleague's request.
+
+        `key` is the key of the colleague's item, or the name of the task that the request began.
+        """
         keys = await HELP.keys(self._store, _prefix(key))
         rows = [await self.get(one.rpartition(".")[2]) for one in keys]
         return [row for row in rows if row is not None]
@@ -127,7 +133,7 @@ class LandingStore:
         return sorted(within, key=lambda row: row.changed_at)
 
     async def unmerged(self, seat: str = "") -> list[Unmerged]:
-        """The notes of one seat, or of all. A row may have gone on since its note."""
+        """Return the UNMERGED entries of one seat, or of all. A row may have changed since."""
         return [row.value for row in await UNMERGED.readable(self._store, seat and f"{seat}.")]
 
     async def search(self, seat: str = "") -> list[Landing]:
@@ -140,7 +146,10 @@ class LandingStore:
         return [named_id(row.seat, id) for row in rows for id in row.tasks]
 
     async def write(self, old: Landing | None, new: Landing, revision: int) -> int:
-        """Return the new revision. Raises Conflict if the row has changed since `revision`."""
+        """Store the row and its index entries, and return the new revision.
+
+        Raises Conflict if the row has changed since `revision`.
+        """
         if new.is_open and not (old and old.is_open and old.seat == new.seat):
             await OPEN.put(self._store, f"{new.seat}.{new.id}", True)
         await self._copy_for_items(old, new)
@@ -150,7 +159,7 @@ class LandingStore:
         written = await table_of(new).write(self._store, new.id, new, revision)
         if old is None:
             return written
-        # The log keeps earlier values, and one of them would be the row once this has expired.
+        # Remove the previous value. The store keeps it, and would serve it once this one expires.
         if not new.is_open or (may_expire and not _may_expire(old)):
             await ROWS.discard(self._store, new.id, revision)
         if old.is_unmerged and not new.is_unmerged:
@@ -170,6 +179,7 @@ class LandingStore:
                 await HELP.put(self._store, _prefix(name) + new.id, True)
 
     async def _copy_for_items(self, old: Landing | None, new: Landing) -> None:
+        """Write a copy of the row for each item that it has gained or lost."""
         before = set() if old is None else _ids(old)
         for item_id in before ^ _ids(new):
             copy = new
@@ -181,12 +191,12 @@ class LandingStore:
         await OPEN.discard(self._store, f"{seat}.{id}")
 
     async def unlist_all(self, seat: str) -> None:
-        """For a retired seat. Its rows stay, for the next assignee of each item."""
+        """Empty a retired seat's index. Its rows stay, for the next assignee of each item."""
         for id in await self.listed(seat):
             await self.unlist(seat, id)
 
     async def purge(self, item_id: str) -> None:
-        """A branch that is also for other items keeps its row."""
+        """Erase an item's rows. A branch that is also for other items keeps its row."""
         for copy in await COPIES.rows(self._store, _prefix(item_id)):
             row = await ROWS.read(self._store, copy.value.id)
             if row is not None and _ids(row.value) == {item_id}:
@@ -201,7 +211,11 @@ class LandingStore:
 
 
 def is_held_in_chat(row: Landing) -> bool:
-    """A chat's next task goes on with its branch, so a hold must last as long as that work."""
+    """Whether a chat's branch has unmerged changes and a reason to ask a person.
+
+    Such a row must not expire. The chat's next task goes on with the branch, and could then merge
+    those changes without asking.
+    """
     is_in_chat = row.chat or row.source.origin.conversation_identity
     is_held = row.has_edits and (row.needs_person or row.said or row.has_outsider)
     return bool(is_in_chat and is_held)

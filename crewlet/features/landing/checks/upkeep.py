@@ -1,7 +1,7 @@
 """What a node does for its repositories apart from any item.
 
-It keeps the base of a person's checkout, ends a merge there that a crash has cut short, and deletes
-the branches that it has merged.
+If the repository is a person's checkout, it remembers which branch is the base, and finishes a
+merge there that a crash has cut short. It also deletes the branches that it has merged.
 """
 
 from __future__ import annotations
@@ -77,7 +77,10 @@ def _in_checkouts(host: Host, workspaces: Workspaces) -> list[WorkspaceSpec]:
 
 
 async def _keep_bases(host: Host, workspaces: Workspaces) -> None:
-    """The store has a copy, for a restored backup and for other nodes."""
+    """Remember the base branch of each person's checkout whose `workspace` names none.
+
+    The name is also put into the shared store, for other nodes and for a restored backup.
+    """
     specs = {spec.repo: spec for spec in _in_checkouts(host, workspaces) if not spec.base}
     for spec in specs.values():
         with _logging(spec.repo):
@@ -89,7 +92,7 @@ async def _keep_bases(host: Host, workspaces: Workspaces) -> None:
 
 
 async def delete_merged_branches(host: Host, workspaces: Workspaces, now: datetime) -> None:
-    """Delete those of this node's seats, if they were merged a week ago and not used since."""
+    """Delete the branches of this node's seats that were merged a week ago, and not used since."""
     specs = {seat: spec for seat, spec in host.company().workspaces.items() if spec.merges}
     store = LandingStore(host.store)
     until = now - MERGED_STAYS
@@ -108,7 +111,10 @@ async def delete_merged_branches(host: Host, workspaces: Workspaces, now: dateti
 
 
 async def _delete(repository: Repository, row: Landing) -> None:
-    """The repository refuses if a person has the branch checked out, or has just pushed to it."""
+    """Delete the branch if the base has all of it.
+
+    The repository refuses if a person has it checked out, or has just pushed to it.
+    """
     refs = await repository.fetch(row.base, row.branch)
     head = refs.get(HEADS + row.branch)
     base = refs.get(HEADS + row.base)

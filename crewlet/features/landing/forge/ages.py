@@ -3,7 +3,7 @@
 | Purpose | Old is | Decided by |
 |---|---|---|
 | the first read of a repository | all from over a day before | `first_look` |
-| a yes | a post that is read late, or after a reopening that followed it | `timing_of` |
+| a yes | a post that is read late, or only after its item was reopened | `timing_of` |
 | a hand-over or an ending | an event of 28 days ago, which may be a repeat | `is_old` |
 | a link | a year since the last change of a closed item | `has_expired` |
 
@@ -26,12 +26,12 @@ from crewlet.storage.statelog.operation_id import RENEWED_AFTER
 DAY: Final = timedelta(days=1)
 
 MONTH: Final[timedelta] = RENEWED_AFTER
-"""For this long, an operation id finds the repeat of an event."""
+"""For this long, the tracker recognises a repeated event by its operation id."""
 
 YEAR: Final = timedelta(days=365)
 
 Timing: TypeAlias = Literal["timely", "late", "before_reopening"]
-"""A `late` comment is no yes. From `before_reopening`, neither is a review."""
+"""A `late` comment cannot be a yes. If it is `before_reopening`, a review cannot either."""
 
 
 class Ages(Struct, frozen=True):
@@ -47,7 +47,12 @@ class Ages(Struct, frozen=True):
         return self.now - DAY
 
     def timing_of(self, at: float, item: Detail, *, is_news: bool, read_until: float) -> Timing:
-        """The poll has not yet passed over a post that `is_news`."""
+        """Judge a post that was written `at` that time.
+
+        `is_news` says that no poll has passed over it yet, and `read_until` how far the polls have
+        read. It is late if it is over a day old, and a poll has missed it or none has run for a
+        MONTH.
+        """
         if not is_news and self.filed(item) < self.opened(item) and at < self.opened(item):
             return "before_reopening"
         was_missed = at < read_until or self.is_old(read_until)
@@ -57,13 +62,19 @@ class Ages(Struct, frozen=True):
         return at <= self._on_forge(self.now - MONTH)
 
     def node_has_closed(self, item: Detail, since: float) -> bool:
-        """Whether `overrules_hand_over` needs the end of the item's pull request."""
+        """Whether the node has closed or reassigned the item since then.
+
+        If so, the caller must read when the pull request ended, for `overrules_hand_over`.
+        """
         return bool(self._who_closed_or_reassigned(item, since) & {self.vendor, NODE})
 
     def overrules_hand_over(self, at: float, item: Detail, pull_ended_at: float | None) -> bool:
-        """The node's close counts from the end of the pull request, whenever it has read that.
+        """Whether to ignore that the issue was handed to an agent `at` that time.
 
-        A person's change counts only against an old event, which may have been taken before."""
+        It is ignored if the item's pull request ended later. It is also ignored if someone has
+        closed or reassigned the item since, and the event is so old that it may have been handled
+        before.
+        """
         authors = self._who_closed_or_reassigned(item, at)
         if pull_ended_at is not None:
             if pull_ended_at > at:
@@ -72,9 +83,11 @@ class Ages(Struct, frozen=True):
         return self.is_old(at) and bool(authors)
 
     def overrules_ending(self, at: float, item: Detail) -> bool:
+        """Whether an event that would end the item is old, and from before its last opening."""
         return self.is_old(at) and at < self.opened(item)
 
     def precedes_drop(self, at: float, item: Detail) -> bool:
+        """Whether `at` is before the item's last change of state."""
         changes = (one.at for one in reversed(item.history) if one.field == "state")
         return at < self._earliest(next(changes, item.opened_at))
 
@@ -101,7 +114,7 @@ class Ages(Struct, frozen=True):
         }
 
     def _earliest(self, at: str) -> float:
-        """A forge tells its time in whole seconds."""
+        """Return a node's time on the forge's clock, a little early to allow for whole seconds."""
         return self._on_forge(datetime.fromisoformat(at)) - AT_ONCE_S
 
     def _on_forge(self, at: datetime) -> float:

@@ -41,12 +41,16 @@ class Board:
         return await read_item(self._host.state_logs, key, stale=stale) if key else None
 
     async def changes_after(self, item: Detail, position: str) -> list[Entry]:
-        """Return the first of them. Unlike a `Detail`'s history, they include comments."""
+        """Return the first page of the item's changes after `position`, including comments."""
         asked = ItemHistory(key=item.key, since=position)
         return (await self._host.state_logs.read(HISTORY, asked, surface="seat")).value.changes
 
     def op_id(self, at: datetime, *parts: str) -> str:
-        """An old event gets a new id every 28 days, so two readers still write it once."""
+        """Return the id for a write that an event from the time `at` causes.
+
+        The log refuses old ids, so an old event gets a new one every 28 days. Two readers in the
+        same period still get the same id, and write only once.
+        """
         return derived_op_id(renewed(at, self._host.clock.now(), ages.MONTH), *parts, step="forge")
 
     async def write(self, command: Command[Any], args: Any, by: Author, op_id: str = "") -> int:
@@ -64,9 +68,11 @@ class Board:
     async def comment(
         self, item: Detail, text: str, by: Author, op_id: str, people: Collection[str]
     ) -> int:
-        """A forge has no buttons for options, so any words answer the agent's latest question.
+        """Add a comment from the forge to the item, and return its position as `write` does.
 
-        That is a question to one of `people`."""
+        If the agent has an open question to one of `people`, the comment answers the latest,
+        whatever its text: a forge has no buttons for a question's options.
+        """
         asked = [one for one in item.questions if one.by == item.assignee and one.ask in people]
         if asked:
             answer = AddComment(key=item.key, text=text, answers=asked[-1].comment)
@@ -87,9 +93,10 @@ class Board:
     async def tell_person(
         self, seat: str, reference: str, title: str, why: str, remedy: str
     ) -> None:
-        """Give the seat's approver an item with the remedy, once for each reference.
+        """File an item for the seat's approver that has the remedy, once for each `reference`.
 
-        It is no question, because an answer would change nothing."""
+        It is not a question, because no answer would mend anything.
+        """
         if await self._newest_with(reference):
             return
         company = self._host.company()

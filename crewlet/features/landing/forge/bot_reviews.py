@@ -1,4 +1,7 @@
-"""Reads the reviews of bots. An app can review only where the repository has installed it."""
+"""Reads the reviews that bots have left on a pull request, so that the agent can be sent them.
+
+No rights are checked, because an app can review only in a repository that has installed it.
+"""
 
 from __future__ import annotations
 
@@ -22,20 +25,23 @@ from crewlet.sources import fields
 from crewlet.sources.fields import Payload
 
 MAX_REVIEWS: Final = 10
-"""Of those that request no change, the latest that are searched for comments on lines."""
+"""How many recent reviews without a request for changes are searched for comments on lines."""
 
 PART_BYTES: Final = 2000
 
 
 def is_bot(login: str) -> bool:
-    """No person can register such a name."""
+    """Whether the login is a bot's. No person can register such a name."""
     return login.endswith("[bot]") or login in ("gitea-actions", "forgejo-actions")
 
 
 async def read(
     forge: Forge, people: People, row: Landing, listed: Sequence[Payload]
 ) -> tuple[BotReview, ...]:
-    """Return the standing requests for changes, and the reviews whose lines are still unheard."""
+    """Return the bots' standing requests for changes, and their new comments on lines of code.
+
+    `listed` has all reviews of the pull request, as the forge lists them.
+    """
     pull = pull_of(row)
     of_bots = [one for one in listed if _is_bots(one) and not people.seat(_author(one))]
     objections = {one.id for one in forge.verdicts_in(of_bots) if not one.approves}
@@ -65,14 +71,21 @@ async def read(
 
 
 async def limit_tools(links: Links, subjects: Sequence[Subject]) -> None:
-    """A bot's words stay in the conversation, so they count like a guest's."""
+    """Mark the items as having an outsider's text, which limits the tools of their turns.
+
+    The mark lasts, because a bot's review stays in the agent's conversation.
+    """
     for one in subjects:
         if not one.link.has_guest:
             await links.change(one.item.id, lambda link: replace(link, has_guest=True))
 
 
 async def _own_lines(forge: Forge, number: int, review: Payload) -> Sequence[Payload]:
-    """Gitea adds each person's replies. On GitHub, Copilot's lines have another login."""
+    """Return the review's own comments on lines.
+
+    Gitea lists people's replies with them, which are left out. GitHub's are not filtered by author,
+    because Copilot's have another login than its review.
+    """
     lines = await forge.lines_of(number, fields.number(review, "id") or 0)
     if forge.address.vendor == "gitea":
         return [line for line in lines if _author(line) == _author(review)]
@@ -80,7 +93,7 @@ async def _own_lines(forge: Forge, number: int, review: Payload) -> Sequence[Pay
 
 
 def _is_bots(review: Payload) -> bool:
-    """The login `Copilot` does not show that it is a bot's."""
+    """Whether a bot wrote the review. The type is needed too, for a login like `Copilot`."""
     return is_bot(_author(review)) or fields.text(review, "user", "type") == "Bot"
 
 

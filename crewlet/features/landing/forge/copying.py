@@ -38,6 +38,7 @@ from crewlet.storage.statelog.envelope import Author
 from crewlet.turns.runs.state_machine import Run
 
 MAX_COUNTED: Final = 100
+"""The most copied posts, and the most uncopied ones, that an item's link remembers."""
 TOO_EARLY: Final = (
     "The yes of `{login}` came before the request that is open now, so it does not answer it. "
     f"If it still holds, comment `{APPROVE}`."
@@ -45,7 +46,10 @@ TOO_EARLY: Final = (
 
 
 class Copying:
-    """`login` is the node's account. Methods raise PostFailed and CrewletError."""
+    """Copies the post `one` to `item`. `login` is the node's own account on the forge.
+
+    Methods raise PostFailed and CrewletError.
+    """
 
     def __init__(
         self, forges: Forges, forge: Forge, people: People, one: Delivery, item: Detail, login: str
@@ -67,12 +71,20 @@ class Copying:
         self._written_at = second_of(self._copy.at - self._ahead)
 
     async def of_unknown(self) -> None:
-        """A person who may be a writer can stop a merge, but cannot direct the agent."""
+        """Handle a post by someone whose right to push is unknown.
+
+        It is noted, so that it can stop a merge. It is not copied, so it cannot direct the agent.
+        """
         text = await self._text()
         if text or self._approves:
             await self._note(text)
 
     async def of_writer(self, op_id: str, timing: Timing) -> None:
+        """Copy a post by someone who may push or has a role.
+
+        A `crewlet approve` in it does not count if it is an edit, was read too late (`timing`), or
+        was written before the request that is open now.
+        """
         text = await self._text()
         if self._approves and not (self._is_edit or timing == "before_reopening"):
             is_no_yes = text or await self._people.has_only_a_role(sender_of(self._one))
@@ -85,7 +97,7 @@ class Copying:
         if not all(map(merge_of, later)):
             await self._say_too_early()
             return
-        # A guest's comment answers no request.
+        # A void command is copied as a guest's comment, which can approve nothing.
         is_stale = timing != "timely"
         is_void = self._is_edit or is_stale or (bool(later) and not await self._was_shown())
         is_void = is_void or (read.automerge and not self._is_whole(text))
@@ -94,7 +106,11 @@ class Copying:
         await self._write(text, by, op_id, await self._answers_for(text))
 
     async def of_act(self, text: str, op_id: str, *, is_writers: bool) -> None:
-        """An act without a text of its own, such as a label. It answers no question or request."""
+        """Copy an act without a text of its own, such as a label, described by `text`.
+
+        It answers no question or request. Unless it `is_writers`, it is only noted, as in
+        `of_unknown`.
+        """
         if not is_writers:
             await self._note(text)
             return
@@ -118,7 +134,7 @@ class Copying:
         return issues.words_of(post, *await self._forge.comments_in(self._copy.number, post))
 
     async def _note(self, text: str, *, is_approval: bool = False) -> None:
-        """Keep what the thread needs to know of a post that the item does not get."""
+        """Store who posted and when, without the text, for a post that the item gets no copy of."""
         post = Post(
             by=self._by.name,
             at=self._written_at,
@@ -133,7 +149,12 @@ class Copying:
         await self._links.change(self._item.id, lambda link: _with_uncopied(link, post))
 
     async def _announce(self) -> None:
-        """The seat may get the copy before its position is stored. Any writer can make an edit."""
+        """Store in the item's link that this copy is about to be written.
+
+        The seat may be woken by the copy before its position is stored, and must still know its
+        true time. An edit counts as an outsider's text, because any writer can edit another's
+        comment.
+        """
         number = self._copy.number
         last = max((start_of(one.position) for one in self._item.history), default=0)
 
@@ -150,7 +171,7 @@ class Copying:
         await self._links.change(self._item.id, announced)
 
     async def _answers_for(self, text: str) -> set[str]:
-        """Return those whose questions from the agent this comment answers."""
+        """Return the people in whose name this comment answers the agent's open questions."""
         if self._is_edit or self._people.is_disabled(sender_of(self._one)):
             return set()
         handed_by = (await self._links.of_item(self._item.id)).handed_by
@@ -171,6 +192,7 @@ class Copying:
         ]
 
     async def _was_shown(self) -> bool:
+        """Whether the waiting commit was already visible when the post was written."""
         rows = await LandingStore(self._host.store).of_item(self._item.id)
         return any(was_shown(row, self._written_at) for row in rows if row.state == "waiting")
 
@@ -188,7 +210,7 @@ def _with_copy(link: Link, copy: Copy) -> Link:
 
 
 def _with_uncopied(link: Link, post: Post) -> Link:
-    """No amount of courtesy pushes an objection out."""
+    """Add the post to the link. Objections have their own limit, so no courtesy pushes one out."""
     if any(replace(one, read_at=post.read_at) == post for one in link.uncopied):
         return link
     posts = (*link.uncopied, post)

@@ -26,14 +26,14 @@ _NODES_TRAILERS: Final = re.compile(r"(?im)(?<=\n)[ \t]*(?:Branch|Approved-by)[ 
 
 
 class Subject(Struct, frozen=True):
-    """An item of the pull request."""
+    """One item of a pull request, with its link to the forge."""
 
     item: Detail
     link: Link
 
 
 def marker_of(row: Landing) -> str:
-    """It differs from that of the branch's earlier pull requests."""
+    """Return the hidden comment that identifies this pull request among the branch's."""
     first = pull_of(row).first_try
     return f"{START}{row.id}-{int(first.timestamp()) if first else 0} -->"
 
@@ -45,7 +45,7 @@ def title_of(subjects: Sequence[Subject]) -> str:
 
 
 def commit_title(row: Landing) -> str:
-    """Return '' if the row does not have the first commit."""
+    """Return the subject of the work's first commit, or '' if the row does not have that."""
     commits = row.work.commits
     if not commits or row.work.commit_count > len(commits):
         return ""
@@ -53,7 +53,10 @@ def commit_title(row: Landing) -> str:
 
 
 def body_of(row: Landing, subjects: Sequence[Subject], body: str = "") -> str:
-    """A person's `body` stays on top. The node's lines come last, where the agent cannot write."""
+    """Return the pull request's description, below the `body` that a person may have written.
+
+    The node's own lines come after the agent's text, so that the agent cannot add to them.
+    """
     closes = [f"Closes #{one.link.issue}" for one in subjects if one.link.issue]
     source = f"The agent `{row.seat}` wrote this for {', '.join(row.keys)}."
     verdict = verdict_of(row.check.text) if row.check else ""
@@ -67,7 +70,11 @@ def verdict_of(text: str) -> str:
 
 
 def message_of(row: Landing, title: str, messages: Sequence[str], issues: Collection[int]) -> str:
-    """Return what follows the title. Git reads trailers only in the last paragraph."""
+    """Return the body of the merge's commit message, from the branch's commit `messages`.
+
+    Their trailers are gathered at the end, because git reads trailers only in the last paragraph.
+    The text can close no issue but `issues`.
+    """
     paragraphs = []
     trailers: list[str] = []
     for message in messages:

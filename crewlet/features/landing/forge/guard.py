@@ -1,4 +1,8 @@
-"""Drops the events that must start no turn of a seat with `workspace.forge`."""
+"""Drops the events that must start no turn of a seat with `workspace.forge`.
+
+The node copies what happens on an issue or a pull request to its item, and that wakes the seat. The
+forge's own event would wake it a second time. Events of another repository are dropped too.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +25,7 @@ _TAKEN: Final = ("issues.labeled", "issues.assigned", "issues.unlabeled", "issue
 
 
 async def skip_events(forges: Forges, work: PendingTurn, address: Address) -> None:
-    """Raises CrewletError."""
+    """Remove such events from a turn's messages. Raises CrewletError."""
     seat = work.seat
     for message in work.messages:
         event = event_of(message)
@@ -40,6 +44,7 @@ async def skip_events(forges: Forges, work: PendingTurn, address: Address) -> No
 
 
 async def _why_skipped(forges: Forges, found: Notification, seat: Seat, address: Address) -> str:
+    """Return why this event of the forge starts no turn, or '' if it may."""
     facts = found.metadata
     repo = str(facts.get("repo", ""))
     if not isinstance(number := facts.get("number"), int):

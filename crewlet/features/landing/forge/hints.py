@@ -40,7 +40,7 @@ class Hints:
         self._forge = forge
 
     async def post(self, failures: ThreadFailures) -> None:
-        """Post those that no reply of the agent has carried."""
+        """Post the hints that are due, and that no reply of the agent has carried."""
         for row in await LandingStore(self._host.store).open():
             for item in row.items if is_waiting(row) else ():
                 with suppress(Rejected):  # the item was purged

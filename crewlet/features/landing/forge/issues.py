@@ -44,7 +44,7 @@ def additions(issue: Payload, change: Payload) -> list[Payload]:
 
 
 def title_of(issue: Payload, *, is_strangers: bool) -> str:
-    """A title is no Markdown."""
+    """Return the item's title. Unlike the text, it is no Markdown, so it can hide no markup."""
     text = fields.short(issue, "title")
     words = redacted_for_storage(visible(text) if is_strangers else printable(text)).split()
     return " ".join(words)[:MAX_TITLE] or f"Issue {issue.get('number')}"
@@ -86,7 +86,7 @@ def edit_of(issue: Payload) -> str:
 
 
 def discussion(comments: Sequence[Payload], omitted: int) -> str:
-    """`comments` are those of writers. If they do not all fit, the latest are kept."""
+    """Quote the writers' `comments`, and say how many were `omitted`. If long, keep the latest."""
     said = [quote_of(one, words_of(one)) for one in comments]
     size = sum(len(one.encode()) + 2 for one in said)
     while size > COMMENTS_BYTES:

@@ -28,13 +28,17 @@ _FOR_A_YEAR: Final = Bucket(LINKS.name, age_s=365 * 86_400.0, log=OWNERSHIP)
 
 
 class Copy(Struct, frozen=True, array_like=True):
-    """The comment at this position of the tracker was written `at` that time of the forge."""
+    """Where a comment on an item was copied from.
+
+    `position` is the copy's in the tracker's log. `at` is when the original was written, by the
+    forge's clock, and `review` is the id of its review, if any.
+    """
 
     position: int
     at: datetime
     review: int | None = None
     number: int = 0
-    """Of its issue or pull request."""
+    """The number of the issue or pull request that has the original."""
 
 
 class Quoted(Struct, frozen=True):
@@ -53,23 +57,30 @@ class Link(Struct, frozen=True, kw_only=True, omit_defaults=True):
     issue: int = 0
     pull: int = 0
     replies_to: int = 0
-    """Where a writer has last spoken or reopened, or the pull request that replaced one since."""
+    """The number of the issue or pull request where the agent's replies are posted.
+
+    That is where a writer last commented or reopened, or the pull request that has replaced it.
+    """
     is_strangers: bool = False
+    """A stranger has written the issue."""
     has_guest: bool = False
     """The item has the words of a person without a role."""
     omitted: tuple[str, ...] = ()
-    """The ids of strangers' comments."""
+    """The ids of strangers' comments, which the item did not get."""
     copies: tuple[Copy, ...] = ()
     """The latest comments of writers."""
     copying: tuple[str, Copy] | None = None
-    """The author whose comment is being copied. It gets a later position than this."""
+    """The author and origin of a comment that is being copied just now.
+
+    The copy will get a later position than the one that is stored here.
+    """
     uncopied: tuple[Post, ...] = ()
     """The latest approving reviews, and the posts of people whose right to push is unknown."""
     login: str = ""
     ahead_s: float = 0.0
     """The node's account, and how far the forge's clock may be ahead, at the last copy."""
     told: tuple[str, ...] = ()
-    """The markers of the latest hints."""
+    """The markers of the latest hints that were posted, so that none is posted twice."""
     handed_by: str = ""
     """The login of the person who last gave the issue to an agent."""
     wording: str = ""
@@ -97,7 +108,7 @@ WORDINGS: Final = StoreTable(
 )
 
 WITHHELD: Final = StoreTable(_FOR_A_YEAR, "withheld.{place}.{number}", str, erasure="no_text")
-"""Such an issue has no item that could end."""
+"""Issues that were handed to an agent but got no item. They expire, as no item can end them."""
 
 CURSORS: Final = StoreTable(LINKS, "cursor.{place}", Cursor, until="for good", erasure="no_text")
 POSTED: Final = StoreTable(LINKS, "posted.{place}", str, until="for good", erasure="no_text")
@@ -110,6 +121,7 @@ SHOWN: Final = StoreTable(
 
 
 def place_of(address: Address) -> str:
+    """Return the digest that names a repository in these tables."""
     return digest_of(f"{address.api} {address.name}".casefold().encode())
 
 

@@ -46,14 +46,17 @@ def how_to_add(company: Company, vendor: str, login: str, tokens_login: str) -> 
 
 
 def how_to_add_bot(company: Company, vendor: str, login: str) -> str:
-    """The comments of an agent's account hold no merge, and a human role would be an approver."""
+    """Return the edit that gives a bot's `login` an agent's role, which does nothing.
+
+    An agent's comments hold no merge. A human role would not do, because it would be an approver.
+    """
     handler = 'handler: {command: ["true"]}'
     role = f"{{{_names(company, vendor, login)}, {contact_of(vendor, login)}, {handler}}}"
     return f"add `{role}` instead, so that its comments hold no merge"
 
 
 def _names(company: Company, vendor: str, login: str) -> str:
-    """Another role may have the login as its handle or name."""
+    """Return the YAML for a new role's name and handle, which differ from all existing ones."""
     is_taken = any(is_namesake(seat, login) for seat in company.seats)
     name = f"{login} at {vendor}" if is_taken else login
     *_, handle = handles_for([*(seat.handle for seat in company.seats), name])

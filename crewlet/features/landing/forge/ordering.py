@@ -15,17 +15,17 @@ from crewlet.features.landing.checks.machine.yes import Remark
 from crewlet.features.landing.forge.links import Copy, Links
 
 SAME_CLOCK_S: Final = 2.0
-"""A forge tells its time in whole seconds, so a smaller difference may be none."""
+"""Clocks that differ by less count as equal, because a forge gives only whole seconds."""
 
 
 def most_ahead(skew: timedelta) -> timedelta:
-    """Return how far the forge's clock may be ahead of the node's."""
+    """Return the most that the forge's clock may be ahead, given the measured `skew`."""
     seconds = skew.total_seconds()
     return timedelta(seconds=0 if abs(seconds) < SAME_CLOCK_S else seconds // 1 + 2)
 
 
 async def dated(seen: Seen, row: Landing, links: Links, skew: timedelta) -> Seen:
-    """Give each copied comment the time of its original. All times are then by the node's clock."""
+    """Give each copied comment the time of its original, and shift all to the node's clock."""
     ahead = most_ahead(skew)
     copies: dict[int, Copy] = {}
     for item in row.items if seen.remarks else ():
@@ -42,7 +42,11 @@ async def dated(seen: Seen, row: Landing, links: Links, skew: timedelta) -> Seen
 
 
 def with_uncopied(seen: Seen, names: Collection[str]) -> Seen:
-    """Add the words of approvals that the item lacks, as before their copy or after an edit."""
+    """Add a remark for each approving review with a text that the item has no copy of.
+
+    That happens before the review is copied, and when a text is edited into it later. `names` are
+    those by which a comment may address the agent.
+    """
     copied = {one.review for one in seen.remarks}
     approvals = (one for one in seen.reviews if one.approves and not one.is_agents)
     words = (

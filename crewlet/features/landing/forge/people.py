@@ -10,6 +10,7 @@ from crewlet.inbound.disabled import DisabledSeats
 from crewlet.storage.statelog.envelope import OPERATOR, Author
 
 Standing: TypeAlias = Literal["writer", "agent", "stranger", "unknown"]
+"""A `writer` has a person's seat or may push. It is `unknown` if the forge does not say."""
 
 
 def logins_of(company: Company, vendor: str) -> dict[str, str]:
@@ -19,7 +20,11 @@ def logins_of(company: Company, vendor: str) -> dict[str, str]:
 
 
 class People:
-    """For one read of the forge, so that a right that was taken away counts at once."""
+    """Looks up the forge's accounts.
+
+    Make a new one for each read of the forge. It caches rights, and one that was taken away must
+    count at once.
+    """
 
     def __init__(
         self, company: Company, forge: Forge, disabled: DisabledSeats | None = None
@@ -31,7 +36,7 @@ class People:
         self._known: dict[str, Standing] = {}
 
     def seat(self, login: str) -> Seat | None:
-        """A disabled person's account has none."""
+        """Return the seat that has this login, or None. A disabled person's counts as none."""
         return None if self.is_disabled(login) else self._in_file(login)
 
     def is_disabled(self, login: str) -> bool:
@@ -42,7 +47,7 @@ class People:
         return self._company.by_contact(f"{self._vendor}_login", login)
 
     async def standing(self, login: str) -> Standing:
-        """Raises PostFailed."""
+        """Return what the account is to the company. Raises PostFailed."""
         if seat := self.seat(login):
             return "agent" if seat.is_agent else "writer"
         if login not in self._known:
@@ -68,7 +73,10 @@ class People:
         return logins_of(self._company, self._vendor).get(name, "")
 
     def author(self, login: str) -> Author:
-        """A person without a role is a guest, whose words answer no request for an approval."""
+        """Return the author under whom this account's comments are copied to an item.
+
+        A person without a seat is a guest, whose comments cannot approve anything.
+        """
         seat = self.seat(login)
         if seat is None or seat.is_agent:
             return Author(name=f"{self._vendor}:{login}", role=OPERATOR, guest=True)

@@ -1,8 +1,10 @@
 """Finds the posts of an issue or a pull request that its item lacks. No I/O.
 
-The link of a thread has the wording of each post that the item has got, as a copy or in a quote.
-Times alone show neither a missed post nor an edit: a poll can pass over a thread, Gitea does not
-list one as changed after an edit, and a push gives a comment on a line a new time.
+For each post that the item has got, as a copy or in a quote, the node stores a digest of its text:
+its *wording*. A post without one is new, and one with another wording was edited.
+
+Times alone would not do. A poll can miss a thread, Gitea does not list a thread as changed after an
+edit, and a push gives a comment on a line a new time.
 """
 
 from __future__ import annotations
@@ -18,7 +20,7 @@ from crewlet.sources import fields
 from crewlet.sources.fields import Payload
 
 MAX_POSTS: Final = 3000
-"""Of one thread, with the comments on lines. Their wordings are one row of the store."""
+"""The most posts of one thread, with those on lines. Their wordings share one stored row."""
 
 
 class Wording(Struct, frozen=True, array_like=True):
@@ -33,7 +35,7 @@ _UNREAD_EDIT: Final = Wording("", 0.0)
 
 
 class Unread(Struct, frozen=True):
-    """A post or an edit, and the `wordings` that the item has once it has got that."""
+    """A post or an edit that the item lacks, and the `wordings` to store once it is copied."""
 
     post: Delivery
     wordings: Wordings
@@ -67,11 +69,12 @@ class _Text(Struct, frozen=True):
 
 
 def unread(posts: Iterable[Delivery], known: Wordings, now: float) -> list[Unread]:
-    """Oldest first. `now` is the forge's time."""
+    """Return the posts and edits that `known` lacks, oldest first. `now` is the forge's time."""
     found = []
     for post in posts:
         texts = list(_texts(post))
-        # A yes may have come between a post and its edit, so the edit arrives with its own time.
+        # A new post that was already edited counts twice: as the post, and as an edit with its own
+        # time. A yes may have come between the two, and the edit must end it.
         first = {one.id: _UNREAD_EDIT if one.looks_edited else one.wording for one in texts}
         if texts[0].id not in known:
             found.append(Unread(post, first))
@@ -87,7 +90,10 @@ def wordings_of(posts: Iterable[Delivery]) -> Wordings:
 
 
 def merged(known: Wordings, added: Wordings) -> Wordings:
-    """Of two readers, the slower may bring an earlier wording. Deleted posts stay in `known`."""
+    """Add wordings to the known ones. An older one, as from a slower reader, replaces none.
+
+    Those of deleted posts stay, up to a limit.
+    """
     later = {
         id: one
         for id, one in added.items()
@@ -97,7 +103,7 @@ def merged(known: Wordings, added: Wordings) -> Wordings:
 
 
 def post_of(one: Delivery) -> Payload:
-    """It is empty for another event."""
+    """Return the event's comment or review, or an empty payload if it has neither."""
     return fields.obj(one.payload, "comment") or fields.obj(one.payload, "review")
 
 
@@ -109,6 +115,7 @@ def _texts(post: Delivery) -> Iterator[_Text]:
 
 
 def _edited_at(wording: Wording, last: Wording, now: float) -> float | None:
+    """Return when the text was edited, or None if it has not been since `last`."""
     is_older_read = wording.changed_at < last.changed_at
     if wording.digest == last.digest or is_older_read:
         return None

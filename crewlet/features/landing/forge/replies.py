@@ -33,13 +33,16 @@ _ANSWERS_START: Final = 100
 _LOOK_BACK: Final = 10
 
 MAX_UNPOSTED: Final = 1000
-"""Comments that wait for threads that fail. With more, the later ones of all items wait."""
+"""The most comments that may wait for threads that fail. With more, all posting stops."""
 
 log = structlog.get_logger(__name__)
 
 
 async def post_replies(forges: Forges, forge: Forge, failures: ThreadFailures) -> None:
-    """The node's own comments are not posted, because they may quote a log."""
+    """Post the agents' comments since the last call, and retry those that have failed.
+
+    The node's own comments are not posted, because they may quote a log.
+    """
     logs = forges.host.state_logs
     links = forges.links
     since = await links.posted(forge.address)
@@ -52,7 +55,7 @@ async def post_replies(forges: Forges, forge: Forge, failures: ThreadFailures) -
         seats = forges.host.company().workspaces
         new = (one for one in page.value.changes if one.field == "comment" and one.turn)
         for one in dict.fromkeys([*waiting, *(one for one in new if one.by in seats)]):
-            is_next = all(other.key != one.key for other in failed)  # an item's stay in order
+            is_next = all(other.key != one.key for other in failed)  # keep each item's in order
             if not (is_next and await _post(forges, forge, one, known, failures)):
                 failed.append(one)
         waiting = []
@@ -69,7 +72,7 @@ async def post_replies(forges: Forges, forge: Forge, failures: ThreadFailures) -
 async def _post(
     forges: Forges, forge: Forge, change: Entry, known: Freshness, failures: ThreadFailures
 ) -> bool:
-    """Return False if its thread has failed, so that it must be tried again."""
+    """Post one comment if it belongs on the forge. Return False if it must be tried again."""
     wanted = Show(key=change.key, comments=_LOOK_BACK, comments_before=int(change.new or 0) + 1)
     try:
         shown = await forges.host.state_logs.read(SHOW, wanted, surface="rest", freshness=known)
@@ -109,7 +112,11 @@ async def _post(
 
 
 def _thread_for(change: Entry, item: Detail, link: Link, rows: Sequence[Landing]) -> int:
-    """A writer is answered where they spoke. All else goes to the pull request, if there is one."""
+    """Return the number of the issue or pull request that gets the comment.
+
+    An answer to a person goes where they wrote. All else goes to the pull request if that is open
+    or the item is closed, and otherwise to the issue.
+    """
     earlier = [one for one in item.comments if one.turn != change.turn and one.by != NODE]
     if link.replies_to and earlier and not earlier[-1].turn:
         return link.replies_to
@@ -129,13 +136,16 @@ def _text_of(comment: CommentView, words: str, verdict: str, asked: str) -> str:
 
 
 def _is_description(comment: CommentView, row: Landing) -> bool:
-    """An answer that was cut for the description is posted whole."""
+    """Whether the pull request's description already has this answer, uncut."""
     is_of_turn = row.described_in == comment.turn and not comment.ask
     return is_of_turn and comment.text.strip().endswith(row.description.strip())
 
 
 def _verdict_and_words(comment: CommentView, rows: Sequence[Landing]) -> tuple[str, str]:
-    """A turn's answer stands below the node's lines, which are not the agent's words."""
+    """Split a comment into the check's verdict, if any, and the agent's own words.
+
+    On the item, the node's lines stand above the answer. They must not be posted as the agent's.
+    """
     for row in rows:
         if row.check is not None and row.answer and row.source.origin.turn_id == comment.turn:
             _, start, rest = comment.text.partition(f"`\n\n{row.answer[:_ANSWERS_START]}")

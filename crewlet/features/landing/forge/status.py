@@ -1,4 +1,4 @@
-"""Keeps one comment current for each item: on its issue, or else on its pull request."""
+"""Keeps one status comment current for each item: on its issue, or else on its pull request."""
 
 from __future__ import annotations
 
@@ -63,6 +63,7 @@ class Statuses:
         return (await self._links.of_item(one.id)).place == self._place
 
     async def _end(self, id: str) -> None:
+        """Show the last status of a closed item, and stop following it."""
         key = self._shown[id].key
         item = await Board(self._host).item(key)
         row = await self._row(id)
@@ -79,7 +80,7 @@ class Statuses:
         return next((row for row in rows if not row.is_aside), None)
 
     async def _show(self, id: str, key: str, state: str, row: Landing | None) -> bool:
-        """Return False if the thread has failed."""
+        """Post or edit the item's status comment. Return False if that must be tried again."""
         link = await self._links.of_item(id)
         if link.issue and row is not None and row.pull is not None and row.pull.number:
             state += f" Pull request: #{row.pull.number}"

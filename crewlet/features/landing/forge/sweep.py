@@ -11,7 +11,11 @@ from crewlet.features.landing.stalls import survey
 
 
 async def sweep(forges: Forges) -> None:
-    """Raises CrewletError. The threads go last, so the next sweep ends what a crash has cut."""
+    """Erase the links of ended items. Raises CrewletError.
+
+    The rows of the threads go last. They show what has ended, so the next sweep can finish one that
+    a crash has interrupted.
+    """
     host, links = forges.host, forges.links
     ages = Ages(host.clock.now(), timedelta(), "")
     board = Board(host)

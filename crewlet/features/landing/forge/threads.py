@@ -29,6 +29,7 @@ class LinkedThreads(ForgeThreads, Requesters):
         return OnForge([*dated, *link.uncopied], link.login)
 
     async def of(self, handle: str, key: str) -> str:
+        """Return the handle of the person who gave the item's issue to an agent, or ''."""
         company = self._host.company()
         if (address := address_for(company, handle)) is None:
             return ""
@@ -40,6 +41,10 @@ class LinkedThreads(ForgeThreads, Requesters):
 
 
 def _as_written(post: Post, link: Link) -> Post:
+    """If the post is a copy from the forge, give it the time and place of its original.
+
+    `link.copying` covers a copy that is on the item already, but whose position is not stored yet.
+    """
     copy = next((one for one in link.copies if one.position == post.position), None)
     if copy is None and link.copying is not None:
         by, coming = link.copying

@@ -18,9 +18,12 @@ CURSORS: Final = Bucket("cursors", log=OWNERSHIP)
 
 
 class Cursor(Struct, omit_defaults=True):
-    """All before `since` is done, and so is what `done` names. Times are the vendor's.
+    """How far one repository has been read. Times are in seconds, by the vendor's clock.
 
-    A thread that is `behind` has a cursor of its own, and is read at each poll."""
+    All before `since` is done. `done` has the ids and times of later events that are done too.
+    `behind` has a cursor for each issue or pull request that could not be finished, by its number.
+    Those are read again at each poll.
+    """
 
     since: float
     done: dict[str, float] = {}
@@ -38,7 +41,10 @@ def cursor_key(url: str, repo: str, name: str = "") -> str:
 
 
 async def forget_unpolled(store: Store, company: Company) -> None:
-    """Else a repository that is polled again a year later would wake seats for that year."""
+    """Erase the cursors of repositories that are no longer polled.
+
+    Otherwise, if one were polled again a year later, all events of that year would wake seats.
+    """
     polled = {
         cursor_key(company.posting.url(vendor), repo)
         for vendor in POLLED

@@ -1,4 +1,8 @@
-"""Turns an item and its timeline into the webhooks that GitHub would have sent. No I/O."""
+"""Turns an issue's or pull request's timeline into the webhooks that GitHub would have sent.
+
+So polled changes take the same way through the node as real webhooks. Here an *item* is such an
+issue or pull request. No I/O.
+"""
 
 from __future__ import annotations
 
@@ -41,7 +45,10 @@ _VERDICTS: Final = {"request_changes": "changes_requested", "comment": "commente
 
 
 class Delivery(Struct, frozen=True):
-    """`id` is the same in every poll. `at` is in seconds of the vendor's clock."""
+    """One webhook, made from a poll. `event` and `payload` are as GitHub would send them.
+
+    `id` is the same in every poll. `at` is in seconds, by the vendor's clock.
+    """
 
     id: str
     at: float
@@ -121,7 +128,10 @@ def _change(issue: Payload, pull: Payload, entry: Payload, action: str) -> Deliv
 
 
 def _comment(event: str, comment: Payload, item: Payload) -> Delivery:
-    """An edited comment may have another user's words, so it must not count as its author's."""
+    """Return the webhook for a comment.
+
+    An edited one gets the action `edited`, because another user may have changed its text.
+    """
     at = seconds(comment, "created_at")
     edited = event == "issue_comment" and seconds(comment, "updated_at") > at + AT_ONCE_S
     payload = {"action": "edited" if edited else "created", "comment": comment, **item}

@@ -1,8 +1,9 @@
 """Reads the whole timeline of an issue or a pull request on Gitea.
 
 Gitea 1.25 gives all of it to a request without `page`. Later versions and Forgejo give only pages.
-They cut a page first, and then remove comments on lines and private references from it, so neither
-an empty page nor a header shows the end. Other lists say which entries must still come.
+They cut a page first, and then remove comments on lines and private references from it. So a page
+in the middle can be empty, and no header shows the end. This module therefore first lists the
+comments and reviews, and then reads pages until it has seen an entry for each.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from crewlet.sources import fields
 from crewlet.sources.fields import Payload
 
 MAX_EMPTY_PAGES: Final = 100
-"""In a row, while an entry is missing."""
+"""How many empty pages in a row are read while an expected entry is still missing."""
 
 _CLOSINGS: Final = ("close", "merge_pull")
 
@@ -45,7 +46,11 @@ async def read_timeline(
 async def _read(
     api: VendorApi, path: str, missing: set[str], *, to_closing: bool = False, **query: str
 ) -> list[Payload]:
-    """A missing closing is no error, because an imported issue has no entry for it."""
+    """Read pages until all `missing` entries have come and the pages stay empty.
+
+    With `to_closing`, it also looks for the entry that closed the issue. If that never comes, it is
+    no error, because an imported issue has none.
+    """
     found: list[Payload] = []
     empty = 0
     async for page in lists.pages(api, path, query=query):

@@ -28,10 +28,11 @@ async def read_issue(api: VendorApi, repo: str, number: int) -> Payload:
 
 
 class Histories:
-    """For one repository. Methods raise PostFailed.
+    """Reads the histories of one repository's threads. Methods raise PostFailed.
 
-    With `all_words`, a history also has all that other_posts.py finds, and an edited comment has
-    the time of its edit."""
+    With `all_words`, a history also has replies, dismissals and other acts (other_posts.py), and an
+    edited comment has the time of its edit.
+    """
 
     def __init__(self, api: VendorApi, repo: str, *, all_words: bool) -> None:
         self._api = api
@@ -39,7 +40,7 @@ class Histories:
         self._all_words = all_words
 
     async def of(self, issue: Payload) -> list[Delivery]:
-        """Oldest first. It is empty only if the issue was deleted or moved since it was listed."""
+        """Return the thread's events, oldest first, or [] if it was deleted or moved."""
         number = fields.number(issue, "number") or 0
         path = f"{self._path}/pulls/{number}"
         read = self._of_gitea if lists.is_gitea(self._api) else self._of_github

@@ -67,14 +67,19 @@ def with_lines(entry: Payload, listed: Sequence[Payload], timeline: Sequence[Pay
 
 
 def is_reply(line: Payload, entry: Payload) -> bool:
-    """Gitea adds each person's reply to the old review, and nothing to the timeline.
+    """Whether a comment on a line is a later reply, and no part of the review `entry`.
 
-    Lines and entries share one sequence of ids, and a review's entry follows its own lines."""
+    Gitea lists replies under the old review, and not in the timeline. But comments and timeline
+    entries share one sequence of ids, and a review's entry is made after its own comments.
+    """
     return (fields.number(line, "id") or 0) > (fields.number(entry, "id") or 0)
 
 
 def _is_outdated(line: Payload, pushes: Sequence[float]) -> bool:
-    """A push that changes the line gives its comment a new `updated_at`, as an edit does."""
+    """Whether a push, and not an edit, explains the comment's `updated_at`.
+
+    A push that changes the line renews that time too.
+    """
     later = (at for at in pushes if at > seconds(line, "created_at"))
     return any(abs(seconds(line, "updated_at") - at) <= _OUTDATED_WITHIN_S for at in later)
 
@@ -86,7 +91,7 @@ def _dismissal(entry: Payload, reason: str, pull: Payload) -> Iterator[Delivery]
 
 
 def _post(kind: str, post: Payload, pull: Payload) -> Delivery:
-    """It belongs to no review, whose words would be a part of that review's yes."""
+    """Return the post as a comment of its own, so that it is not taken as part of a review."""
     comment = {**post, "pull_request_review_id": None}
     payload = {"action": "created", "comment": comment, "pull_request": pull}
     at = seconds(post, "created_at")

@@ -1,7 +1,7 @@
-"""Polls one repository, and gives each changed issue or pull request to a reader.
+"""Polls one repository, and gives each changed issue or pull request (a *thread*) to a reader.
 
-The cursor is written after the deliveries, whose ids follow from the vendor's. So a crash loses
-none, and a repeated one is dropped like a webhook's redelivery.
+The cursor is stored only after the reader has handled the events, so a crash loses none. An event
+has the same id in every poll, so one that is repeated is dropped like a redelivered webhook.
 """
 
 from __future__ import annotations
@@ -30,10 +30,10 @@ OVERLAP_S: Final = 300.0
 """Each poll looks back this far, because the vendor may list a change late."""
 
 SETTLED_S: Final = 30.0
-"""An item that is read this long after its last change is not read again until the next."""
+"""A thread that was read this long after its last change is skipped until it changes again."""
 
 ENTRIES_PER_SAVE: Final = 100
-"""A cursor of n entries is written after each n/100 threads, so that the bytes grow with n."""
+"""A cursor of n entries is stored only after each n/100 threads, to bound the bytes written."""
 
 log = structlog.get_logger(__name__)
 
@@ -62,9 +62,10 @@ Reader = Callable[[Thread], Awaitable[None]]
 
 
 class RepositoryPoller:
-    """Methods raise PostFailed, StoreUnavailable, and what the reader raises.
+    """Polls one repository. Methods raise PostFailed, StoreUnavailable, and the reader's errors.
 
-    The cursor is in `cursors`. Each `name` has its own."""
+    Its cursor is stored in `cursors`. Pollers with different `name`s have separate cursors.
+    """
 
     def __init__(
         self,
@@ -103,7 +104,10 @@ class RepositoryPoller:
         failures: ThreadFailures,
         followed: Callable[[], Awaitable[Iterable[int]]] | None = None,
     ) -> None:
-        """If too many issues have changed to list them all, the `followed` ones are still read."""
+        """Give `reader` each thread that has changed since the cursor, and move the cursor on.
+
+        If too many have changed to list them all, those that `followed` names are read in any case.
+        """
         await self._read_repository()
         began = (self._clock.now() + self._api.skew).timestamp()
         changed, is_cut = await self._changed(cursor.since)
@@ -147,7 +151,10 @@ class RepositoryPoller:
         failures: ThreadFailures,
         began: float,
     ) -> bool:
-        """Return whether the thread had news."""
+        """Give one thread to the reader, and return whether it had news.
+
+        If that fails, the thread gets a cursor of its own, so that the others can go on.
+        """
         own = cursor.behind.get(number, cursor)
         known = len(own.done)
         thread = None
@@ -166,7 +173,7 @@ class RepositoryPoller:
         return has_news
 
     async def peek(self, issue: Payload, cursor: Cursor) -> Thread:
-        """Read one thread ahead of the next poll, for which its news are news again."""
+        """Read one thread now, on a copy of the cursor, so the next poll sees the same news."""
         number = fields.number(issue, "number") or 0
         own = cursor.behind.get(number, cursor)
         return Thread(number, issue, await self.history(issue), Cursor(own.since, dict(own.done)))
@@ -200,7 +207,11 @@ class RepositoryPoller:
 
 
 def _finish(thread: Thread, cursor: Cursor, began: float) -> None:
-    """The version of a settled thread stands for its old deliveries, so the cursor stays small."""
+    """Record in the cursor that the thread was read.
+
+    If it has not changed for a while, one entry for its version replaces those of its old events,
+    so the cursor stays small.
+    """
     cursor.behind.pop(thread.number, None)
     changed_at = seconds(thread.issue, "updated_at")
     is_settled = changed_at < began - SETTLED_S
@@ -214,7 +225,10 @@ def _finish(thread: Thread, cursor: Cursor, began: float) -> None:
 
 
 def _own_cursor(cursor: Cursor, thread: Thread | None) -> Cursor:
-    """Without the thread's history, any delivery of the last poll may be one of its own."""
+    """Return a cursor for a thread that falls behind, with its events that are already done.
+
+    If its history could not be read, all events of the last poll are copied, since any may be its.
+    """
     if thread is None:
         done = {id: at for id, at in cursor.done.items() if at <= cursor.since + 2 * OVERLAP_S}
     else:

@@ -1,7 +1,8 @@
-"""Finds out whether a polled change has arrived as a webhook, from the recorded deliveries.
+"""Finds out whether a polled change has already arrived as a webhook, so that it counts only once.
 
-The two share no id. A comment or an opening happens once, so it is known by what it is. Any other
-change is known by a webhook of its kind at about its time.
+It looks at the recorded webhooks, which share no id with polled changes. A comment or an opening
+happens only once, so it is matched by what it is. Any other change is matched with a webhook of its
+kind at about the same time.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ from crewlet.storage.event_store.rows import KEEP_DAYS
 from crewlet.storage.history.arguments import EventsArgs
 
 ARRIVES_S: Final = 10.0
-"""The time for which a new change is left to its webhook."""
+"""How long a new change's webhook is waited for."""
 
 ROUTED_S: Final = 2.0
 """The least wait, for a webhook that was accepted before a stop and is only routed now."""
@@ -63,9 +64,10 @@ class Received:
         self._covered = (0.0, 0.0)
 
     async def has(self, change: Delivery, skew_s: float, since: float) -> bool:
-        """Raises BrokerError.
+        """Whether the change has arrived as a webhook. Raises BrokerError.
 
-        `skew_s` is how far the vendor's clock is ahead, and `since` where the poll begins."""
+        `skew_s` is how far the vendor's clock is ahead, and `since` is where the poll begins.
+        """
         at = change.at - skew_s
         now = self._host.clock.now().timestamp()
         if at < now - RECORDED_S and change.at <= since + OVERLAP_S:
@@ -104,7 +106,10 @@ class Received:
                 self._times[act].append(at)
 
     async def _deliveries(self, since: datetime) -> list[Payload]:
-        """Only an event store has the bodies. The broker also has what a dead node has received."""
+        """Return the vendor's recorded webhooks since then, from two sources.
+
+        Only the event stores have the bodies. The broker also has those that a dead node received.
+        """
         host = self._host
         events: list[bytes] = []
         if isinstance(host.broker, Retaining):

@@ -35,6 +35,11 @@ log = structlog.get_logger(__name__)
 
 
 async def sweep(host: Host, started: datetime, lease: SeatLease) -> None:
+    """Withdraw outdated questions, and chase the items that two looks both find stalled.
+
+    The very first sweep only stores `started`. Items that last changed before then are never
+    chased.
+    """
     items = (await survey.open_items(host)).items
     for progress in items:
         await _withdraw_moot(host, progress)
@@ -81,15 +86,21 @@ async def _withdraw_moot(host: Host, progress: OpenItem) -> None:
 
 
 def _op_id(host: Host, *parts: object, step: str) -> str:
-    """A log refuses an id that is older than a month, so the id has the day and no act's time."""
+    """Return an id for a write, the same all day.
+
+    It cannot use the time of the act that it is about, because the log refuses ids over a month
+    old.
+    """
     today = host.clock.now().replace(hour=0, minute=0, second=0, microsecond=0)
     return derived_op_id(today, *parts, step=step)
 
 
 async def _was_for_insiders(host: Host, progress: OpenItem) -> bool:
-    """Whether insiders caused the last wake for the item. Stalling must gain a seat no tools.
+    """Whether only insiders caused the item's last turn.
 
-    A seat that took the item itself was never woken for it, so the turn that took it counts."""
+    If not, the chase is marked as an outsider's. Otherwise a seat could gain tools by stalling. A
+    seat that took the item itself has had no turn on it, so the turn that took it counts.
+    """
     handle = progress.item.assignee or ""
     rows = await _events(host, handle, f"{TRACKER}:{progress.item.key}")
     if not rows and not progress.assigned_in:

@@ -21,13 +21,17 @@ def for_people(progress: OpenItem, company: Company) -> list[OpenQuestion]:
 
 
 def is_only_chased(progress: OpenItem) -> bool:
-    """Whether the item has no open question but that of its chase."""
+    """Whether the item's only open questions are the node's own, about its stalling."""
     acts = (progress.asking(one.comment) for one in progress.item.questions)
     return all(act is not None and act.turn == CHASE_MARK for act in acts)
 
 
 def why_moot(question: OpenQuestion, progress: OpenItem, company: Company) -> str:
-    """Say why the node withdraws a question, or return ''. It leaves those of people and code."""
+    """Return why the question no longer matters, or '' if it does.
+
+    Only questions of the node or of a model to a person are judged. Those that a person or a user's
+    code has asked always stay.
+    """
     item = progress.item
     asked = progress.asking(question.comment)
     is_ours = question.by == NODE or is_agent_or_program(company, question.by)

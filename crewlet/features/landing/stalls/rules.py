@@ -2,8 +2,8 @@
 
 To chase an item is to comment on it, because nothing else is going to move it.
 
-Recovery that repeats costs more than the stall. So an item is chased once and then goes to a
-person, and its state is never changed.
+Waking an agent again and again would cost more than the stall. So the agent is reminded once, and
+then a person is asked. The item's state is never changed.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ BUSY: Final = ("working", "slot", "retry")
 
 
 class Wait(Struct, frozen=True):
-    """`code` is stable. `text` follows the item's key in a sentence."""
+    """What an item waits for. `code` is for programs, and `text` is shown after the item's key."""
 
     code: str
     text: str
@@ -41,11 +41,14 @@ SETTLING: Final = timedelta(seconds=3)
 
 
 class Facts(Struct, frozen=True, kw_only=True):
-    """`pending` has the open runs, asks and dead letters, by conversation.
+    """What is known beyond the items themselves.
 
-    Only an item that has changed from `chased_from` on is chased. `merging` has the seat for each
-    item whose merge is requested or under way. `mergeable` has the commit for each item and seat
-    whose work a go-ahead would merge."""
+    - `chased_from`: an item that last changed before this time is never chased.
+    - `with_mail` are the seats that have messages waiting.
+    - `pending` has the wait for each conversation with an open run, question, dead letter or merge.
+    - `merging` has the seat for each item whose merge is requested or under way.
+    - `mergeable` has the commit that `crewlet approve` would merge, by item and seat.
+    """
 
     company: Company
     now: datetime
@@ -71,7 +74,7 @@ def wait_of(progress: OpenItem, facts: Facts) -> Wait:
 
 
 def shown_wait(progress: OpenItem, facts: Facts) -> Wait:
-    """Return the wait for a reader, who may look right after a change."""
+    """Like `wait_of`, but an item that has just changed is not yet called stalled."""
     wait = wait_of(progress, facts)
     is_settling = wait == STALLED and facts.now - progress.active < SETTLING
     return Wait("queued", "has just changed") if is_settling else wait
@@ -130,7 +133,10 @@ def is_overdue(progress: OpenItem, facts: Facts) -> bool:
 
 
 def may_stall(progress: OpenItem, company: Company, now: datetime) -> bool:
-    """What the item alone says. A Python or command handler would not expect a chase."""
+    """Whether the item is a model's, and has been quiet for `stalled_after_s`.
+
+    A Python or command handler is never chased, because it would not expect such a comment.
+    """
     if not is_agent_or_program(company, progress.item.assignee or ""):
         return False
     return 0 < company.approvals.stalled_after_s <= (now - progress.active).total_seconds()
@@ -139,7 +145,10 @@ def may_stall(progress: OpenItem, company: Company, now: datetime) -> bool:
 def next_chase(
     progress: OpenItem, company: Company, disabled: Set[str] = frozenset()
 ) -> Chase | None:
-    """None once both steps are used, or if there is no person to ask."""
+    """Return the next step: first remind the agent, then ask a person.
+
+    Return None once both are done, or if there is no person to ask.
+    """
     start = _counted_from(progress, company)
     made = sum(at > start for at in progress.chases)
     approvers = whom_to_ask(company.approvers_of(progress.item.assignee or ""), disabled)

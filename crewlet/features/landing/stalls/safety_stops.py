@@ -13,9 +13,12 @@ from crewlet.turns.ending import Ending
 
 
 async def ask_on_item(host: Host, ending: Ending) -> bool:
-    """False unless the turn had a safety stop, its item is the seat's, and a person can be asked.
+    """If the turn had a safety stop, ask a person on its item, and return True.
 
-    The open question keeps the chase away. With the chase's mark, any act of a person closes it."""
+    Return False too if the item is no longer the seat's, or there is no person to ask. While the
+    question is open, the item is not chased. It is marked like a chase, so any act of a person on
+    the item closes it.
+    """
     session = ending.state.session
     stop = session and safety_stop.stop_in(session.log.note(safety_stop.NOTE))
     item = ending.turn.work_item

@@ -44,7 +44,7 @@ class Handles(Struct, frozen=True, forbid_unknown_fields=True):
 
 
 async def states_of(host: Host, handles: Iterable[str]) -> dict[str, SeatState]:
-    """The state is `unknown` if the seat's node is silent, or too old to answer."""
+    """Return each seat's state. It is `unknown` if its node is silent, or too old to answer."""
     states = {}
     by_owner = defaultdict(list)
     for handle in handles:

@@ -44,7 +44,7 @@ CHASED_FROM: Final = StoreTable(
 """The time at which the company first ran a version that chases."""
 
 IDLE_SEATS: Final = 256
-"""Seats without items or messages whose state is read too. A company may have 10,000."""
+"""How many agents' states are read even without items or messages. A company may have 10,000."""
 
 
 def has_tracker(host: Host) -> bool:
@@ -52,7 +52,10 @@ def has_tracker(host: Host) -> bool:
 
 
 async def read_tracker[A: Struct, R: Struct](host: Host, question: Question[A, R], args: A) -> R:
-    """Include this node's own writes. A stricter read would append to the log at each look."""
+    """Read this node's copy of the tracker, including its own writes.
+
+    An exact read is avoided, because each would append to the log.
+    """
     logs = host.state_logs
     fresh = Freshness(level="stale", min_position=logs.floors.of(logs.register[TRACKER].stream))
     answer = await logs.read(question, args, surface="rest", freshness=fresh)
@@ -95,20 +98,26 @@ async def facts_about(host: Host, items: Sequence[OpenItem]) -> Facts:
 
 
 def _with_keys(row: Landing, current: Mapping[str, str]) -> Landing:
-    """A row keeps the key that its item had before a move to another project."""
+    """Give the row its items' current keys, which change with a move to another project."""
     items = tuple(replace(one, key=current.get(one.key, one.key)) for one in row.items)
     return replace(row, items=items)
 
 
 def _needs_no_review(row: Landing) -> bool:
-    """Its request and its item's state follow the row, so a reader may not find them yet."""
+    """Whether the item's merge is requested, under way or done.
+
+    The row is asked, because it changes before the request and the item's state do.
+    """
     return row.is_under_way or row.state in ("waiting", "merged")
 
 
 def _mergeable(
     rows: Sequence[Landing], company: Company, now: datetime
 ) -> dict[tuple[str, str], str]:
-    """A go-ahead decides nothing if it may mean two branches."""
+    """Return the commit that `crewlet approve` on an item would merge, by item and seat.
+
+    An item with two waiting branches has none, because the comment could mean either.
+    """
     waiting = [(key, row) for row in rows if is_waiting(row) for key in row.keys]
     branches = Counter(key for key, _ in waiting)
     return {
@@ -120,7 +129,11 @@ def _mergeable(
 
 
 def _of_landings(rows: Sequence[Landing], with_mail: Set[str]) -> dict[str, Wait]:
-    """Words that no message carries stay unread, so their item must be chased."""
+    """Return what each item's branch waits for, by the item's conversation.
+
+    Waiting for the agent to read news counts only if the agent has mail. Without it, nothing would
+    wake the agent, so the item must be chased.
+    """
     found: dict[str, Wait] = {}
     for row in rows:
         code = row.hold.code if row.hold else "queued"

@@ -9,13 +9,15 @@ from crewlet.features.landing.checks.git.trial import Tips
 
 
 async def land(repository: Repository, tips: Tips, commit: str) -> str:
-    """Return what the server has said. The commit comes from the clone, which no check can write.
+    """Move the base from `tips.base` to `commit`, and return what the server has printed.
 
-    Raises GitFailed. Only a fetch then tells whether the base has the commit."""
+    The commit is pushed from the node's clone, which no check can write to. Raises GitFailed; only
+    a fetch then tells whether the base has the commit.
+    """
     if not tips.base:
         raise GitFailed("it has no base branch yet")
     for checkout in await checkouts_of(repository.url):
-        if checkout.branch == tips.base_name:  # a push cannot move that
+        if checkout.branch == tips.base_name:  # git refuses a push to a checked-out branch
             await checkout.advance(repository.clone.path, tips.base, commit)
             return ""
     return await repository.push(tips.base_name, tips.base, commit)

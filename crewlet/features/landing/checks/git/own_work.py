@@ -1,7 +1,8 @@
 """Keeps commits that are not an item's own out of its merge.
 
 If a person removes a commit from the base, an agent's branch may still have it, and its merge would
-bring it back. So the branch is rebuilt without it. Commits of others make the node ask.
+bring it back. So the branch is rebuilt without it, like a rebase: a *replay*. If the branch
+contains another unmerged branch, the node asks a person.
 """
 
 from __future__ import annotations
@@ -30,10 +31,12 @@ MAY_LACK_A_PART: Final = "It may lack a part of the agent's change, so a person 
 
 
 class OwnWork(Struct, frozen=True):
-    """`tips` has the head after any replay, and `note` tells of that replay.
+    """The branch after any replay. `tips` has its head, and `note` describes the replay.
 
-    With a `verdict` there is nothing to check. `doubt` says why `auto` must ask. So does
-    `needs_person`, whose cause no later check can see."""
+    - `verdict` is set if there is nothing to check, as after a conflict.
+    - `doubt` says why a person must approve this commit.
+    - `needs_person` says so too, but must be stored, because no later check can see its cause.
+    """
 
     tips: Tips
     note: str = ""
@@ -86,6 +89,7 @@ async def _merged_heads(repository: Repository, tips: Tips, row: Landing) -> lis
 
 
 async def _commits(repository: Repository, tips: Tips, row: Landing, merged: list[str]) -> Split:
+    """Split the branch's commits into its own, and those that the base once had and has lost."""
     if not (starts := [one for one in row.starts if one not in ("", tips.base)]):
         return Split()
     text = await repository.git("log", *LOG_OPTIONS, tips.head, *starts, f"^{tips.base}", "--")

@@ -1,6 +1,7 @@
 """Recognises a check that has exited with 0 although it ran nothing.
 
-For example, `make test` does nothing if a folder named `test` exists. It counts no tests.
+For example, `make test` does nothing if a folder named `test` exists. Only such known cases are
+found: this module does not count tests.
 """
 
 from __future__ import annotations
@@ -35,9 +36,11 @@ def why_skipped(check: str, output: str, checkout: Path) -> str:
 
 
 def make_questions(check: str, checkout: Path) -> dict[str, str]:
-    """For each goal that a file has the name of, a command that ends with 0 if make would skip it.
+    """Return, by make target, a command that exits with 0 if make would skip that target.
 
-    The output does not always tell: make may be silent, or speak another language."""
+    It covers the check's test targets that have the name of an existing file. The check's output
+    does not always show a skip: make may be silent, or speak another language.
+    """
     commands = (one.strip() for one in re.split(r"[;&|\n]|\bthen\b", check))
     return {
         make["goal"]: f"{make[0]} --question"

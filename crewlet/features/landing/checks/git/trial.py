@@ -36,14 +36,14 @@ from crewlet.turns.contract.workspace import Workspace
 
 QUESTION_S: Final = 30.0
 
-# Or `make test | tail` would pass whatever the tests do. An image's `sh` may lack the option.
+# Without `pipefail`, `make test | tail` would always pass. An image's `sh` may lack that option.
 _STRICT: Final = "(set -o pipefail) 2>/dev/null && set -o pipefail; set -e"
 
 _COLOURS_AND_CONTROLS: Final = re.compile(r"\x1b\[[0-?]*[ -/]*[@-~]|[\0-\x08\x0b-\x1f\x7f-\x9f]")
 
 
 class Tips(Struct, frozen=True):
-    """A branch and its base at one fetch. A commit is empty if its branch does not exist."""
+    """The commits of a branch (`head`) and its `base` at one fetch; '' for a missing branch."""
 
     refs: Mapping[str, str]
     branch: str
@@ -59,9 +59,11 @@ class Tips(Struct, frozen=True):
 
 
 class Ran(Struct, frozen=True):
-    """`failure` names the command that failed, and how. It is empty after a pass.
+    """The result of running `setup` and the check.
 
-    `skipped` says why a pass has run nothing, if the node knows that."""
+    `failure` names the command that failed, and how; it is empty after a pass. `in_setup` says that
+    this was `setup`. `skipped` says why a pass has run nothing, if the node knows that.
+    """
 
     failure: str
     output: str
@@ -71,7 +73,10 @@ class Ran(Struct, frozen=True):
 
 
 class Trials:
-    """Makes the trials of one job. Methods raise GitFailed, Damaged, SeatBlocked and OSError."""
+    """Runs checks for one turn, or for one job outside a turn.
+
+    Methods raise GitFailed, Damaged, SeatBlocked and OSError.
+    """
 
     def __init__(self, turn: Turn | Job, spec: WorkspaceSpec) -> None:
         self._job = job_of(turn)
@@ -94,7 +99,7 @@ class Trials:
         return self._listed[1]
 
     async def repository(self) -> Repository:
-        """Ask for it anew after a check, which may outlast a token."""
+        """Return the repository. Call it again after a check, in case its token has expired."""
         return await self._workspaces.repository(self._spec)
 
     async def fetch(self, branch: str, base: str = "") -> Tips:
@@ -123,7 +128,10 @@ class Trials:
         return ran
 
     async def run(self, checkout: Checkout, tips: Tips) -> Ran:
-        """Run `setup` and `check`. Raises TurnStopped too."""
+        """Run `setup` and `check` in the checkout. Raises TurnStopped too.
+
+        If `setup` fails with the cached packages, it is tried once more with an empty cache.
+        """
         cache = checkout.path.with_name("cache")
         if self._spec.setup and tips.base and self._job.is_trusted:
             await self._copy_cache(tips, cache)
@@ -164,7 +172,10 @@ class Trials:
             return await caches.discard(cache)
 
     async def _copy_cache(self, tips: Tips, to: Path) -> None:
-        """First fill it from the base, if that names other packages by now."""
+        """Copy the check's cache of packages to `to`.
+
+        If the base's packages have changed, the cache is first filled again by `setup` on the base.
+        """
         caches = self._workspaces.caches
         files = (f"{one.id}\t{path}" for path, one in (await self.listing(tips.base)).items())
         digest = digest_of_packages(self._spec.setup, files)
@@ -205,7 +216,7 @@ class Trials:
 
     @asynccontextmanager
     async def _shell(self, checkout: Checkout, tips: Tips, cache: Path) -> AsyncIterator[Shell]:
-        """The seat's sandbox, with only this checkout."""
+        """Yield a shell in the seat's sandbox, in which this checkout replaces the seat's own."""
         home = checkout.path.with_name("home")
         home.mkdir()
         tracked = await self.listing(tips.base)

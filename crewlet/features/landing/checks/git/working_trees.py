@@ -1,6 +1,7 @@
 """Finds a person's checkouts of the repository, and what a check must not read in them.
 
-An editable install points there, so the tests would import the person's code and not the work.
+An editable install (`pip install -e`) points to such a checkout. Unless its files are hidden, the
+tests would import the person's code and not the agent's work.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from crewlet.agents.workspaces.repository import Repository
 from crewlet.company.sections.workspace import WorkspaceSpec
 
 _roots: dict[Path, tuple[int, set[str]]] = {}
-"""The first commits of the few checkouts around the node's own files, and when they were read."""
+"""A cache by `.git` folder: its ctime when it was read, and its root commits."""
 
 
 def checkouts_around(paths: Iterable[Path]) -> set[Path]:
@@ -30,7 +31,10 @@ async def is_checkout_of(repository: Repository, folder: Path) -> bool:
 
 
 async def _checkouts_among(repository: Repository, folders: Iterable[Path]) -> set[Path]:
-    """Return those that share its history, whatever their URLs are. If git cannot tell, they do."""
+    """Return the folders that share a root commit with the repository, whatever their URLs are.
+
+    A folder that git cannot read is included, to be safe.
+    """
     roots: dict[Path, set[str]] = {}
     unknown = set()
     for folder in folders:
@@ -46,7 +50,10 @@ async def _checkouts_among(repository: Repository, folders: Iterable[Path]) -> s
 
 
 async def _roots_of(git_dir: Path) -> set[str]:
-    """Git reads the whole history for them. A commit or a checkout there changes the folder."""
+    """Return a checkout's root commits.
+
+    They are cached until the `.git` folder changes, because git reads the whole history for them.
+    """
     changed_ns = os.lstat(git_dir).st_ctime_ns
     if _roots.get(git_dir, (0,))[0] != changed_ns:
         said = await git(git_dir, "rev-list", "--max-parents=0", "--all")
@@ -57,9 +64,10 @@ async def _roots_of(git_dir: Path) -> set[str]:
 async def hidden_sources(
     repository: Repository, tracked: Iterable[str], spec: WorkspaceSpec, company: Path
 ) -> dict[Path, Path]:
-    """Return each path, and its name in the repository.
+    """Return the paths to hide from a check, each with its path within the repository.
 
-    Only tracked paths are hidden, because the check may need a `.venv` beside them."""
+    Only tracked paths are hidden, because the check may need a `.venv` beside them.
+    """
     tools = [Path(one) for one in (sys.prefix, *os.get_exec_path()) if one.startswith("/")]
     trees = set()
     if spec.is_local:
@@ -80,7 +88,10 @@ def _named_in(spec: WorkspaceSpec, company: Path) -> list[Path]:
 
 
 def _outermost(tree: Path, tracked: Iterable[str], needed: Iterable[Path]) -> Iterator[Path]:
-    """Whole folders, as far as they hold nothing that is needed, because each mount takes time."""
+    """Return the fewest paths in `tree` that cover its tracked files but nothing `needed`.
+
+    Whole folders are preferred, because hiding a path takes a mount, and each mount takes time.
+    """
     real = (Path(os.path.realpath(path)) for path in needed)
     inside = [path.relative_to(tree) for path in real if path.is_relative_to(tree)]
     kept = {str(step) for path in inside for step in (path, *path.parents)}

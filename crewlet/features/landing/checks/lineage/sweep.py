@@ -49,6 +49,7 @@ async def sweep(host: Host) -> None:
 
 
 async def _needed(host: Host) -> set[str]:
+    """Return the keys of the rows in the lineage of any open work."""
     places = Places(host, Holds(host, "", exact=False).trail)
     for root in await _open_work(host):
         await places.pieces([root])
@@ -61,6 +62,7 @@ async def _needed(host: Host) -> set[str]:
 
 
 async def _open_work(host: Host) -> list[Origin]:
+    """Return the place of each open item, question, long run and branch with unmerged changes."""
     names = [("", f"{TRACKER}:{key}") for key in await open_filings(host.state_logs)]
     for channel in (stored.channel for stored in await ChannelStore(host.store).all()):
         names.append((channel.target, log_of_event(request_id(channel.id))))

@@ -192,8 +192,8 @@ class Setback(Struct, frozen=True):
 class Heard(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The bots' `reviews` that were sent to the agent, and whether one had comments on `lines`.
 
-    When the last was sent, the head was `commit`, and `turn` was the id of the row's turn. Both are
-    cleared when that turn has answered without a new commit.
+    `turn` is the id of the turn that got the last of them, and `commit` the head at that time. Both
+    are cleared when that turn has answered without a new commit.
     """
 
     reviews: tuple[int, ...] = ()
@@ -275,7 +275,7 @@ class Pull(Struct, frozen=True, kw_only=True, omit_defaults=True):
     rounds: int = 0
     """How often CI or a review has sent it back to the agent since a person last wrote."""
     conflicts: int = 0
-    """How often a conflict or a failed check outside a turn has done so."""
+    """How often a conflict or a failed check has sent it back since a person last wrote."""
     spoken: int = 0
     """The tracker's position of the last comment of a person on its items."""
     used_reviews: tuple[int, ...] = ()

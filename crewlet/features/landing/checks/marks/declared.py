@@ -1,9 +1,12 @@
 """Lists the acts of people that are harmless to work that waits for its merge. No I/O.
 
-Reading an item or changing its priority is harmless. Any act that is missing here is *words*: a
-possible objection, after which the node asks before it merges. So a new kind of event on GitHub can
-never let work through. The node's own operations are all listed, and a test fails for one that is
-not.
+Reading an item or changing its priority is harmless. Any act that is missing here counts as
+*words*: a possible objection, after which the node asks before it merges. So a new kind of event on
+GitHub can never let work through.
+
+There are four lists: the node's own operations, an item's fields, the entries in a forge's
+timeline, and vendors' webhook events. The first is complete, and a test fails if an operation is
+missing from it.
 """
 
 from __future__ import annotations
@@ -20,7 +23,8 @@ def _names(text: str) -> frozenset[str]:
 
 
 _OPERATIONS: Final[tuple[tuple[Meaning, str], ...]] = (
-    # A text or a field decides the rest: grammar.py finds courtesy, a yes and a no in it.
+    # These count as words by default. Their text or field may show otherwise: approvals/grammar.py
+    # recognises "Thanks!", a yes and a no.
     ("words", "send seat.tell webhook.test work.comment work.set work.purge"),
     ("words", "run.stop task.cancel task.erase turn.stop"),
     ("yes", "run.answer workspace.automerge workspace.decide"),
@@ -69,7 +73,11 @@ OPERATIONS: Final[Mapping[str, Meaning]] = {
 HARMLESS_FIELDS: Final = frozenset(
     {"priority", "due", "budget", "assignee", "followers", "blocked_by"}
 )
-"""Of an item's history. A blocker holds work by itself, and only a person can lift a person's."""
+"""The fields of an item whose change is no objection.
+
+`blocked_by` is among them because blockers have their own rule: an open one holds the merge, and so
+does a person's blocker that an agent has removed (lineage/items.py).
+"""
 
 HARMLESS_IN_TIMELINE: Final = _names(
     # Following, order, dates and milestones
@@ -101,7 +109,7 @@ READ_BY_OWN_RULE: Final = _names(
     "head_ref_restored delete_branch added_to_merge_queue removed_from_merge_queue deployed "
     "deployment_environment_changed"
 )
-"""The entries that hold work, or are no act on it, without being copied as words."""
+"""The timeline entries that other code deals with, so they are not copied to the item as words."""
 
 _HARMLESS_EVENTS: Final = _names(
     # Reactions, reading and following
@@ -117,18 +125,21 @@ _HARMLESS_EVENTS: Final = _names(
 
 
 def of_operation(name: str) -> Meaning:
+    """Return the meaning of one of the node's operations, such as `work.comment`."""
     return OPERATIONS.get(name, "words")
 
 
 def of_field(field: str) -> Meaning:
+    """Return the meaning of a change to this field of an item."""
     return "harmless" if field in HARMLESS_FIELDS else "words"
 
 
 def of_entry(kind: str) -> Meaning:
+    """Return the meaning of an entry in the timeline of an issue or a pull request."""
     return "harmless" if kind in HARMLESS_IN_TIMELINE else "words"
 
 
 def of_event(event_type: str) -> Meaning:
-    """For a vendor's event in a conversation."""
+    """Return the meaning of a vendor's event in a conversation, such as `reaction_added`."""
     is_harmless = any(fnmatchcase(event_type, pattern) for pattern in _HARMLESS_EVENTS)
     return "harmless" if is_harmless else "words"

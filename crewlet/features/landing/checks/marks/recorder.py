@@ -2,10 +2,12 @@
 
 Before a merge, the node looks for objections wherever the work came from. Only the node that runs a
 seat sees its turns and messages, so it stores them here: an *origin* when a turn files an item or
-asks a colleague, and a *mark* when a person writes.
+asks a colleague, and a *mark* when a person writes. A *place* is the item, conversation or task
+that either refers to.
 
-A conversation has a row only once work descends from it, or a person has acted on its turn. The
-seat's node knows these rows, so a message in any other conversation costs no request.
+A conversation gets a stored row of marks only when it needs one: work descends from it, a person
+sets `automerge` there, or a person acts on one of its turns. The seat's node remembers which
+conversations have a row, so a message in any other costs no call to the store.
 """
 
 from __future__ import annotations
@@ -60,7 +62,13 @@ AGAIN_S: Final = 2.0
 
 @dataclass
 class Running:
-    """A turn on this node. `row` is its checkout's landing, with the `consent` at its start."""
+    """A turn that runs on this node.
+
+    - `row` is the stored state of the branch in its checkout, if it has one.
+    - `consent` is what people had said about that branch when the turn began.
+    - `origin` is set when the turn first files an item, asks a colleague or is suspended.
+    - `has_filed`: that origin is already stored for the items that the turn files.
+    """
 
     turn: Turn
     row: Landing | None = None
@@ -71,8 +79,12 @@ class Running:
 
 @dataclass
 class _Seat:
-    """`keys` are those of its conversations' rows. `unkept` has the words of its latest messages
-    in each other conversation, whose turn may yet file or ask."""
+    """What this node remembers of a seat's conversations, while it holds the lease `fence`.
+
+    - `keys` are the store keys of the conversations that have a row of marks.
+    - `unkept` has the marks of the latest messages in conversations without a row. They are stored
+      if the conversation gets one, as when the turn on those messages files an item.
+    """
 
     fence: Fence | None
     keys: set[str]
@@ -80,7 +92,11 @@ class _Seat:
 
 
 class Recorder:
-    """`news` counts the marks that this node has stored. Methods raise StoreUnavailable."""
+    """Stores origins and marks. Methods raise StoreUnavailable.
+
+    `running` has this node's turns, by id. `news` rises with each write of marks, so that a reader
+    can tell cheaply whether anything has changed.
+    """
 
     def __init__(self, host: Host) -> None:
         self.running: dict[str, Running] = {}
@@ -100,7 +116,7 @@ class Recorder:
         for event in map(event_of, work.messages):
             by_conversation[conversation_identity(event)].append(event)
         try:
-            for event in by_conversation.pop("", ()):
+            for event in by_conversation.pop("", ()):  # tasks outside any conversation
                 marks = marks_in(event, handle, self._host.company())
                 if given := [one for one in marks if one.effect == "automerge"]:
                     await self.mark(handle, log_of_event(event.id), *given)
@@ -108,7 +124,7 @@ class Recorder:
                 if not conversation.startswith(f"{TRACKER}:"):
                     await self._keep(handle, conversation, events, work.partition.fence)
         except UnreadableRow:
-            return None  # its reader has a person decide
+            return None  # before a merge, the damaged row makes the node ask a person
         except StoreUnavailable as error:
             return Defer(f"a person's words could not be recorded: {error}", AGAIN_S)
         return None
@@ -116,6 +132,7 @@ class Recorder:
     async def _keep(
         self, handle: str, conversation: str, events: Sequence[Event], fence: Fence | None
     ) -> None:
+        """Store the marks of these messages if the conversation needs a row, else remember them."""
         company = self._host.company()
         marks = [one for event in events for one in marks_in(event, handle, company)]
         marks = [one for one in marks if one.effect != "yes"]
@@ -135,23 +152,25 @@ class Recorder:
                 del seat.unkept[next(iter(seat.unkept))]
 
     async def _add_if_kept(self, seat: _Seat, key: str, marks: Sequence[Mark]) -> None:
+        """Add marks to the conversation's row, but create no row if it is gone."""
+
         def added(row: Marks | None) -> Marks | None:
             return row and row.adding(*marks)
 
         changed = await IN_CONVERSATIONS.change(self._host.store, key, added, None)
         self.news += 1
-        if changed.value is None:  # the sweep has ended it
+        if changed.value is None:  # the sweep of old rows has erased it
             seat.keys.discard(key)
 
     def has_marks(self, handle: str, conversation: str) -> bool:
-        """False if the seat's conversation surely has no row."""
+        """Whether the conversation may have a row of marks. It is True if this node cannot tell."""
         seat = self._seats.get(handle)
         return seat is None or conversation_key(handle, conversation) in seat.keys
 
     # -- acts ---------------------------------------------------------------------------
 
     async def mark(self, handle: str, conversation: str, *marks: Mark) -> None:
-        """Store marks in an item or a conversation. For the latter, only on the seat's node."""
+        """Store marks in a place. Unless that is an item, call this only on the seat's node."""
         kind, _, key = conversation.partition(":")
         if kind != TRACKER:
             await self._change(handle, conversation, lambda row: row.adding(*marks))
@@ -168,6 +187,7 @@ class Recorder:
     async def _change(
         self, handle: str, conversation: str, change: Callable[[Marks], Marks]
     ) -> None:
+        """Change or create a conversation's row, and add the marks that were only in memory."""
         key = conversation_key(handle, conversation)
         seat = self._seats.get(handle)
         unkept = seat.unkept.get(key, []) if seat else []
@@ -198,7 +218,11 @@ class Recorder:
                 del self.running[turn.turn_id]
 
     async def _mark_restored_notes(self, turn: Turn) -> None:
-        """A note that has outlasted its node may have no mark."""
+        """Store marks for the unread notes of a repeated turn.
+
+        A person's note to a turn survives a crash, but the node may have died before it stored the
+        note's mark.
+        """
         for note in _unread_notes(turn) if turn.attempt > 1 else ():
             by = person_named(self._host.company(), note.by)
             mark = Mark(
@@ -216,13 +240,19 @@ class Recorder:
         return next((note.text for note in notes if fate_id(note) == event_id), "")
 
     async def place_of(self, turn: Turn) -> str:
-        """Name the turn's conversation, or else its task. All turns on one task get one name."""
+        """Return the name of the turn's conversation, or of its task if it has no conversation.
+
+        All turns that work on one task get the same name.
+        """
         if conversation_in(turn) or open_workspace(turn) is not None:
             return conversation_of(turn)
         return (await origin_of(self._host.store, turn)).conversation
 
     async def task_time(self, turn: Turn) -> datetime | None:
-        """Return the time of the turn's task in its conversation, if it is known."""
+        """Return when the turn's work was ordered in its conversation, or None if that is unknown.
+
+        tasks.py says which message that is. Ended tasks are dropped from the stored row on the way.
+        """
         handle, conversation = turn.seat.handle, conversation_in(turn)
         row = None
         if self.has_marks(handle, conversation) and not conversation.startswith(f"{TRACKER}:"):
@@ -246,8 +276,8 @@ class Recorder:
     async def before_asking(self, turn_id: str, channel: str) -> None:
         """Store the turn's origin for the task that its question gives a colleague.
 
-        Outside a conversation, a handler without a model gets the reply as a task of its own, so
-        that has the origin too.
+        Outside a conversation, a handler without a model gets the colleague's reply as a new task.
+        So the origin is stored for the reply too.
         """
         if (running := self.running.get(turn_id)) is None:
             return
@@ -259,11 +289,15 @@ class Recorder:
             await ORIGINS.put(self._host.store, key_of(log_of_event(id)), origin, check=False)
 
     async def _open_task(self, running: Running, *channels: str) -> Origin:
-        """From now on, the turn's conversation keeps who writes in it."""
+        """Return the turn's origin, and note in its conversation that its work is still open.
+
+        That gives the conversation a row, so later messages there are stored as marks. `channels`
+        are the ids of the turn's new questions to colleagues.
+        """
         turn = running.turn
         origin = running.origin = running.origin or await self._origin_of(running)
         if event_of_log(origin.conversation) or origin.conversation.startswith(f"{TRACKER}:"):
-            return origin
+            return origin  # a lone task gets no later messages, and an item has its own history
         said = running.row.said if running.row else ()
         marks = [
             Mark(effect="words", by=one.by, at=one.read_at or one.at, event_id=one.event_id)
@@ -296,7 +330,7 @@ class Recorder:
 
 
 def consent_at_start(host: Host, turn: Turn) -> Consent:
-    """Return what the lineage of the turn's checkout said when the turn began."""
+    """Return the objections and `automerge` that the turn's branch had when the turn began."""
     recorder = host.find(Recorder)
     running = recorder.running.get(turn.turn_id) if recorder else None
     return (running and running.consent) or Consent()

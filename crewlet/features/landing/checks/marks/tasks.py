@@ -1,8 +1,9 @@
 """Finds the message in a chat that ordered a turn's work. Each later one may be an objection.
 
 That message, the *task*, is the earliest one whose work is still open. Ada writes "Add a flag", and
-the lead files an item. She then writes "Merge nothing today", and the lead files another. The
-second message holds the merge of both items, and is the task of neither.
+the lead files an item. She then writes "Merge nothing today", and the lead files another. The first
+item is still open, so "Add a flag" is the task of both items, and her second message holds the
+merge of both.
 """
 
 from __future__ import annotations
@@ -34,9 +35,10 @@ def time_of(turn: Turn, still_open: Sequence[OpenTask]) -> datetime | None:
 def adding(
     tasks: Sequence[OpenTask], turn_id: str, since: datetime, channels: Sequence[str]
 ) -> tuple[OpenTask, ...]:
-    """Add the turn to a conversation's open tasks.
+    """Return a conversation's open tasks with this turn's entry added or renewed, at the end.
 
-    Each has the time of the earliest one that was open then, so the oldest may be dropped.
+    The oldest entries are dropped beyond MAX_TASKS. Their time is not lost: each entry's `since` is
+    that of the earliest task that was open when the entry was made.
     """
     earlier = (id for one in tasks if one.turn_id == turn_id for id in one.channels)
     channels = tuple(dict.fromkeys((*earlier, *channels)))[-MAX_CHANNELS:]
@@ -45,7 +47,11 @@ def adding(
 
 
 async def open_among(host: Host, turn: Turn, tasks: Sequence[OpenTask]) -> tuple[OpenTask, ...]:
-    """Leave out the ended tasks before the first open one. Raises StoreUnavailable."""
+    """Return `tasks` from the first one that is still open. Raises StoreUnavailable.
+
+    A task is open if it is this turn's, or if its turn has left a long run, an open item or an open
+    question.
+    """
     if not tasks:
         return ()
     turns = {turn.turn_id, *(run.origin.turn_id for run in host.runs.of(turn.seat.handle))}
@@ -60,13 +66,18 @@ async def open_among(host: Host, turn: Turn, tasks: Sequence[OpenTask]) -> tuple
 
 
 async def _with_open_items(host: Host, turns: Sequence[str]) -> set[str]:
+    """Return those of these turn ids whose turn has filed an item that is still open."""
     from crewlet.features.work.tracker.reads.trail import open_filings  # it imports the tracker
 
     return set((await open_filings(host.state_logs, turns)).values())
 
 
 async def _is_open(host: Host, id: str) -> bool:
-    """A question is open until its reply has had its turn, and its work is merged or refused."""
+    """Whether the question with this channel id is open.
+
+    It is until the asker has handled the reply, and the colleague's branch for it, if any, is
+    merged, withdrawn or refused.
+    """
     if (stored := await ChannelStore(host.store).get(id)) is None:
         return False
     channel = stored.channel

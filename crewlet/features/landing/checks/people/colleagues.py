@@ -3,7 +3,7 @@
 Dev pushes its work, asks QA "Is this right?", and its turn ends. QA's reply starts a further turn
 of Dev, and may change the work. So nothing is merged until that turn has answered.
 
-The functions raise StoreUnavailable.
+A `Channel` is one such question with its reply. The functions raise StoreUnavailable.
 """
 
 from __future__ import annotations
@@ -25,10 +25,11 @@ from crewlet.turns.messages.cancelled import has_cancelled, is_cancelled_work
 
 
 async def unsettled(host: Host, row: Landing) -> list[Channel]:
-    """Return the questions that are open, or else those whose reply the agent has not had.
+    """Return the questions that hold the merge: with no reply yet, or with an unread one.
 
-    QA has not replied yet, or its reply waits in Dev's mailbox: both hold the merge.
-    The closed channels of a week may be many, and each can cost a read."""
+    Closed channels are looked at only if no other holds it. A week may have many, and each can cost
+    a read.
+    """
     channels = await _channels_of(host, row.seat)
     for states in (("open", "answered"), ("closed",)):
         group = (one for one in channels if one.state in states)
@@ -39,10 +40,11 @@ async def unsettled(host: Host, row: Landing) -> list[Channel]:
 
 
 async def missed(host: Host, row: Landing, log: LogState) -> Channel | None:
-    """Return a question whose reply got a turn since the row's last, which was then given up.
+    """Return a question whose reply the agent never saw, because the turn on it was given up.
 
-    QA replies "Do not merge", the provider refuses that text, and the turn is abandoned. Dev
-    claims the work in a later turn, from which the text is withheld. So a person must decide."""
+    QA replies "Do not merge", the model's provider refuses that text, and the turn is abandoned.
+    Dev claims the work in a later turn, from which the text is withheld. So a person must decide.
+    """
     later = (turn for turn in log.earlier if turn.at > row.source.began)
     ids = {id for turn in later for id in turn.event_ids if not log.was_answered(id)}
     ids.difference_update(log.event_ids)
@@ -76,7 +78,9 @@ async def item_behind(host: Host, task: str) -> WorkItem | None:
 async def cancelled_asker(host: Host, task: str) -> str:
     """Return the seat whose cancelled task has led to this one, also through other seats, or ''.
 
-    A cancel notes the replies that a model waits for. Of other handlers it notes only the task."""
+    Two records are checked. If the asker is a model, a cancel is noted on the replies that it waits
+    for. For other handlers, it is noted only on the task itself.
+    """
     async for question in questions_behind(host, task):
         asker, asked_at = question.asker, question.opened_at
         if await has_cancelled(host.store, asker, [reply_id(question.id)], asked_at):
@@ -93,7 +97,7 @@ async def questions_behind(host: Host, log: str) -> AsyncIterator[Channel]:
     Each step finds the message that began the asker's task, and then that message's question."""
     first_message = event_of_log(log)
     if first_message is None or not is_derived(first_message) or is_named(first_message):
-        return  # an item, a chat or a sender's task, which spares a read of the week's channels
+        return  # no question began it, so the week's channels need not be read
     by_work_key = {
         work_key([message]): stored.channel
         for stored in await ChannelStore(host.store).all()
@@ -145,7 +149,7 @@ async def _is_about(host: Host, channel: Channel, source: Source) -> bool:
 
 
 async def _is_unsettled(host: Host, row: Landing, channel: Channel) -> bool:
-    """Dev has asked QA and Ops, and has answered after Ops's reply. QA's may still be unread."""
+    """Whether the question has no reply yet, or has one that the agent has yet to read."""
     source = row.source
     if channel.id in source.given_up:
         return False

@@ -38,7 +38,10 @@ def closer_of(item: Detail) -> str:
 
 
 def is_work_of(item: Detail, handle: str) -> bool:
-    """Whether the item asks for this seat's work. Handing it on, as to a reviewer, keeps that."""
+    """Whether the item is open, and still wants this seat's work.
+
+    That stays so if the seat itself has handed the item on, as to a reviewer.
+    """
     if item.state in CLOSED:
         return False
     changes = [one for one in item.history if one.field == "assignee"]
@@ -69,7 +72,10 @@ class ItemWriter:
         return item if item is not None and is_work_of(item, self._handle) else None
 
     async def set_state(self, key: str, state: str) -> None:
-        """The write is conditional, so that it never undoes what a person has just decided."""
+        """Set the item's state, unless it was closed or taken from the seat.
+
+        The write is conditional, so that it never undoes what a person has just decided.
+        """
         from crewlet.features.work.tracker.writes.commands import UPDATE, UpdateItem
 
         for _ in range(TRIES):
@@ -104,7 +110,7 @@ class ItemWriter:
             await self._write(UPDATE, UpdateItem(key=key, state="doing", if_match=item.version))
 
     async def ask(self, key: str, person: str | None, text: str, op_id: str) -> None:
-        """A new question closes the node's earlier one, so that a person has one for each item."""
+        """Ask a person on the item. It closes the node's earlier question, so one is open."""
         if (item := await self.own(key)) is not None:
             await self.comment(op_id, key=key, text=text, ask=person, answers=_question(item))
 
@@ -113,7 +119,10 @@ class ItemWriter:
         return (item := await self.own(key)) is not None and _question(item) is not None
 
     async def close_question(self, key: str, text: str, *, only: str = "", but: str = "") -> None:
-        """`only` and `but` name a seat that was asked."""
+        """Answer the node's own open question with `text`.
+
+        It closes `only` a question to that seat, if given, and never one to the seat `but`.
+        """
         item = await read_item(self._logs, key, stale=True)
         if item is not None and (number := _question(item, only, but)):
             await self.comment("", key=key, text=text, answers=number)

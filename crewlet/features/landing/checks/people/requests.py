@@ -34,12 +34,14 @@ from crewlet.turns.runs.state_machine import (
 
 
 def merge_of(run: Run | None) -> Publication | None:
+    """Return what the run asks a person to merge, or None if it is no request to merge."""
     if run is None or run.request is None or run.request.tool != MERGE:
         return None
     return publication_of(MERGE, run.request.arguments)
 
 
 async def ask(host: Host, row: Landing, fence: Fence | None) -> None:
+    """Open the row's request to merge, unless it already exists."""
     if await host.runs.find(row.seat, row.request) is not None:
         return
     company = host.company()
@@ -81,7 +83,10 @@ def _request(row: Landing) -> Request:
 
 
 async def end(host: Host, seat: str, run_id: str, *, is_taken: bool) -> None:
-    """A request that a person has just answered stays until its verdict `is_taken`."""
+    """End a request to merge. An open one is withdrawn.
+
+    One that a person has answered ends only if that answer `is_taken`, that is, applied to the row.
+    """
     if (run := await host.runs.find(seat, run_id)) is None:
         return
     if not run.over:
@@ -97,7 +102,10 @@ async def end(host: Host, seat: str, run_id: str, *, is_taken: bool) -> None:
 async def wake(
     host: Host, row: Landing, verdict: Verdict | None, text: str = "", advice: str = ""
 ) -> None:
-    """The message has the form of a run's end, so it resumes the turn that did the work."""
+    """Send the work back to its agent: with a person's `verdict`, a `text`, or the failed check.
+
+    The message has the form of a long run's end, so it resumes the turn that did the work.
+    """
     request = replace(_request(row), verdict=verdict)
     if verdict is not None:
         text = outcome(request, verdict)

@@ -37,7 +37,11 @@ async def work_of(host: Host, item: Detail) -> list[Work]:
 
 
 async def _can_be_restored(host: Host, row: Landing, item: Detail) -> bool:
-    """An item keeps a copy of a row whose branch has gone on without it. No yes merges that."""
+    """Whether a yes could bring back passed work that was withdrawn or sent back.
+
+    `row` may be only the item's old copy of a branch that has gone on without it. No yes merges
+    that.
+    """
     spec = host.company().workspaces.get(row.seat)
     if not row.is_set_aside or item.state in CLOSED or spec is None:
         return False
@@ -47,7 +51,10 @@ async def _can_be_restored(host: Host, row: Landing, item: Detail) -> bool:
 
 
 async def help_on(host: Host, item: Detail) -> list[Work]:
-    """Like `work_of`, for what colleagues were asked for. A yes on the item merges none of it."""
+    """Like `work_of`, but for work that colleagues were asked to do for the item.
+
+    A yes on the item merges none of it.
+    """
     store = LandingStore(host.store)
     rows = {row.id: row for key in _keys_of(item) for row in await store.asked_on(key)}
     return [
@@ -81,7 +88,7 @@ def view_of(host: Host, row: Landing) -> Work:
 
 
 def as_reported(work: Work) -> Work:
-    """No field says that a skipped check has passed."""
+    """Return the work for display, where a check that ran nothing must not read as passed."""
     if work.check is None or not work.check.skipped:
         return work
     state = "pushed" if work.state == "passed" else work.state

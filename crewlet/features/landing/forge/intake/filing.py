@@ -1,4 +1,8 @@
-"""Files, reassigns, drops and reopens the item of an issue, as people ask on the forge."""
+"""Files, reassigns, drops and reopens the item of an issue, as people ask on the forge.
+
+A person gives an issue to an agent by a label, by assigning it, or by reopening it: a *hand-over*.
+That counts only from a *writer*, a person who may push or has a role.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +34,7 @@ ENDINGS: Final = ("unlabeled", "unassigned", "closed")
 
 
 class Filing:
-    """Methods raise PostFailed, Rejected and CrewletError."""
+    """Applies an issue's events during one poll. Raises PostFailed, Rejected and CrewletError."""
 
     def __init__(self, round: Round) -> None:
         self._round = round
@@ -53,7 +57,9 @@ class Filing:
     async def expect_pull_followed(self, item: Detail) -> None:
         """Raise NotYet if the item's pull request has ended, and the item does not show that yet.
 
-        A hand-over then waits for the follower, so that the two are taken in one order."""
+        The hand-over then waits for the next poll. Otherwise the late news of the ending would
+        close the item that the hand-over has just asked for.
+        """
         for row in await LandingStore(self._round.host.store).of_item(item.id):
             if row.pull is None or not row.is_for_forge(self._company.workspaces.get(row.seat)):
                 continue
@@ -70,6 +76,7 @@ class Filing:
     # -- an issue begins ----------------------------------------------------------------
 
     async def _begin(self, event: Delivery, item: Detail | None) -> None:
+        """Act on a hand-over: file the item, reopen it, or give it to the new seat."""
         is_reopening = event.payload["action"] == "reopened"
         seat = (item and item.assignee) if is_reopening else self._seat_for(event.payload)
         if not seat or seat not in (wanted := await self._wanted(event)):
@@ -106,13 +113,17 @@ class Filing:
         return max((one.at for one in history if one.payload["action"] == "closed"), default=None)
 
     async def _is_superseded(self, event: Delivery, wanted: Collection[str]) -> bool:
-        """Whether another hand-over follows an old one, whose change would overrule it."""
+        """Whether this is an old hand-over that a later one follows.
+
+        It is skipped, because its change to the item would make the later one look overruled.
+        """
         is_old = self._round.ages.is_old(event.at)
         return is_old and (await self._latest_hand_over(event, wanted)).id != event.id
 
     async def _latest_hand_over(
         self, first: Delivery, among: Collection[str] | None = None
     ) -> Delivery:
+        """Return a writer's last hand-over since `first`, to a seat `among` these, or `first`."""
         for one in reversed(await self._round.history(number_of(first))):
             if one.at < first.at or one.payload["action"] not in ("labeled", "assigned"):
                 continue
@@ -150,7 +161,10 @@ class Filing:
             await self._link(event, item, issue, is_strangers=is_strangers)
 
     async def _as_handed_over(self, event: Delivery, seat: str) -> Payload:
-        """Return a stranger's issue, or nothing if no writer may have seen its present words."""
+        """Read a stranger's issue again, and return it if it is unchanged since its hand-over.
+
+        Otherwise return an empty payload, and ask the writer to read it and hand it over again.
+        """
         issue = await self._forge.issue(number_of(event))  # the list may be older than the event
         if not issue:
             return {}
@@ -182,7 +196,7 @@ class Filing:
         return await self._round.posts_in(earlier)
 
     async def _of_writers(self, posts: Sequence[Delivery]) -> tuple[list[Delivery], int]:
-        """Return the writers' posts that have words, and the number of the others that have."""
+        """Return the writers' posts that have a text, and how many such posts others wrote."""
         posts = [one for one in posts if issues.words_of(post_of(one))]
         kept = [one for one in posts if await self._people.standing(sender_of(one)) == "writer"]
         return kept, len(posts) - len(kept)
@@ -190,6 +204,7 @@ class Filing:
     # -- it ends, and begins again ------------------------------------------------------
 
     async def _end(self, event: Delivery, item: Detail) -> None:
+        """Close the item if its issue is closed, or no longer given to any agent."""
         is_about_seat = event.payload["action"] == "closed" or self._seat_for(event.payload)
         if item.state not in OPEN_STATES or not is_about_seat or await self._wanted(event):
             return
@@ -201,7 +216,11 @@ class Filing:
         await self._change(event, item, state="done" if is_merged else "dropped")
 
     async def _resume(self, event: Delivery, item: Detail) -> None:
-        """The node reopens a pull request too, and a person may have dropped the item since."""
+        """Reopen a dropped item whose pull request a writer has reopened.
+
+        An event from before the drop is ignored. It may be the node's own reopening, after which a
+        person dropped the item.
+        """
         if item.state != "dropped" or self._round.ages.precedes_drop(event.at, item):
             return
         is_open = (await self._forge.pull(number_of(event))).state == "open"
@@ -209,7 +228,7 @@ class Filing:
             await self._reopen(event, item, item.assignee)
 
     async def _reopen(self, event: Delivery, item: Detail, seat: str | None) -> None:
-        """A closed item takes no comments, so it gets those of that time now, in one quote."""
+        """Reopen the item, and quote in one comment what writers posted while it was closed."""
         quoted, omitted = await self._of_writers(await self._missed(event, item))
         link = await self._links.of_item(item.id)
         has_guest = any(self._people.author(sender_of(one)).guest for one in quoted)
@@ -236,7 +255,7 @@ class Filing:
             await self._links.settle_quoted(self._address, item.id, record)
 
     async def _missed(self, reopening: Delivery, item: Detail) -> list[Delivery]:
-        """Return the posts in both threads, since the item last opened, that it has no copy of."""
+        """Return the uncopied posts on the issue and pull request since the item last opened."""
         link = await self._links.of_item(item.id)
         since = self._round.ages.opened(item)
         copied = {copy.at.timestamp() for copy in link.copies}
@@ -246,7 +265,10 @@ class Filing:
         return sorted(new, key=lambda one: one.at)
 
     async def _was_quoted(self, post: Delivery, since: float) -> bool:
-        """`since` is a little early, so that opening may have quoted a post just after it."""
+        """Whether the item's last opening has already quoted this post.
+
+        `since` is a little earlier than that opening, so a post just after `since` may be in it.
+        """
         if post.at > since + 2 * AT_ONCE_S:
             return False
         known = await self._links.wordings(self._address, number_of(post)) or {}
@@ -267,7 +289,10 @@ class Filing:
 
 
 def has_quoted(later: Sequence[Entry]) -> bool:
-    """Whether an announced reopening was written. `later` are the item's changes since."""
+    """Whether the reopening with its quote was written before a crash.
+
+    `later` are the item's changes since the reopening was noted in its link.
+    """
     reopening = next((one.position for one in later if one.field == "state"), None)
     return any(one.field == "comment" and one.position == reopening for one in later)
 

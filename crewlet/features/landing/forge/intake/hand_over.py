@@ -24,7 +24,10 @@ REMEDY: Final = (
 
 
 async def is_unchanged(forge: Forge, people: People, issue: Payload, since: float) -> bool:
-    """`issue` was read after the hand-over at `since`, by the forge's clock. Raises PostFailed."""
+    """Whether only writers can have changed the issue since its hand-over. Raises PostFailed.
+
+    `since` is the time of that hand-over, by the forge's clock. `issue` must be read after it.
+    """
     if await forge.may_be_edited(issue, since):
         return False
     logins = await forge.renamers(issue, since)
@@ -32,7 +35,11 @@ async def is_unchanged(forge: Forge, people: People, issue: Payload, since: floa
 
 
 async def ask_again(forge: Forge, board: Board, seat: str, hand_over: Delivery) -> None:
-    """Tell the writer, once for each hand-over. A forge notifies no account of its own posts."""
+    """Ask the person to hand the issue over again, once for each hand-over.
+
+    That is a comment on the issue. They get an item too if the comment is refused, or if the node
+    uses their own account, since a forge notifies no one of their own posts.
+    """
     number = fields.number(hand_over.payload, "issue", "number") or 0
     login = fields.name(hand_over.payload, "sender", "login")
     marker = f"edited-{digest_of(hand_over.id.encode())}"

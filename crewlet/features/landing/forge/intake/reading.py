@@ -1,7 +1,8 @@
 """Reads a repository's issues and pull requests, and applies what people did there to the tracker.
 
-An event counts once by the poll's cursor, and a post by the stored wordings of its thread. Each
-write also has an operation id from its event, so a repeat after a crash changes nothing.
+Nothing is applied twice. The poll's cursor records the events that are done, and posts.py the
+comments and reviews. Each write also has an id from its event, so a repeat after a crash changes
+nothing. A *thread* is one issue or pull request.
 filing.py takes the events, copying.py takes the posts, and ages.py decides what is too old.
 """
 
@@ -67,9 +68,10 @@ class Intake:
             self._forges.news += 1  # a hand-over waits for the follower
 
     async def catch_up(self, numbers: Sequence[int]) -> None:
-        """Take all that these threads have and their items lack, whatever the polls have read.
+        """Apply all that these threads have and their items lack, without waiting for a poll.
 
-        Also raises Stale."""
+        The node does this just before a merge. Also raises Stale, if the pull request has ended.
+        """
         cursor = await self._cursor()
         failures = ThreadFailures(self._forge.api, self._address.name)
         for number in numbers:
@@ -85,7 +87,11 @@ class Intake:
             raise PostFailed("refused", failures.summary())
 
     async def _is_pull(self, number: int) -> bool:
-        """An issue can be deleted, and a pull request that has just been read cannot."""
+        """Whether the number is an item's pull request.
+
+        A missing issue may have been deleted. A missing pull request means that the token lacks a
+        right.
+        """
         item = await self._round.item_of(number)
         return item is not None and (await self._links.of_item(item.id)).pull == number
 
@@ -97,7 +103,11 @@ class Intake:
         return cursor
 
     async def _begin(self) -> None:
-        """A repository that has items was read before, at least until the newest was filed."""
+        """Create the repository's cursor, a day back.
+
+        If the repository already has items, its cursor was lost. It then starts no later than the
+        filing of the newest item, the last moment at which it is known to have been read.
+        """
         items = await self._items()
         filings = (datetime.fromisoformat(item.opened_at) for item in items.values())
         start = min(self._round.ages.first_look(), max(filings, default=self._round.ages.now))
@@ -110,6 +120,7 @@ class Intake:
         return self._openings(await self._items())
 
     def _openings(self, items: dict[int, Detail]) -> dict[int, float]:
+        """Return when each open item was last opened, by the number of its thread."""
         ages = self._round.ages
         return {n: ages.opened(item) for n, item in items.items() if item.state in OPEN_STATES}
 
@@ -121,7 +132,7 @@ class Intake:
     # -- one thread ---------------------------------------------------------------------
 
     async def _take(self, thread: Thread) -> None:
-        """Posts and events are taken in their order, because a closed item takes no post."""
+        """Apply a thread's posts and events in their order, as a closed item takes no post."""
         events = [
             (index, one)
             for index, one in enumerate(thread.history)
@@ -149,7 +160,7 @@ class Intake:
         thread.mark_done(event)
 
     async def _take_posts(self, thread: Thread, history: Sequence[Delivery]) -> str:
-        """Return why an open item still lacks one of the posts in `history`, or ''."""
+        """Copy the new posts of `history` to the item. Return why one could not be, or ''."""
         written = await self._round.posts_in(history)
         item = await self._round.item_of(thread.number) if written else None
         refusal = ""
@@ -207,7 +218,10 @@ class Intake:
             await self._links.change(item.id, lambda link: _counting(link, post))
 
     async def _take_acts(self, thread: Thread) -> None:
-        """The wordings of the thread have each act that its item has got."""
+        """Copy new acts without a text, such as labels, to the item.
+
+        They are remembered among the thread's wordings, like posts, so that each is copied once.
+        """
         round = self._round
         if (item := await round.item_of(thread.number)) is None or not _is_open(item):
             return
@@ -232,7 +246,11 @@ class Intake:
         return issues.seat_for(change, self._address.vendor, round.company, round.seats)
 
     async def _take_edit(self, thread: Thread) -> None:
-        """No forge names the editor. Only on a writer's issue must that be a writer."""
+        """If a writer's issue was edited, tell the item in a comment.
+
+        Edits of a stranger's issue are ignored. The forge does not name the editor, and only for a
+        writer's issue must the editor be a writer too.
+        """
         round, number = self._round, thread.number
         is_issue = thread.issue and not thread.issue.get("pull_request")
         if not is_issue or (item := await round.item_of(number)) is None or not _is_open(item):
@@ -263,5 +281,6 @@ def _is_open(item: Detail | None) -> bool:
 
 
 def _counting(link: Link, one: Delivery) -> Link:
+    """Note a stranger's post as omitted, so that the status comment can count it."""
     id = one.id.partition(EDITED_AT)[0]
     return replace(link, omitted=tuple(dict.fromkeys([*link.omitted, id]))[:MAX_COUNTED])

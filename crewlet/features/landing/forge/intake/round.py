@@ -49,7 +49,7 @@ class Round:
         return await self.board.item(await self.links.key_of(self.forge.address, number))
 
     async def history(self, number: int) -> list[Delivery]:
-        """Read it anew. It is empty for 0, and for a deleted issue."""
+        """Read a thread's history anew. It is empty for the number 0, and for a deleted issue."""
         issue = await self.forge.issue(number) if number else {}
         return await self.poller.history(issue) if issue else []
 
@@ -60,6 +60,7 @@ class Round:
         ]
 
     async def is_writers(self, one: Delivery) -> bool:
+        """Whether the sender may push or has a role. If that is unknown, tell an approver."""
         if await self.needs_role(sender_of(one)):
             await missing_roles.ask_for_role(
                 self.forge, self.board, self.company, self.seats[0], one
@@ -71,7 +72,11 @@ class Round:
         return is_unknown and not self.people.is_disabled(login)
 
     def op_id(self, one: Delivery) -> str:
-        """The event of a comment on a line gets a new time when that is changed, but no new id."""
+        """Return the id for the tracker write that this event causes.
+
+        A comment is dated by its creation, because the event of a comment on a line gets a new time
+        when the line changes, and must keep its id.
+        """
         is_edit = one.payload["action"] == "edited"
         created = "" if is_edit else fields.moment(one.payload, "comment", "created_at")
         at = datetime.fromisoformat(created) if created else datetime.fromtimestamp(one.at, UTC)

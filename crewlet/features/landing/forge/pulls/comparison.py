@@ -1,4 +1,7 @@
-"""Compares a pull request with its base in git. A forge's `mergeable` has other causes too."""
+"""Compares a pull request with its base in git: conflicts, foreign commits, closed issues.
+
+The forge's own `mergeable` is not used, because it can be false for other causes than a conflict.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +22,10 @@ from crewlet.turns.contract.branch import listed
 async def compare(
     repository: Repository, tips: Tips, company: Company, issues: Collection[int]
 ) -> Comparison:
-    """`issues` are those that the work may close. Raises GitFailed."""
+    """Compare the head with the base. Raises GitFailed.
+
+    `issues` are the numbers of the issues that the work's commit messages are allowed to close.
+    """
     return Comparison(
         head=tips.head,
         base=tips.base,
@@ -30,7 +36,7 @@ async def compare(
 
 
 async def _conflicts(repository: Repository, tips: Tips) -> bool:
-    """A git before 2.38 cannot tell, and the check before the merge then finds out."""
+    """Whether a merge has conflicts. False with git before 2.38; the check then finds them."""
     try:
         await repository.git("merge-tree", "--write-tree", tips.base, tips.head)
     except GitFailed as error:
@@ -39,7 +45,10 @@ async def _conflicts(repository: Repository, tips: Tips) -> bool:
 
 
 def is_agents(author: str, company: Company) -> bool:
-    """`author` is `NAME <ADDRESS>`. An agent may have the address of a person's account."""
+    """Whether a commit's `author`, as `NAME <ADDRESS>`, is an agent or the node.
+
+    The name must match too, because an agent may use the address of a person's account.
+    """
     name, _, email = author.removesuffix(">").rpartition("<")
     known = {("crewlet", NODE_EMAIL)}
     for seat in company.agents():
@@ -55,6 +64,7 @@ def _as_in_git(name: str) -> str:
 async def _doubt(
     repository: Repository, tips: Tips, company: Company, issues: Collection[int]
 ) -> str:
+    """Return why the commits need a person: one is not an agent's, or closes another issue."""
     span = f"{tips.base}..{tips.head}"
     authors = await repository.git("log", "--format=%an <%ae>", span, "--")
     if not all(is_agents(author, company) for author in set(authors.splitlines())):

@@ -25,7 +25,10 @@ from crewlet.turns.contract.branch import Branch, MergeRecord
 
 
 async def ending_of(visit: Visit, found: PullRequest) -> Ended:
-    """The pull request is told of a commit that its merge lacks."""
+    """Describe how the pull request has ended, with the commit that was really merged.
+
+    If the branch has a later commit that the merge lacks, a comment on the pull request says so.
+    """
     row = visit.row
     ended = Ended(found, at=visit.host.clock.now())
     spec = visit.host.company().workspaces.get(row.seat)
@@ -59,7 +62,11 @@ async def _work_of(repository: Repository, row: Landing, merge: MergeRecord) -> 
 
 
 async def _base_before(repository: Repository, row: Landing, merge: MergeRecord) -> str:
-    """A fast-forward leaves no trace of it, and later work starts at the merged commits."""
+    """Return the base's commit from before the merge, usually the merge's first parent.
+
+    A fast-forward leaves no trace of it. Then a stored commit of the base is used, if it does not
+    contain the work yet.
+    """
     if merge.commit == merge.head:
         for base in filter(None, (row.work.start, row.pull.compared.base if row.pull else "")):
             if await repository.has(base) and not await repository.contains(base, merge.head):

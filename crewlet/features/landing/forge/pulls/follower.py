@@ -35,7 +35,7 @@ log = structlog.get_logger(__name__)
 
 
 class _Situation(NamedTuple):
-    """A change of any of these hastens the next visit."""
+    """What is watched between two visits. If any of it changes, the next visit comes at once."""
 
     row: Landing | None
     is_in_turn: bool
@@ -50,7 +50,10 @@ class Follower:
         self._clock = keeper.host.clock
 
     async def run(self) -> None:
-        """The lander has loaded the rows."""
+        """Keep one task running for each of the seat's pull requests.
+
+        It relies on the seat's lander (checks/lander.py) to load the rows.
+        """
         tasks: dict[str, asyncio.Task[None]] = {}
         try:
             while True:

@@ -28,12 +28,14 @@ from crewlet.features.work.tracker.writes.commands import UPDATE, UpdateItem
 from crewlet.storage.statelog.envelope import OPERATOR, Author
 
 STEPS: Final = 5
-"""The most in one visit. The base may move during each check."""
+"""The most rounds of reading and acting in one visit. The base may move during each check."""
 
 REASON_CHARS: Final = 300
 
 
 class Following:
+    """One visit to an open pull request. The rules in checks/machine/ say which step is `due`."""
+
     def __init__(self, visit: Visit) -> None:
         self._visit = visit
         self._forge = visit.forge
@@ -58,16 +60,17 @@ class Following:
     # -- reading ------------------------------------------------------------------------
 
     async def _read(self) -> Due:
+        """Read the pull request, apply the result to its row, and return the step that is due."""
         visit = self._visit
         await visit.apply()
         if visit.pull.state != "open":
             return ""
         must_leave = visit.is_in_turn or queue.must_leave(visit.row)
-        if must_leave:  # before the reads, which may fail
+        if must_leave:  # first, because the reads below may fail
             await queueing.leave_forges_queue(visit)
         found = await self._forge.pull(visit.pull.number)
         if found.state == "open" and await self._is_dropped():
-            await queueing.leave_forges_queue(visit)  # it may stay open
+            await queueing.leave_forges_queue(visit)  # `give_up` may leave it open
             await presenting.give_up(visit, found, self._merger)
             closed = replace(found, state="closed")
             await visit.apply(pull_inputs.Ended(closed, at=visit.host.clock.now()))
@@ -87,6 +90,10 @@ class Following:
         return visit.pull.due if is_judged else ""
 
     async def _judge(self, found: PullRequest, *, exact: bool) -> pull_inputs.Seen:
+        """Read CI, reviews and items, and apply the rules. Return what was read.
+
+        Raises Stale if a turn or a person has changed the row meanwhile.
+        """
         visit = self._visit
         subjects = await visit.subjects()
         seen = await reading.read(visit.host, self._forge, visit.row, found, subjects, exact=exact)
@@ -103,15 +110,18 @@ class Following:
             raise Stale("a turn or a person has acted since the read")
 
     async def _is_dropped(self) -> bool:
-        """An item that a person has taken over or finished keeps its pull request."""
+        """Whether all its items are dropped. One that a person took over or finished is not."""
         visit = self._visit
-        for exact in (False, True):  # an exact read appends to the tracker's log
+        for exact in (False, True):  # an exact read costs a write, so it only confirms
             if any(one.item.state != "dropped" for one in await visit.subjects(exact=exact)):
                 return False
         return bool(visit.row.items)
 
     async def _end(self, found: PullRequest) -> None:
-        """The items are closed as by a person, which ends their turns and refuses their pushes."""
+        """Record that the pull request was merged or closed, and close its items.
+
+        They are closed with a person's role, so that their running turns end and can push no more.
+        """
         visit = self._visit
         by = Author(name=self._forge.address.vendor, role=OPERATOR, machine=True)
         was_dropped = found.state == "closed" and visit.row.state == "withdrawn"
@@ -152,7 +162,10 @@ class Following:
         self._visit.row = merger.row
 
     async def _merge(self) -> None:
-        """It follows a read that includes the newest comments, and no input comes between."""
+        """Copy the newest comments, read all once more, and merge if that is still due.
+
+        The row is locked from the last look at it until the forge has answered.
+        """
         visit = self._visit
         subjects = await visit.subjects()
         issues = [one.link.issue for one in subjects if one.link.issue]
@@ -179,7 +192,7 @@ class Following:
                 visit.row = await apply(pull_inputs.Postponed(seen.at, result, seen))
             elif (found := await self._forge.pull(found.number)).state == "merged":
                 visit.row = await apply(pull_inputs.Ended(replace(found, head=row.head), seen))
-                visit.forges.news += 1  # for the next in the queue
+                visit.forges.news += 1  # this wakes the next pull request in the queue
         if pull_of(visit.row).due == "update":
             await self._update()
 
@@ -190,5 +203,5 @@ class Following:
         if await repository.has(commit := head_of(row).update):
             await repository.push(row.branch, row.head, commit)
             await self._fetch()
-        else:  # another node has made it
+        else:  # another node made that commit, so make and check it again
             await self._check()

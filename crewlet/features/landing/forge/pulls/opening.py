@@ -3,8 +3,9 @@
 A landing is the stored state of an agent's branch on its way to a merge, and a forge is GitHub or
 Gitea.
 
-A forge may accept two requests at once, or one that its sender has given up on. So each try is
-stored first, the next waits and searches, and a twin that still appears is closed.
+A request to open one may succeed although the node gets no reply. So each try is stored before it
+is sent. The next try first waits, and searches for the earlier one's result. If a second pull
+request (a *twin*) still appears, it is closed.
 """
 
 from __future__ import annotations
@@ -36,6 +37,7 @@ from crewlet.storage.statelog.envelope import SYSTEM, Author
 
 
 async def open_once(visit: Visit) -> None:
+    """Find, reopen or open the branch's pull request, and link it to the items."""
     now = visit.host.clock.now()
     last = visit.pull.last_try
     if last is not None and (now - last).total_seconds() < times.SEARCH_AFTER_S:
@@ -72,7 +74,10 @@ async def _of_branch(visit: Visit) -> list[PullRequest]:
 
 
 async def _search(visit: Visit) -> PullRequest | None:
-    """A person may have opened one, or closed that of an earlier try."""
+    """Find the branch's pull request: an open one, or a closed one from the node's last tries.
+
+    A person may have opened one, or may have closed the node's before the node knew of it.
+    """
     marker = description.marker_of(visit.row)
     found = [
         one
@@ -84,8 +89,11 @@ async def _search(visit: Visit) -> PullRequest | None:
 
 
 async def _reopen(visit: Visit) -> PullRequest | None:
-    """A forge refuses this after the branch was deleted or rewritten. Gitea would not show the
-    commits that were pushed while it was closed."""
+    """Reopen the branch's closed pull request. Return None if a new one is needed.
+
+    A forge refuses after the branch was deleted or rewritten. And Gitea would not show commits that
+    were pushed while the pull request was closed.
+    """
     if not (number := visit.pull.number):
         return None
     try:
@@ -118,8 +126,8 @@ async def _point_to_successor(visit: Visit, found: PullRequest) -> None:
 
 
 async def _describe_adopted(visit: Visit, found: PullRequest) -> None:
-    """A pull request that a person has opened gets the node's block below their words, once."""
-    login = await visit.forge.me()  # an app has none
+    """If a person has opened the pull request, add the node's description below theirs, once."""
+    login = await visit.forge.me()  # empty if the node acts as an app
     is_own = found.author == login if login else is_bot(found.author)
     if visit.pull.tries and is_own:
         return  # the answer to its opening was lost, and a person may have edited it since
@@ -149,6 +157,7 @@ def _with_pull(place: str, number: int, link: Link) -> Link:
 
 
 async def _file_item(visit: Visit) -> None:
+    """File an item for work that has none, so that reviews and failures can reach the agent."""
     row = visit.row
     subject = next((one.subject for one in row.work.commits), "")
     place = f"for {row.helps}" if row.helps else f"in {row.source.conversation}"
@@ -171,6 +180,9 @@ async def _file_item(visit: Visit) -> None:
 
 
 def _node(visit: Visit) -> Author:
-    """A write with the seat and a turn neither wakes that seat nor counts as a person's."""
+    """Return the author for the node's changes to an item.
+
+    It names the seat and a turn, so the change neither wakes that seat nor counts as a person's.
+    """
     row = visit.row
     return Author(name=NODE, role=SYSTEM, seat=row.seat, turn=row.source.origin.turn_id or row.id)

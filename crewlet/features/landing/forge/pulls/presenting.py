@@ -25,7 +25,7 @@ LEFT: Final = (
 
 
 async def follow_title(visit: Visit, found: PullRequest) -> None:
-    """A title that is not the node's last one is a person's, and stays."""
+    """Update the title to the work's current one, unless a person has changed it."""
     title = description.commit_title(visit.row)
     last = visit.pull.title
     if not (last and title) or title == last or found.title not in (last, title):
@@ -36,7 +36,7 @@ async def follow_title(visit: Visit, found: PullRequest) -> None:
 
 
 async def commit_messages(visit: Visit) -> list[str]:
-    """Return those of the checked commits, oldest first."""
+    """Return the messages of the checked commits, the oldest first."""
     commits = visit.row.work.commits
     texts = await visit.forge.commit_messages(visit.pull.number) if commits else {}
     return [texts[one.id] for one in commits if one.id in texts]

@@ -25,7 +25,10 @@ FAILURE_CHARS: Final = 300
 
 
 async def placed(visit: Visit, seen: Seen) -> Seen:
-    """The other rows are read only for a pull request that could go on without them."""
+    """Return `seen` with whether another pull request goes first in the node's queue.
+
+    The other branches are read only if this one has a place or is otherwise ready to merge.
+    """
     is_in_queue = _is_in_queue(visit.row) or _is_in_queue(queue.after_reading(visit.row, seen))
     if not is_in_queue:
         return seen
@@ -34,14 +37,19 @@ async def placed(visit: Visit, seen: Seen) -> Seen:
 
 
 async def is_overtaken(visit: Visit) -> bool:
-    """Two rows may both have found the queue empty. Once both are stored, the earlier counts."""
+    """Whether another pull request turns out to go first.
+
+    Two may both have found the queue empty. Once both places are stored, the earlier one wins.
+    """
     return _is_in_queue(visit.row) and await _waits_in_queue(visit)
 
 
 async def leave_forges_queue(visit: Visit) -> bool:
-    """Return whether it has left now. If that fails, people are told and the visit goes on.
+    """Take the pull request out of the forge's merge queue, and return whether this call did.
 
-    If it had left before, the next read finds out why, and stops the merge."""
+    If the call fails, people are told, and no error is raised. If the forge had already removed it,
+    the next read finds out why, and stops the merge.
+    """
     head = head_of(visit.row)
     if head.queued_since is None:
         return False
@@ -61,7 +69,10 @@ async def leave_forges_queue(visit: Visit) -> bool:
 
 
 async def _has_never_entered(visit: Visit, since: datetime) -> bool:
-    """A request can fail without a trace, and no later read would end the wait for it."""
+    """Whether the request to enter the queue was lost without a trace.
+
+    No later read would then end the wait for the queue.
+    """
     number = visit.pull.number
     if await visit.forge.left_queue(number, head_of(visit.row).queue_request, since):
         return False
@@ -73,7 +84,10 @@ def _is_in_queue(row: Landing) -> bool:
 
 
 async def _waits_in_queue(visit: Visit) -> bool:
-    """Seats may spell the URL of one repository differently."""
+    """Whether a pull request of any seat goes first for this base.
+
+    Seats are matched by the repository's address on the forge, because their URLs may differ.
+    """
     seats = seats_by_place(visit.host.company())[place_of(visit.forge.address)]
     rows = [row for seat in seats for row in await visit.keeper.store.open(seat)]
     of_base = (row for row in rows if row.base == visit.row.base)

@@ -47,7 +47,11 @@ async def read(
     *,
     exact: bool,
 ) -> Seen:
-    """With `exact`, it includes each confirmed write to the items, which are read last."""
+    """Read all that the rules need to know about the open pull request `found`.
+
+    `subjects` are its items. They are read again last, and with `exact` that read includes each
+    confirmed write. Raises Stale if an item or the seat's `workspace` is gone.
+    """
     jobs = await forge.jobs(found.head)
     own_reviews = await forge.all_reviews(found.number)
     listed = [*await forge.objections_on(pull_of(row).replaced), *own_reviews]
@@ -111,6 +115,7 @@ async def read(
 
 
 def _has_failed_anew(jobs: Sequence[Job], base_jobs: Sequence[Job]) -> bool:
+    """Whether CI has ended with a failed job that does not fail on the base."""
     red = {job.name for job in jobs if job.state == "red"}
     is_new = red - {job.name for job in base_jobs if job.state == "red"}
     return bool(is_new) and all(job.state != "running" for job in jobs)
@@ -122,7 +127,11 @@ async def _people(host: Host, forge: Forge, *, exact: bool) -> People:
 
 
 async def _reviews(people: People, reviews: Sequence[Review]) -> tuple[Review, ...]:
-    """Of a person who is disabled, may be a writer or may not push, only an objection counts."""
+    """Return the reviews that count, each with who its author is.
+
+    Those of agents and of people who may push count. A request for changes also counts from a
+    person who is disabled, whose rights are unknown, or who has a role but may not push.
+    """
     counting = []
     for one in reviews:
         if one.approves and await people.has_only_a_role(one.by):
@@ -148,7 +157,10 @@ async def _reviews(people: People, reviews: Sequence[Review]) -> tuple[Review, .
 def _approved(
     people: People, verdicts: Sequence[Review], subjects: Sequence[Subject], ahead: timedelta
 ) -> tuple[Yes, ...]:
-    """Only the thread knows that a dismissed review has approved, but it may lack the newest."""
+    """Return all approving reviews so far: the current ones, and those that the node has noted.
+
+    Only the notes show that a dismissed review was an approval, but they may lack the newest.
+    """
     current = (
         as_approval(replace(one, person=people.author(one.by).name, at=one.at - ahead))
         for one in verdicts
@@ -161,7 +173,10 @@ def _approved(
 async def _past_approvals(
     people: People, row: Landing, listed: Sequence[Payload], verdicts: Sequence[Review]
 ) -> tuple[Review, ...]:
-    """GitHub does not say whether a dismissed review has approved."""
+    """Return the approvals that were used before, or that have ended, as by a dismissal.
+
+    GitHub does not say whether a dismissed review was an approval, so each counts as one here.
+    """
     approving = {one.by for one in verdicts if one.approves}
     found = []
     for one in listed:
@@ -176,14 +191,20 @@ async def _past_approvals(
 
 
 async def _counts_no_more(people: People, login: str, *, has_ended: bool) -> bool:
-    """Disabling ends an approval for good, unless the account may push."""
+    """Whether this person's approval once counted, and does no more.
+
+    Disabling a person ends their approval, unless their account may still push.
+    """
     if people.is_disabled(login):
         return has_ended or await people.standing(login) != "writer"
     return has_ended and await people.standing(login) == "writer"
 
 
 async def _approvals(people: People, row: Landing, reviews: Sequence[Review]) -> int:
-    """In doubt an approval counts, because the forge has the last word."""
+    """Count the approvals that the branch's protection may accept.
+
+    In doubt one counts, because the forge refuses the merge if it does not.
+    """
     logins = [one.by for one in reviews if pull_of(row).may_count(one)]
     return sum([bot_reviews.is_bot(by) or await people.standing(by) != "stranger" for by in logins])
 

@@ -24,7 +24,10 @@ from crewlet.turns.pending import PendingTurn
 
 
 async def resume(forges: Forges, work: PendingTurn, event: Notification) -> str:
-    """Return why the event starts no turn, or ''. Raises CrewletError."""
+    """If the event reopens an item with a closed pull request, go on with that pull request.
+
+    Return the reason why the event needs no turn, or '' if it needs one. Raises CrewletError.
+    """
     key = str(event.metadata.get("key", ""))
     seat = work.seat.handle
     item = await Board(forges.host).item(key)
@@ -49,6 +52,7 @@ async def resume(forges: Forges, work: PendingTurn, event: Notification) -> str:
 
 
 def _only_reopens(item: Detail, event: Notification) -> bool:
+    """Whether the event's change has only moved the item from `dropped` to `todo`."""
     position = start_of(str(event.metadata.get(POSITION, "")))
     changes = (one for one in item.history if start_of(one.position) == position)
     changed = [(one.field, one.old) for one in changes if one.field != "followers"]

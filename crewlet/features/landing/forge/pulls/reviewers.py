@@ -18,13 +18,14 @@ from crewlet.features.landing.forge.vendors.client import unless_refused
 
 
 class Wanted(Struct, frozen=True):
-    """A review by the first of `logins` whom the forge accepts, or by `each` of them."""
+    """Whom to ask for a review: the first of `logins` whom the forge accepts, or `each` of them."""
 
     logins: tuple[str, ...]
     each: bool = False
 
 
 def is_persons_turn(row: Landing, seen: Seen) -> bool:
+    """Whether the pull request waits only for a person: it is current, green and no draft."""
     waits = row.state == "submitted" and row.hold is not None and row.hold.code == "review"
     is_green = head_of(row).green_since is not None or bool(row.yes and row.yes.waives)
     is_current = seen.found.head == row.head and seen.found.base == row.base
@@ -38,16 +39,19 @@ def wanted_for(
     read: Collection[int | None],
     objectors: Sequence[str] = (),
 ) -> Wanted | None:
-    """None if no review would help. The agent has `read` the reviews with these ids.
+    """Return whom to ask for a review, or None if no review would help.
 
-    `objectors` has the login of each of the row's `Objections.reviewers`, or ''."""
+    - `candidates` are the logins to ask if no one objects, the best first.
+    - `read` has the ids of the reviews that the agent has read.
+    - `objectors` has the login of each person in `Objections.reviewers`, or '' if they have none.
+    """
     reviews = [one for one in seen.reviews if not one.is_agents]
     if objections := [one for one in reviews if not one.approves]:
         answered = [one.by for one in objections if one.commit != row.head or one.id in read]
         return Wanted(tuple(answered), each=True) if answered else None
     pull = pull_of(row)
-    # On Gitea, a new request would take the force from that person's approval.
-    # The branch's protection may count it also if it is for an earlier commit.
+    # Do not ask anyone who has approved, even an earlier commit. The branch's protection may still
+    # count that approval, and on Gitea a new request would void it.
     approvers = [one.by for one in reviews if pull.may_count(one)]
     unfit = {login.casefold() for login in ("", seen.found.author, *approvers)}
     is_unfit = any(one.casefold() in unfit for one in objectors)
@@ -61,7 +65,11 @@ def wanted_for(
 
 
 async def request_review(visit: Visit, seen: Seen, subjects: Sequence[Subject]) -> None:
-    """`subjects` are from before `seen`, so a review that they list and is unread is a hold."""
+    """Ask for the reviews that are wanted, unless the same request was already made.
+
+    `subjects` must be read before `seen`. Then each review that they list has either been read by
+    the agent, or shows in `seen` as a hold.
+    """
     row = visit.row
     if not is_persons_turn(row, seen):
         return
@@ -88,6 +96,7 @@ async def request_review(visit: Visit, seen: Seen, subjects: Sequence[Subject]) 
 
 
 def _candidates(visit: Visit, subjects: Sequence[Subject]) -> list[str]:
+    """Return the logins of those who handed the issues to the agent, and then the approvers'."""
     company = visit.host.company()
     approvers = filter(None, map(company.seat, company.approvers_of(visit.row.seat)))
     logins = (seat.account(f"{visit.forge.address.vendor}_login") for seat in approvers)

@@ -15,7 +15,10 @@ from crewlet.features.landing.forge.vendors.client import Forge
 
 
 class Visit:
-    """Its users raise PostFailed, and as the methods of `Keeper` and `Trials`."""
+    """One look at a pull request. `row` is its branch's stored state, as of the last `apply`.
+
+    Code that uses it may raise PostFailed, and the errors of `Keeper` and `Trials`.
+    """
 
     def __init__(self, forges: Forges, forge: Forge, keeper: Keeper, row: Landing) -> None:
         self.forges = forges
@@ -37,7 +40,10 @@ class Visit:
         self.row = await self.keeper.apply(self.row, given)
 
     async def subjects(self, *, exact: bool = False) -> list[Subject]:
-        """The numbers of another repository mean nothing here."""
+        """Return the branch's items, each with its link to an issue and a pull request.
+
+        A link into another repository is blanked, because its numbers mean nothing in this one.
+        """
         found = []
         for known in self.row.items:
             item = await self.board.item(known.key, stale=not exact)
