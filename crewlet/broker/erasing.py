@@ -19,6 +19,8 @@ class Erasing(Protocol):
         """Delete retained events, and overwrite their bytes."""
 
     async def erase_mail(self, mailbox: Mailbox, is_erased: Callable[[bytes], bool]) -> None:
-        """The same for a seat's messages with such a body, also settled ones that are still stored.
+        """Delete and overwrite the mailbox's messages whose body `is_erased` accepts.
 
-        The seat's owner may have read them already."""
+        That includes settled ones that are still stored. The seat's node may already have fetched a
+        copy, which this cannot take back.
+        """

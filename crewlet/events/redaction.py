@@ -7,7 +7,7 @@ from typing import Any, Final
 import msgspec
 
 ERASED: Final = "erased"
-"""The field that marks such an event, its summary, and the reason of an erased task."""
+"""Names the field that marks an erased event. It is also its summary, and a task's reason."""
 
 _NO_TEXT: Final = frozenset(
     {
@@ -20,9 +20,11 @@ _NO_TEXT: Final = frozenset(
         *("model", "provider", "provider_key", "stop_reason", "error_kind", "tools", "topic"),
     }
 )
-"""The fields whose strings the node has chosen. So are all that end in `_id` or `_at`.
+"""The fields whose strings are kept, as are all fields that end in `_id` or `_at`.
 
-Any other string may be a user's text, also in a field that a later version adds."""
+They hold ids and names, and no free text. Any other string may be a user's text, so a field that a
+later version adds is emptied too.
+"""
 
 
 def without_text(body: bytes) -> bytes:

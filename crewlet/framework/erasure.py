@@ -1,4 +1,8 @@
-"""`Eraser`: how a part of the node removes what it has stored of a conversation."""
+"""`Eraser`: how a feature removes what it has stored of a conversation that a person erases.
+
+The `Scope` that each method gets has the conversation's name, and the ids of its messages, turns
+and questions (its *parts*).
+"""
 
 from __future__ import annotations
 
@@ -13,7 +17,7 @@ from crewlet.turns.inquiries.rules import reply_id, request_id
 
 
 def parts_of_question(channel: str, asker: str, colleague: str) -> list[Part]:
-    """The channel, its two messages, and the log of the colleague's turn."""
+    """Return what belongs to a question: its channel, two messages, and the colleague's log."""
     request = request_id(channel)
     return [
         Part("question", colleague, channel),
@@ -24,10 +28,12 @@ def parts_of_question(channel: str, asker: str, colleague: str) -> list[Part]:
 
 
 class Eraser:
-    """A subclass overrides what it needs. After a kill, any method may be called again.
+    """Erases one feature's data. A subclass overrides only what it needs.
 
-    `tables` are those that it deletes from or redacts. A test fails for a table that declares such
-    an `erasure` and has no eraser."""
+    After a crash, any method may be called again. `tables` are the tables that it deletes from or
+    redacts. A test fails if a table declares `erasure="delete"` or `"redact"`, and no eraser lists
+    it.
+    """
 
     tables: tuple[StoreTable[Any], ...] = ()
 
@@ -40,7 +46,10 @@ class Eraser:
         return ()
 
     async def erase(self, scope: Scope) -> None:
-        """Remove its rows from the broker. One node calls this, while no node works on it."""
+        """Remove the conversation's rows from the broker.
+
+        One node calls this, once all nodes have stopped their work on the conversation.
+        """
 
     async def kept_here(self, scope: Scope) -> Iterable[Kept]:
         """Like `kept`, for this node's files."""

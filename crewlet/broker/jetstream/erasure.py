@@ -11,7 +11,7 @@ from actors.ports import Unavailable
 from crewlet.broker.jetstream.wire.api import Api, ApiError
 
 AT_ONCE: Final = 16
-"""The requests share their connection with the renewal of the node's session."""
+"""How many deletions run at once. More could delay the renewal of the node's lease."""
 
 
 async def erase_messages(api: Api, stream: str, positions: Sequence[int]) -> None:

@@ -1,4 +1,7 @@
-"""The read with which a state log lists what some turns have published in it, for an erasure."""
+"""Lists what some turns have published in a state log, such as items or pages.
+
+An erasure does not remove these, and tells the person that they stay.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +25,10 @@ class Turns(Struct, frozen=True):
 
 
 def written_by(domain: str, sql: str) -> Question[Turns, list[Kept]]:
-    """`sql` selects the two fields of `Kept`, for the rows that one of TURNS has written."""
+    """Declare this read for the state log `domain`.
+
+    `sql` must select the two fields of `Kept` for each row that was written by a turn in TURNS.
+    """
 
     def run(tables: Tables, turns: Turns) -> list[Kept]:
         return [Kept(*row) for row in tables.all(sql, (msgspec.json.encode(turns.ids).decode(),))]
@@ -31,7 +37,7 @@ def written_by(domain: str, sql: str) -> Question[Turns, list[Kept]]:
 
 
 async def published_by(logs: StateLogService, turns: set[str]) -> list[Kept]:
-    """Ask each log that is in use. Raises ReadRefused."""
+    """Return what these turns have published in all logs that are in use. Raises ReadRefused."""
     asked = [one for domain in logs.domains() for one in domain.questions if one.name == NAME]
     args = Turns(tuple(sorted(turns)))
     answers = [await logs.read(question, args, surface="operator") for question in asked if turns]

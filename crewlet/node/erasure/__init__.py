@@ -1,6 +1,7 @@
 """Erases a conversation from the broker and from each node (docs/internals/adr/0045).
 
-An erasure is a stored row, which each node watches. Any node can go on with it after a kill.
+An erasure is a stored row, which each node watches. One node, its *leader*, does the shared steps.
+If that node dies, any other takes over.
 
 | stage     | who           | does                                                             |
 |-----------|---------------|------------------------------------------------------------------|

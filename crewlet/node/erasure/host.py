@@ -15,10 +15,14 @@ from crewlet.storage.statelog.service import StateLogService
 
 
 class ErasureHost(Struct, frozen=True, kw_only=True):
-    """`sessions` returns the leases of all nodes that have ever run, and `alive` the ids of those
-    that run now. `reflecting` returns the turns that a reflection reads on this node.
+    """What an erasure needs from its node.
 
-    The broker keeps events for `events_kept`, and logs for `logs_kept`."""
+    - `record` is the node's event store.
+    - `sessions` returns the leases of all nodes that have ever run.
+    - `alive` returns the ids of the nodes that run now.
+    - `reflecting` returns the ids of the turns from which this node is drawing lessons just now.
+    - The broker keeps events for `events_kept`, and conversations' logs for `logs_kept`.
+    """
 
     tasks: TaskHost
     record: EventStore

@@ -1,4 +1,7 @@
-"""Begins an erasure or tries one, and tells its caller how far it is."""
+"""Begins the erasure of a conversation, shows what one would do, and waits for its result.
+
+service.py carries the erasure out.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +26,10 @@ POLL_S: Final = 0.05
 
 
 def key_of_chat(conversation: str) -> str:
-    """Return the stored name of a conversation that a host has named. Raises NodeRefused."""
+    """Return the stored name for a chat that a caller has named.
+
+    Raises NodeRefused for an invalid name, and for an item's conversation.
+    """
     check_conversation(conversation)
     if conversation.startswith(f"{TRACKER}:"):
         key = conversation.partition(":")[2]
@@ -34,7 +40,10 @@ def key_of_chat(conversation: str) -> str:
 
 
 async def dry_run(host: ErasureHost, handle: str, conversation: str) -> Erasure:
-    """Say what an erasure would remove and keep. Of the nodes' files, it knows only this one's."""
+    """Say what an erasure would remove and keep, and change nothing.
+
+    Of the files that nodes would keep, it lists only this node's.
+    """
     survey = _new_survey(host, handle, conversation)
     scope = survey.scope
     await survey.find_waiting()
@@ -48,7 +57,10 @@ async def dry_run(host: ErasureHost, handle: str, conversation: str) -> Erasure:
 
 
 async def begin(host: ErasureHost, handle: str, conversation: str, by: str) -> str:
-    """Store the erasure and return its id. One that is not done yet begins again, under its id."""
+    """Store a new erasure, led by this node, and return its id.
+
+    If one for this conversation is not done yet, that one starts over and keeps its id.
+    """
     store = host.tasks.store
     survey = _new_survey(host, handle, conversation)
     await survey.find_waiting()
@@ -69,7 +81,11 @@ async def begin(host: ErasureHost, handle: str, conversation: str, by: str) -> s
 async def follow(
     host: ErasureHost, handle: str, conversation: str, id: str, within_s: float
 ) -> Erasure:
-    """Wait until each node that runs has applied the erasure `id`, or until the time is up."""
+    """Wait until each running node has applied the erasure `id`, and return its state.
+
+    After `within_s` it returns the state so far. Raises NodeRefused if the result is no longer
+    kept.
+    """
     clock = host.tasks.clock
     deadline = clock.monotonic() + within_s
     while True:

@@ -1,4 +1,8 @@
-"""Stores each erasure, and the parts of its conversation that were found. Neither has a text."""
+"""Stores each erasure's progress, and the ids of what belongs to its conversation.
+
+Those ids, of messages, turns, logs and so on, are its *parts*. They are stored in *pages*, apart
+from the erasure's own row. None of these rows has a text of the conversation.
+"""
 
 from __future__ import annotations
 
@@ -17,16 +21,20 @@ from crewlet.events.ids import new_token, tasks_among
 from crewlet.storage.event_store.scope import Part, Scope
 
 PAGE: Final = 2000
-"""The most parts in one row. Rows share a connection with the renewals of leases."""
+"""The most parts in one page. A larger write could delay the renewal of the node's leases."""
 
 
 class Progress(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """How far the erasure `id` is. It was last asked for `at` that time, `by` that caller.
+    """The stored state of the erasure `id`. The caller `by` last asked for it `at` that time.
 
-    The node `leader` finds its parts, and `pages` name the rows with these. The nodes in `quiet`
-    have seen all pages, and do no work on them. Those in `pending` have yet to erase their own
-    files. `searched` counts the broker's events that were read, and `events` those in the nodes'
-    files that had a text."""
+    - `leader` is the node that searches for its parts, and erases what the broker has.
+    - `pages` are the names of the pages with the parts that were found so far.
+    - `quiet` are the nodes that have read all those pages, and have stopped all work on them.
+    - `pending` are the nodes that have yet to erase their own files.
+    - `searched` counts the broker's events that were read.
+    - `events` counts the events in the nodes' files whose text was removed.
+    - `kept` lists what the erasure leaves, such as a published page.
+    """
 
     id: str
     handle: str
@@ -53,6 +61,7 @@ class Progress(Struct, frozen=True, kw_only=True, omit_defaults=True):
         return Scope(self.handle, self.conversation, self.at)
 
     def counting(self, scope: Scope) -> Progress:
+        """Return the row with the scope's numbers of tasks, turns and questions."""
         tasks = tasks_among(scope.messages)
         return structs.replace(
             self, tasks=len(tasks), turns=len(scope.turns), questions=len(scope.questions)
@@ -62,11 +71,16 @@ class Progress(Struct, frozen=True, kw_only=True, omit_defaults=True):
         return structs.replace(self, kept=tuple(dict.fromkeys((*self.kept, *kept))))
 
     def applied_by(self, node: str) -> Progress:
+        """Return the row after this node has erased its files. After the last node, it is done."""
         pending = tuple(one for one in self.pending if one != node)
         return structs.replace(self, pending=pending, stage="waiting" if pending else "done")
 
     def result(self, alive: Collection[str]) -> Erasure:
-        """What the caller is told. It is `waiting` only for nodes that are off."""
+        """Return what the caller is told. `alive` are the nodes that run now.
+
+        The state is `running` while one of those has work left, and `waiting` if only nodes that
+        are off do.
+        """
         if self.stage == "running":
             pending = tuple(node for node in alive if node not in self.quiet)
         else:
@@ -97,7 +111,7 @@ PARTS: Final = StoreTable(
 )
 
 _DONE: Final = ROWS.aged(24 * 3600.0)
-"""A caller may still wait for the result."""
+"""The same rows, expiring after a day. A finished erasure stays so long for a waiting caller."""
 
 
 def key_of(handle: str, conversation: str) -> str:
@@ -116,14 +130,20 @@ class ErasureStore:
         return Scope(row.handle, row.conversation, row.at, parts)
 
     async def store_parts(self, id: str, parts: Collection[Part]) -> tuple[str, ...]:
-        """Return the names of their pages, which count once the erasure's row has them."""
+        """Store the parts in new pages, and return the pages' names.
+
+        The caller must add those to the erasure's row. Until then no reader finds them.
+        """
         pages = {new_token()[:12]: list(one) for one in batched(sorted(parts), PAGE, strict=False)}
         for name, page in pages.items():
             await PARTS.put(self._store, f"{id}.{name}", page, check=False)
         return tuple(pages)
 
     async def change(self, seen: Progress, change: Callable[[Progress], Progress]) -> bool:
-        """Change the row, unless it has got another leader, stage or page since `seen`."""
+        """Change the row, and return whether it was written.
+
+        Nothing is written if its leader, stage or pages have changed since it was `seen`.
+        """
 
         def checked(row: Progress | None) -> Progress | None:
             return change(row) if row and _version(row) == _version(seen) else None

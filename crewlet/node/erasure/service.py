@@ -1,4 +1,9 @@
-"""Does this node's share of each erasure. `crewlet.node.erasure` describes the stages."""
+"""Does this node's share of each erasure. `crewlet.node.erasure` describes the stages.
+
+A `Scope` lists what belongs to the erased conversation. The leading node's `Survey` searches for
+more. Each find makes all nodes stop their work on the larger scope. The deleting begins only when a
+search that started after they all stopped has found nothing new.
+"""
 
 from __future__ import annotations
 
@@ -30,16 +35,23 @@ AGAIN_S: Final = 0.25
 """How often a node looks whether a stopped turn has ended."""
 
 REPORT_EVERY: Final = 50_000
-"""Events that a survey reads between two reports."""
+"""After how many events a long search stores its count, for the caller to see."""
 
 REMEMBERED: Final = 100
-"""Erasures whose turns are still recognised after their end, in messages that were read before."""
+"""For how many finished erasures the turn ids are remembered.
+
+A message about such a turn may have been fetched before the erasure, and be handled after it.
+"""
 
 log = structlog.get_logger(__name__)
 
 
 class Erasures:
-    """It is the pipeline's `ErasureGate`. `applied` counts the erasures of this node's files."""
+    """Watches the stored erasures, and does this node's steps of each.
+
+    It implements `ErasureGate`, through which the turn pipeline holds back an erased conversation's
+    messages. `applied` counts the erasures that this node has applied to its files.
+    """
 
     def __init__(self, host: ErasureHost, transcripts: Transcripts) -> None:
         self.host = host
@@ -66,6 +78,7 @@ class Erasures:
             await self._watch.close()
 
     def _hear(self, entry: Entry) -> None:
+        """Note a changed erasure, or forget it if this node has nothing left to do in it."""
         if (heard := ROWS.if_readable(self.host.tasks.store, entry)) is None:
             return
         row = heard.value
@@ -89,7 +102,7 @@ class Erasures:
         return any(_is_for(scope, work) for scope in self._open_scopes()) if self._rows else False
 
     def has_erased(self, turn_completed: Event) -> bool:
-        """Whether no reflection may read this turn."""
+        """Whether this finished turn is or is being erased, so that no lesson may be drawn."""
         if not (self._rows or self._erased_turns):
             return False
         turn = mentions_in(encode(turn_completed))
@@ -99,7 +112,10 @@ class Erasures:
         return is_gone or any(scope.covers(turn) for scope in self._open_scopes())
 
     def _open_scopes(self) -> list[Scope]:
-        """One whose parts are not read yet still knows its own conversation."""
+        """Return the scopes of the unfinished erasures.
+
+        If the parts of one are not read yet, its scope has only the conversation's name.
+        """
         rows = (row for row in self._rows.values() if row.stage != "done")
         return [
             self._scopes[row.key][1] if row.key in self._scopes else row.empty_scope()
@@ -112,6 +128,7 @@ class Erasures:
         await try_each(partial(self._advance, key) for key in list(self._rows))
 
     async def _advance(self, key: str) -> None:
+        """Do this node's next step in one erasure, or take over from a leader that is gone."""
         if (row := self._rows.get(key)) is None:
             return
         if row.stage == "done":
@@ -136,7 +153,7 @@ class Erasures:
         return scope
 
     async def _stop_work(self, row: Progress, scope: Scope) -> bool:
-        """Return whether nothing on this node can still write for the conversation."""
+        """Stop this node's turns in the scope. Return whether nothing here can write any more."""
         tasks = self.host.tasks
         for handle, message in scope.of("open"):
             tasks.ledger.expect(handle, [message])
@@ -148,7 +165,11 @@ class Erasures:
         return self._transcripts.freeze(_logs_of(scope))
 
     async def _lead(self, row: Progress, scope: Scope, alive: Sequence[str]) -> None:
-        """A survey is complete only if each node was quiet before it began."""
+        """Search for further parts, or erase the broker's data if there can be no more.
+
+        That is so only if all running nodes had stopped their work before the search began. New
+        parts are stored, and clear `quiet`, so that each node stops its work on them too.
+        """
         is_quiet = set(alive) <= set(row.quiet)
         survey = self._survey_of(row, scope)
         if survey.pages == row.pages and not is_quiet:
@@ -163,7 +184,7 @@ class Erasures:
             await self._erase_shared(row, survey)
 
     def _survey_of(self, row: Progress, scope: Scope) -> Survey:
-        """An earlier round's survey goes on, unless the erasure was asked for again."""
+        """Return the search of earlier rounds, or a new one if the erasure was asked for again."""
         survey = self._surveys.get(row.key)
         if survey is None or survey.scope.at != row.at:
             broker = self.host.tasks.broker
@@ -178,10 +199,11 @@ class Erasures:
             await self._store.change(row, partial(structs.replace, searched=survey.searched))
 
     async def _erase_shared(self, row: Progress, survey: Survey) -> None:
+        """Delete what the broker has, and then have each node erase its own files."""
         host = self.host
         broker = host.tasks.broker
         assert isinstance(broker, Erasing)
-        # First, because what is listed cannot be found again once the logs and events are gone.
+        # List what stays first. It cannot be found again once the logs and events are gone.
         kept = await survey.kept()
         await self._store.change(row, lambda now: now.with_kept(kept))
         for letter in await survey.letters():
@@ -193,12 +215,13 @@ class Erasures:
                 await broker.erase_mail(mailbox, partial(survey.has_mail, handle))
         await survey.read_events()  # the erasers have announced the ends of tasks
         await broker.erase_events(survey.events)
-        # A node without a data folder has no seal, and nothing outlasts its process.
+        # Only a node with a data folder has a seal. One without keeps nothing once it is off.
         with_files = {one.node for one in host.sessions() if "seal" in one.about}
         pending = tuple(sorted(with_files.union(await host.alive())))
         await self._store.change(row, partial(structs.replace, stage="waiting", pending=pending))
 
     async def _erase_here(self, row: Progress, scope: Scope) -> None:
+        """Erase the conversation from this node's files and memory, and record that."""
         host = self.host
         self._erased_turns.append(scope.turns)
         kept = [one for eraser in host.erasers() for one in await eraser.kept_here(scope)]
@@ -225,5 +248,6 @@ def _quiet_on(node: str, row: Progress) -> Progress:
 
 
 def _is_for(scope: Scope, work: PendingTurn) -> bool:
+    """Whether any of the turn's messages belongs to the erased conversation."""
     messages = (mentions_in(encode(event_of(one))) for one in work.messages)
     return any(one and serves(scope, work.seat.handle, one) for one in messages)

@@ -1,4 +1,4 @@
-"""Deletes the rows that the core of a node stores of a conversation's tasks and turns."""
+"""Erases what the node itself stores in the broker about a conversation's tasks and turns."""
 
 from __future__ import annotations
 
@@ -33,13 +33,14 @@ from crewlet.turns.runs.store import ROWS as RUNS
 from crewlet.turns.settling import reflect_outbox
 
 RESULT: Final = Result(STOPPED, reason=ERASED)
+"""The result that replaces an erased task's own."""
 
 AT_ONCE: Final = 16
-"""The requests share their connection with the renewal of the node's session."""
+"""How many messages are erased at once. More could delay the renewal of the node's lease."""
 
 
 class TaskEraser(Eraser):
-    """Ends the open tasks, and leaves of each task only that it has existed."""
+    """Ends the conversation's open tasks. Of each task, only the fact that it existed stays."""
 
     tables = (WORKED, task_rows.ROWS, timer_rows.ROWS, STEPS, inquiries.ROWS)
 
@@ -50,7 +51,7 @@ class TaskEraser(Eraser):
         self._ender = TaskEnder(host)
 
     async def find(self, scope: Scope) -> Iterable[Part]:
-        """A task that waits for a colleague is in no inbox, and has not ended either."""
+        """Return the tasks that wait for a colleague. They are open, although in no inbox."""
         open_ones = (one.value for one in await self._inquiries(scope) if not one.value.result)
         waiting = {caller for one in open_ones for caller in one.callers}
         return [Part("open", handle, id) for handle, id in scope.of("message") if id in waiting]
@@ -71,7 +72,7 @@ class TaskEraser(Eraser):
             self._host.turns.seat_arrived(handle)  # which forgets the reason of its last failure
 
     async def _end(self, handle: str, message: str) -> None:
-        """The ledger keeps a copy of the message from running, wherever one is still held."""
+        """Record an open message as cancelled and finished, so that no copy of it starts a turn."""
         host = self._host
         await note_cancelled(self._store, handle, [message], host.clock.now())
         if not tasks_among([message]):  # no caller waits for a question, a reply or a run's end
@@ -93,6 +94,7 @@ class TaskEraser(Eraser):
             await archive_of(store).erase(STEPS.bucket, prefix, max(one.revision for one in steps))
 
     async def _erase_result(self, handle: str, task: str) -> None:
+        """Remove a task's answer and the summary of its failure."""
         store = self._store
         if await self._host.ledger.with_result(handle, task) is None:
             return  # its week is over, and any row is that of a later task with its id

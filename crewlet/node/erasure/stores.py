@@ -9,7 +9,14 @@ from collections.abc import Mapping
 from typing import Final, Literal, TypeAlias
 
 Fate: TypeAlias = Literal["erased", "published", "no_text", "by_table", "users_own"]
-"""The last is for what a user's own programs and commands have written. It stays."""
+"""What an erasure does to a stream or a folder.
+
+- `erased`: the conversation is removed from it.
+- `published`: it stays, because it has only what agents have published, such as items or pages.
+- `no_text`: it stays, because it has no text of a conversation.
+- `by_table`: each of its tables declares this for itself.
+- `users_own`: it stays, because a user's own programs and commands have written it.
+"""
 
 STREAMS: Final[Mapping[str, Fate]] = {
     "CREWLET_AGENT": "erased",

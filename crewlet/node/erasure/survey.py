@@ -1,7 +1,10 @@
 """Finds the messages, turns and questions of a conversation, and what it has published.
 
-The broker's events name all turns, also those of a node that is off. Their stream has no index by
-conversation, so a survey reads all of it once, and after that only what is new.
+It searches the broker's events, because they name all turns, even those of a node that is off. They
+have no index by conversation. So a *survey* reads them all once, and after that only the new ones.
+
+Work for a colleague belongs to the conversation too. If Ada's chat makes the lead ask Dev, then
+Dev's turn is found as well.
 """
 
 from __future__ import annotations
@@ -41,16 +44,19 @@ def serves(scope: Scope, seat: str, message: Mentions) -> bool:
 
 
 def has_run(scope: Scope, run: Run) -> bool:
+    """Whether a turn of the erased conversation has opened this long run."""
     origin = run.origin
     is_own = scope.is_own(run.handle, origin.conversation_identity) or scope.is_root(origin.root)
     return is_own or origin.turn_id in scope.turns
 
 
 class Survey:
-    """Adds to the `scope` what it finds. Methods raise StoreUnavailable or a BrokerError.
+    """Adds to `scope` what it finds. Methods raise StoreUnavailable or a BrokerError.
 
-    `events` are the positions of the conversation's events in the broker. `pages` are those that
-    the erasure had when all was last found."""
+    - `events` are the positions of the conversation's events in the broker.
+    - `searched` counts the events that it has read.
+    - `pages` is for the caller: the erasure's stored pages at the time of the last full search.
+    """
 
     def __init__(self, host: ErasureHost, broker: Erasing, scope: Scope) -> None:
         self.scope = scope
@@ -63,13 +69,17 @@ class Survey:
         self._posts: dict[str, None] = {}
 
     async def find_waiting(self) -> None:
-        """Find the logs, and the tasks that have not begun. Call it when the erasure is asked for:
-        a message that comes later begins a new conversation."""
+        """Find the conversation's logs, and its delayed, waiting and failed tasks.
+
+        Call it at the moment when the erasure is asked for. A task that is sent later begins a new
+        conversation, and must stay.
+        """
         scope = self.scope
         agents = [seat.handle for seat in self._host.tasks.company().agents()]
         for handle in [scope.handle] if scope.handle else agents:
             scope.add(Part("log", handle, scope.conversation))
-            # In the order in which a task moves, so that none slips through.
+            # A task moves from its timer to the inbox, and from there to the dead letters. Reading
+            # in that order misses none that moves meanwhile.
             for timer in await timer_rows.ROWS.values(self._host.tasks.store, f"due.{handle}."):
                 self._add_if_own(handle, mentions_in(encode(timer.event)))
             async for message in self._waiting(topics.inbox_of(handle)):
@@ -82,7 +92,7 @@ class Survey:
             self._add_messages(handle, message.conversation, [message.id], is_open=True)
 
     async def find_work(self, on_page: Callable[[], Awaitable[None]] | None = None) -> None:
-        """Find the turns, and all that has come of them."""
+        """Find the conversation's turns, and their runs, questions and waiting messages."""
         await self.read_events(on_page)
         for run in await RUNS.values(self._host.tasks.store):
             if has_run(self.scope, run):
@@ -99,7 +109,10 @@ class Survey:
                     self.scope.add(Part("open", handle, message.id))
 
     async def read_events(self, on_page: Callable[[], Awaitable[None]] | None = None) -> None:
-        """A cause is stored before its effects, so one pass follows questions to any depth."""
+        """Read the broker's new events, and await `on_page` after each page.
+
+        One pass follows questions to any depth, because a cause is stored before its effects.
+        """
         async for page in self._broker.events_after(self._position):
             for position, body in page:
                 if (event := mentions_in(body)) is not None and self._take(event):
@@ -110,6 +123,7 @@ class Survey:
                 await on_page()
 
     def _take(self, event: Mentions) -> bool:
+        """Add to the scope what the event names, and return whether it is the conversation's."""
         scope = self.scope
         if event.type in (types.AGENT_TURN_STARTED, types.AGENT_TURN_COMPLETED):
             self._take_turn(event)
@@ -131,14 +145,17 @@ class Survey:
             seat = event.seat
             scope.add(Part("turn", seat, event.turn_id), Part("trace", seat, event.trace_id))
             self._add_messages(seat, event.conversation, event.triggers, is_open=False)
-        else:  # the id was free again, and its rows are now those of another conversation's task
+        else:  # if another conversation has reused a task's id, that id's rows are no longer ours
             for id in scope.messages.intersection(event.triggers):
                 scope.forget_message(event.seat, id)
 
     def _add_messages(
         self, seat: str, conversation: str, ids: Iterable[str], *, is_open: bool
     ) -> None:
-        """A colleague's turn is in no conversation, so its log is named after its message."""
+        """Add these messages, and their logs if they are outside the conversation itself.
+
+        A colleague's turn has no conversation, so its log is named after its message.
+        """
         for id in ids:
             self.scope.add(Part("open" if is_open else "message", seat, id))
             if not self.scope.is_own(seat, conversation):
@@ -156,7 +173,11 @@ class Survey:
         ]
 
     def _is_erased(self, handle: str, message: Mentions) -> bool:
-        """A new task in the conversation stays. Whatever continues its old work does not."""
+        """Whether a waiting message must go.
+
+        A task that was sent after the erasure began stays. A message that continues old work does
+        not.
+        """
         is_new_work = message.type in (types.TASK_ASSIGNED, types.EXTERNAL_NOTIFICATION)
         is_known = not is_new_work or message.id in self.scope.messages
         return is_known and serves(self.scope, handle, message)

@@ -1,4 +1,7 @@
-"""Takes the texts of an erased conversation out of one day's file. The rows and their sums stay."""
+"""Removes an erased conversation's texts from one day's file of the node's event store.
+
+The events themselves stay, so counts and costs still add up.
+"""
 
 from __future__ import annotations
 
@@ -21,16 +24,17 @@ UNION SELECT no FROM event WHERE source = :source AND type = :delivery
 """
 
 _OUTSIDE_TURNS: Final = (types.DEAD_LETTER_STORED, types.TASK_ENDED, types.A2A_CHANNEL_CLOSED)
-"""These name only a message or a question, so no index finds them. They are rare."""
+"""Event types that name no conversation or turn, so all of them are read. They are rare."""
 
 
 def erased_if_covered(body: bytes, scope: Scope) -> bytes:
+    """Return the event's JSON without its texts if the scope covers it, or else `body` itself."""
     event = mentions_in(body)
     return without_text(body) if event and not event.erased and scope.covers(event) else body
 
 
 def erase_day(db: apsw.Connection, scope: Scope) -> int:
-    """Return the number of events that had a text. Their old bytes are overwritten."""
+    """Remove the texts, overwrite their old bytes, and return how many events had any."""
     wanted = {
         "conversation": scope.conversation,
         "turns": msgspec.json.encode(scope.turns).decode(),

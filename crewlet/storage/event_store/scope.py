@@ -18,8 +18,14 @@ from crewlet.events import types
 from crewlet.sources.native import TRACKER
 
 Kind: TypeAlias = Literal["message", "open", "turn", "trace", "question", "log", "session"]
-"""An `open` message had not ended when it was found. The id of a `question` is its channel's, that
-of a `log` is its name, and a `session` is an agent program's."""
+"""The kinds of `Part`.
+
+- `message` and `open` have an event's id. An `open` message had not ended when it was found.
+- `turn` and `trace` have the id of a turn and of its trace.
+- `question` has the id of the channel of a question to a colleague.
+- `log` has the name of a conversation's log.
+- `session` has the id of an agent program's session.
+"""
 
 
 class Part(Struct, frozen=True, order=True, array_like=True):
@@ -54,7 +60,11 @@ class _Record(Struct, frozen=True):
 
 
 class Mentions(Struct, frozen=True, gc=False):
-    """The fields by which an event names its work. They decode much faster than the whole event."""
+    """The fields of an event that say which conversation, turn or message it is about.
+
+    They decode much faster than the whole event. Event types keep these facts in different fields,
+    so use the properties where there is one.
+    """
 
     id: str
     type: str
@@ -98,7 +108,7 @@ class Mentions(Struct, frozen=True, gc=False):
 
     @property
     def changed(self) -> list[str]:
-        """The conversations in a delivery of the tracker, which is recorded with its body."""
+        """For a recorded notification of the tracker, the conversations of the changed items."""
         if self.type != types.INBOUND_DELIVERY or self.vendor != TRACKER:
             return []
         with suppress(msgspec.MsgspecError):  # a long body is cut
@@ -111,7 +121,7 @@ _mentions = msgspec.json.Decoder(Mentions)
 
 
 def mentions_in(body: bytes) -> Mentions | None:
-    """None for an event of a user's own type, whose fields have other shapes."""
+    """Decode an event. Return None if its fields have other types, as a user's own event may."""
     try:
         return _mentions.decode(body)
     except msgspec.MsgspecError, UnicodeDecodeError:
@@ -119,9 +129,11 @@ def mentions_in(body: bytes) -> Mentions | None:
 
 
 class Scope:
-    """The `conversation` of the seat `handle` up to the time `at`, and its `parts` so far.
+    """What is known to belong to the `conversation` of the seat `handle`, up to the time `at`.
 
-    Without a handle it is the conversation of each seat, as for an item of the tracker."""
+    `parts` grows as more is found; `messages`, `turns` and `questions` have its ids by kind. With
+    an empty `handle`, it covers that conversation at every seat, as for an item of the tracker.
+    """
 
     def __init__(
         self, handle: str, conversation: str, at: datetime, parts: Iterable[Part] = ()
@@ -143,6 +155,7 @@ class Scope:
         self.questions.update(one.id for one in parts if one.kind == "question")
 
     def forget_message(self, handle: str, id: str) -> None:
+        """Drop an ended message whose id another conversation has reused. An open one stays."""
         self.parts.discard(Part("message", handle, id))
         if Part("open", handle, id) not in self.parts:
             self.messages.discard(id)
@@ -156,15 +169,19 @@ class Scope:
         return sorted({one.handle for one in self.parts})
 
     def is_own(self, handle: str, conversation: str) -> bool:
+        """Whether this seat's conversation is the erased one itself."""
         return conversation == self.conversation and self.handle in ("", handle)
 
     def is_root(self, root: str) -> bool:
-        """Whether work with this `root` serves the conversation (`crewlet.turns.context`)."""
+        """Whether work with this `root`, as `HANDLE/CONVERSATION`, began in the erased one."""
         handle, _, conversation = root.partition("/")
         return self.is_own(handle, conversation)
 
     def covers(self, event: Mentions) -> bool:
-        """Whether the event is of the conversation. A later message begins a new one."""
+        """Whether the event belongs to the erased conversation.
+
+        One with the same conversation's name but later than `at` does not: it begins a new one.
+        """
         if event.of_turn in self.turns or event.channel_id in self.questions:
             return True
         if self.is_own(event.seat, event.conversation) or self.conversation in event.changed:

@@ -20,7 +20,10 @@ from crewlet.storage.event_store.scope import Part, Scope
 
 
 class CheckoutEraser(Eraser):
-    """`end_runs` stops the programs whose run has lost its row, and deletes their output."""
+    """Erases a conversation's checkouts and agent programs' sessions from this node's disk.
+
+    `end_runs` stops the programs whose run the erasure has deleted, and deletes their output.
+    """
 
     def __init__(self, host: Host, data: Path, end_runs: Callable[[], Awaitable[None]]) -> None:
         self._host = host
@@ -28,7 +31,7 @@ class CheckoutEraser(Eraser):
         self._end_runs = end_runs
 
     async def find(self, scope: Scope) -> Iterable[Part]:
-        """Only a log knows the ids of its sessions."""
+        """Return the agent programs' sessions. Their ids are only in the conversation's logs."""
         agents = self._host.agents()
         assert agents is not None
         parts = set()
@@ -67,6 +70,7 @@ class CheckoutEraser(Eraser):
         await asyncio.to_thread(self._delete_sessions, places, scope.of("session"))
 
     def _checkouts(self, scope: Scope) -> list[tuple[Path, Record]]:
+        """Return the conversation's own checkouts, and those that all of a seat's turns share."""
         workspaces = self._host.workspaces()
         logs = set(scope.of("log"))
         shared = {(handle, "") for handle, _ in scope.of("turn")}
@@ -94,9 +98,11 @@ def _session_in(row: object) -> str:
 
 
 def _delete_mentions(home: Path, session: str) -> None:
-    """Beside a transcript, a program keeps histories and indexes in places of its own choice.
+    """Delete each file in a program's home that has the session's id in its path or content.
 
-    So each file that names the session goes, with the journals that SQLite has beside it."""
+    Besides its transcript, a program keeps histories and indexes wherever it likes, so no fixed
+    list of files would do. SQLite's journal files go with their database. The folder `work` stays.
+    """
     for folder, folders, names in home.walk():  # it follows no link
         if folder == home and "work" in folders:
             folders.remove("work")

@@ -17,7 +17,11 @@ class QuestionEraser(Eraser):
         self._store = store
 
     async def find(self, scope: Scope) -> Iterable[Part]:
-        """An open question outlasts the events of the turn that has asked it."""
+        """Return the conversation's questions to colleagues, from their stored rows.
+
+        The events alone are not enough: an open question may outlast those of the turn that asked
+        it.
+        """
         parts = []
         for one in await ROWS.values(self._store):
             is_own = scope.is_own(one.asker, one.asked_in) or scope.is_root(one.root)

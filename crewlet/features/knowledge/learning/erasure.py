@@ -33,7 +33,11 @@ class MemoryEraser(Eraser):
 
 
 def without(scope: Scope, lesson: Lesson) -> Lesson:
-    """Drop the versions from the conversation. A removal stays, or the lesson would be back."""
+    """Return the lesson without the versions and the proposal that came from the conversation.
+
+    A version that removed the lesson stays, with the previous version's text. Otherwise the lesson
+    would be in force again.
+    """
     versions = []
     for one in lesson.versions:
         if not _is_from(scope, lesson.handle, one):

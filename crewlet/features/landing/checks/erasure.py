@@ -1,6 +1,8 @@
-"""Takes an erased conversation's words out of the rows of its branches. The branches stay.
+"""Removes an erased conversation's texts from the stored states of its branches.
 
-Who has objected, and when, stays too, so that an erasure lifts no hold."""
+The branches stay. So does the record of who has objected and when, so that an erasure cannot let
+work merge.
+"""
 
 from __future__ import annotations
 
@@ -44,7 +46,12 @@ class LandingEraser(Eraser):
 
 
 def without_text(scope: Scope, row: Landing) -> Landing:
-    """Work that the conversation has only filed or asked for may quote its words too."""
+    """Return the row without the conversation's texts.
+
+    If the conversation did the work, that is the agent's answer, the check's output and all quoted
+    objections. If it only filed or asked for the work, it is the objections that were written in
+    it.
+    """
     is_own = _has_worked_on(scope, row)
     words = row.words and tuple(
         replace(one, text="") if is_own or one.event_id in scope.messages else one

@@ -18,7 +18,10 @@ COPY_S: Final = 600.0
 
 
 async def copy_cache(cache: Path, to: Path) -> None:
-    """`cp` shares the blocks where the disk can. After a failure, the check downloads anew."""
+    """Copy the cache with `cp`, which shares blocks where the disk can.
+
+    If that fails, no copy is left, and the check downloads its packages again.
+    """
     variables = {"PATH": absolute_path()}
     # Apple's `cp` shares them only with `-c`, which another `cp` or another disk may refuse.
     for options in ("-cRPp", "-RPp") if syscalls.MACOS else ("-RPp",):

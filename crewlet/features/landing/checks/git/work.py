@@ -12,7 +12,7 @@ from crewlet.turns.runs.publication import MAX_FILES
 
 
 async def work_on(branch: Branch, handle: str, repository: Repository) -> Work:
-    """Raises GitFailed."""
+    """Describe the seat's branch, with its commits and changed files. Raises GitFailed."""
     work = Work(seat=handle, branch=branch.name, head=branch.head, unpushed=branch.unpushed_and_why)
     if not branch.files:
         return work

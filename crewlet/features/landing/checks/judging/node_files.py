@@ -38,7 +38,11 @@ _OWN_CODE: Final = {name: Path(__file__).parents[5] / name for name in ("crewlet
 async def changed_node_files(
     changes: Mapping[str, str], repository: Repository, agents: AgentServices
 ) -> list[str]:
-    """The node may run from any checkout of the repository, which gets the work with a pull."""
+    """Return the changed paths that the node itself reads or runs.
+
+    The node may run from a checkout of this very repository, which gets the work with its next
+    pull.
+    """
     assert agents.workspaces is not None
     settings = (agents.company(), agents.settings, agents.private, agents.data)
     folder = agents.workspaces.folder
@@ -48,9 +52,10 @@ async def changed_node_files(
 
 
 class NodeFiles:
-    """What the settings name, and what those scripts name or import in turn.
+    """The files that the settings name, and those that such scripts name or import in turn.
 
-    `settings` has paths, and structs such as the company. Their names start at `folder`."""
+    `settings` has paths, and structs such as the company. Relative names start at `folder`.
+    """
 
     def __init__(self, settings: Iterable[object], folder: Path) -> None:
         self._folder = folder
@@ -79,13 +84,13 @@ class NodeFiles:
         return found
 
     def _can_be_imported(self, file: Path) -> bool:
-        """A new module can take the place of any that a script or its libraries import."""
+        """Whether a new file could be imported in place of a module that a script uses."""
         module = file.parent if file.stem == "__init__" else file
         is_found = module.parent in self._import_roots or Path(f"{module}.py") in self._files
         return is_found and file.suffix in (".py", ".pyc", ".so")
 
     def _named_by(self, word: str) -> Iterator[Path]:
-        """A file that is missing counts too, because the work may add it."""
+        """Yield the files that a setting may name. A missing one counts, as the work may add it."""
         if re.search(r"[./]", word):
             yield from filterfalse(os.path.isdir, [self._folder / word])
         for name in {word, *_WORD.findall(word)}:
@@ -121,7 +126,7 @@ def _words(value: object, key: str = "") -> Iterator[str | Path]:
 
 
 def _files_called(name: str, folder: Path) -> Iterator[Path]:
-    """Node.js and Ruby accept a name without its ending."""
+    """Yield the existing files of that name, also with the endings that Node.js and Ruby add."""
     endings = ("", ".js", ".ts", ".json", ".rb", "/index.js") if name.strip("./") else ()
     return filter(os.path.isfile, (folder / f"{name}{ending}" for ending in endings))
 

@@ -23,7 +23,7 @@ _VARIABLE: Final = re.compile(r"\$[({](\w+)[)}]|\$(\w+)")
 _ASSIGNMENT: Final = re.compile(r"(?m)^(?:export )?(\w+) *[:?]*= *(.{0,200})$")
 
 _STARTS_THE_PRODUCT: Final = ("run", "start", "dev", "serve")
-"""The script of such a recipe is the code under test, unless something else uses the recipe."""
+"""Recipes that are skipped unless another uses them: they run the code under test itself."""
 
 
 def has_commands(path: str) -> bool:

@@ -1,6 +1,7 @@
-"""Writes the node's lines beside an answer that has a verdict. No I/O.
+"""Writes the lines that the node adds to an agent's answer after a check. No I/O.
 
-`pushed` is the line that says what the turn has pushed."""
+They have the verdict (`found`), the line that says what the turn has `pushed`, and the next step.
+"""
 
 from __future__ import annotations
 
@@ -15,10 +16,12 @@ def whole(row: Landing, found: Finding, pushed: str) -> str:
 
 
 def short(row: Landing, found: Finding, pushed: str) -> str:
-    """Leave out what the node's request or question on the item says. Return '' if it has none.
+    """Return a shorter form for the item, where the node's request or question has the details.
 
-    The outcome stays, because the answer below it may claim another. The commit stays, because a
-    goal's lead is given only the answers about a part's last commit."""
+    Return '' if there is no such request or question. The outcome stays, because the agent's answer
+    may claim another. The commit stays, because a goal's lead is given only the answers about a
+    part's last commit.
+    """
     if row.state == "waiting" and found.reported == "passed":
         return f"Check passed on {found.head[:7]}."
     if row.state == "failed" and row.mender == "person" and found.verdict == "failed":
