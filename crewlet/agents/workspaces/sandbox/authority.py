@@ -41,9 +41,10 @@ def certificate() -> bytes:
 @functools.lru_cache(maxsize=32)
 def server_context(host: str) -> ssl.SSLContext:
     try:
-        # Behind a proxy, npm compares the certificate of an address with the name `localhost`.
+        # Behind a proxy, npm compares the certificate of an address with the name `localhost`,
+        # or on Node.js 26 with the proxy's own address.
         names: list[x509.GeneralName] = [x509.IPAddress(ip_address(host))]
-        names.append(x509.DNSName("localhost"))
+        names += [x509.DNSName("localhost"), x509.IPAddress(ip_address("127.0.0.1"))]
     except ValueError:
         names = [x509.DNSName(host)]
     key = ec.generate_private_key(ec.SECP256R1())
