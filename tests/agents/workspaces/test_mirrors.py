@@ -181,7 +181,8 @@ def test_the_password_stays_out_of_the_sandbox(tmp_path, origin, mirror, home, k
 def test_the_password_neither_publishes_nor_opens_other_paths(
     tmp_path, origin, mirror, monkeypatch
 ):
-    monkeypatch.setattr(asyncio, "run", uvloop.run)  # as in `crewlet up`; it has its own TLS
+    # As in `crewlet up`. That loop has its own TLS.
+    monkeypatch.setattr(asyncio, "run", partial(asyncio.run, loop_factory=uvloop.new_event_loop))
     requests = (f"{mirror}/npm/tiny", f"-X PUT {mirror}/npm/tiny", f"{mirror}/private")
     script = ";".join(f"curl -so /dev/null -w '%{{http_code}} ' {one}" for one in requests)
     assert output_of(tmp_path, script).startswith("200 401 401")
