@@ -81,8 +81,10 @@ def test_each_new_field_is_kept_when_its_row_is_written_again(old):
         for name in names.split():
             del flags[name]
     del fields["passed"]["turn"]
-    fields["source"]["given_up"] = []  # later releases have added these three
-    fields["source"]["origin"] |= {"for_chat": False, "outsider": False}
+    # Later releases have added these.
+    fields["work"] |= {"words": [], "automerge": ""}
+    fields["source"]["given_up"] = []
+    fields["source"]["origin"] |= {"for_chat": False, "outsider": False, "tasks": []}
     assert msgspec.json.decode(stored.encode(stored.decode(row))) == fields
     assert msgspec.json.encode(msgspec.json.decode(wording, type=Wording)) == wording
     was = msgspec.json.decode(link)
