@@ -31,7 +31,7 @@ INBOXES: Final = "crewlet.agent.*.inbox"
 MEMORY_PREFIX: Final = "crewlet.memory."
 """The seats' memory: one subject for each row, `HANDLE.TABLE.DIGEST`."""
 INBOUND: Final = "crewlet.notifications.inbound"
-TRANSCRIPTS: Final = "crewlet.live.steps"
+STEPS: Final = "crewlet.live.steps"
 """Names the seats whose transcripts have a new entry. No stream stores it."""
 
 MARKERS: Final = "crewlet.MAILBOX.>"

@@ -30,7 +30,7 @@ class TranscriptNotices:
     def _send(self) -> None:
         seats = self._seats
         self._seats = set()
-        self._broadcast(topics.TRANSCRIPTS, " ".join(sorted(seats)).encode())
+        self._broadcast(topics.STEPS, " ".join(sorted(seats)).encode())
 
 
 def seats_in(notice: bytes) -> list[str]:

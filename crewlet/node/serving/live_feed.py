@@ -138,9 +138,7 @@ class LiveFeed:
             self._subscribed_at = node.clock.now()
             self._seeded = False
         if self._transcripts is None and node.broker.connected:
-            self._transcripts = await node.broker.subscribe(
-                topics.TRANSCRIPTS, self._on_transcripts
-            )
+            self._transcripts = await node.broker.subscribe(topics.STEPS, self._on_transcripts)
         if self._seeded:
             await self._check_coverage()
         reads = [] if self._seeded else [self._seed()]
