@@ -287,7 +287,7 @@ FORMS = {
         edit=True),
     "schedule": Form(
         "company-forms.js ScheduleForm", at("/schedules"), ("Add",), "Name", APPLY, company,
-        also=filling("Task", "Report")),
+        also=lambda form, text: filling("Task")(form, text.upper())),
     "budget": Form(
         "company-forms.js BudgetForm", at("/spend"), ("Edit the budget",), "Per day", APPLY,
         company, text=lambda: f"{7000 + next(_NUMBERS)} USD", edit=True),

@@ -68,6 +68,11 @@ def test_errors_name_the_fields_of_their_form(node, tab):
     assert "schedules[" not in dialog.locator(".field-note.bad").inner_text()
     assert dialog.get_by_label("When (cron)").get_attribute("aria-invalid") == "true"
     tab.shot("add-schedule")
+    dialog.get_by_label("When (cron)").fill("0 0 1 1 *")
+    dialog.get_by_label("Task", exact=True).fill("Write the digest")
+    button(dialog, "Review").click()
+    shows(dialog, "this duplicates the schedule")
+    assert "schedules[" not in dialog.inner_text()
     button(dialog, "Close").click()
 
     button(tab.go("/data"), "Import").click()

@@ -266,8 +266,10 @@ export function ScheduleForm({ chart, onClose }) {
     const schedules = [...(form.values.schedules ?? []), { name: name.trim(), cron, text }];
     return { changes: [{ seat: handle, set: { schedules } }] };
   }
+  // An error of the whole schedule, such as a duplicate, stands below the last field.
+  const fieldOf = (key) => /\b(name|cron)$/.exec(key)?.[1] ?? "text";
   return html`<${ChangeDialog} title="Add a schedule" chart=${chart} edit=${edit} done="Added"
-    valuesOf=${() => ({ cron: WEEKDAYS })} fieldOf=${(key) => key.split(".").at(-1)} onClose=${onClose}>
+    valuesOf=${() => ({ cron: WEEKDAYS })} fieldOf=${fieldOf} onClose=${onClose}>
     <${PickField} name="seat" label="Agent" options=${seatOptions(agents)} />
     <${TextField} name="name" label="Name" required />
     <${TextField} name="cron" label="When (cron)" required
