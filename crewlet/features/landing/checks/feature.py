@@ -240,10 +240,12 @@ class Checks:
         if not rows or rows[0].passed is None:
             return []
         from crewlet.features.landing.checks.hints import hints_on
+        from crewlet.features.landing.checks.machine.hint import for_reply
 
         with suppress(CrewletError):  # the reply still ends with it
             found, _ = await hints_on(self._host, rows[0], item_of(turn))
-            return [sentences.told_by_node(one.text) for one in found[-1:]]
+            hint = for_reply(rows[0], found)
+            return [sentences.told_by_node(hint.text)] if hint else []
         return []
 
     async def wrap(self, call: Call, turn: Turn) -> Outcome | Stopped:
