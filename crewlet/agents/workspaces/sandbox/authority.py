@@ -62,7 +62,7 @@ def server_context(host: str) -> ssl.SSLContext:
 def _signed(
     subject: x509.Name, key: ec.EllipticCurvePrivateKey, *extensions: x509.ExtensionType
 ) -> bytes:
-    """The dates are wide, because the key ends with the process."""
+    """Return a signed certificate. It can be valid for a century: the key dies with the process."""
     draft = x509.CertificateBuilder(
         issuer_name=_NAME,
         subject_name=subject,
