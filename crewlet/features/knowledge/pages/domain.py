@@ -13,7 +13,8 @@ from crewlet.storage.statelog.domain import Domain
 
 _WRITTEN: Final = written_by(
     names.DOMAIN,
-    "SELECT 'the page ' || id, printf('crewlet page trash %s && crewlet page purge %s', id, id)"  # noqa: S608
+    "SELECT 'the page ' || id,"  # noqa: S608
+    " printf('crewlet page trash %s && crewlet page purge %s', id, id)"
     f" FROM page WHERE id IN (SELECT page FROM revision WHERE turn IN {TURNS}) ORDER BY id",
 )
 
