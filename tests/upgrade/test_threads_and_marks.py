@@ -84,7 +84,7 @@ def test_each_new_field_is_kept_when_its_row_is_written_again(old):
     # Later releases have added these.
     fields["work"] |= {"words": [], "automerge": ""}
     fields["source"]["given_up"] = []
-    fields["source"]["origin"] |= {"for_chat": False, "outsider": False, "tasks": []}
+    fields["source"]["origin"] |= {"for_chat": False, "outsider": False, "tasks": [], "root": ""}
     assert msgspec.json.decode(stored.encode(stored.decode(row))) == fields
     assert msgspec.json.encode(msgspec.json.decode(wording, type=Wording)) == wording
     was = msgspec.json.decode(link)
