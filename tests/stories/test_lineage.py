@@ -383,3 +383,16 @@ def test_the_giver_is_told_at_once_if_automerge_can_cover_nothing(tmp_path):
         refused = crew.shop.command("work", "new", "Work", "-a", "dev", "--automerge")
         assert refused.returncode == 3 and b"dev has `workspace.merge: off`" in refused.stderr
         assert crew.shop.cli("work", "ls") == []
+
+
+@pytest.mark.certifies(3002)
+def test_an_erasure_does_not_lift_the_hold_of_a_message_that_was_still_unread(crew):
+    with crew.gated():
+        crew.shop.call("send", handle="lead", text="do file:dev", conversation="plans")
+        crew.begun()
+        crew.shop.call("seat.pause", handle="lead")
+        crew.shop.call("send", handle="lead", text=STOP, conversation="plans")
+        (erased,) = crew.shop.call("task.erase", handle="lead", conversation="plans")
+        assert erased["state"] == "done"
+    why = crew.outcome()
+    assert "in chat:plans of lead" in why and STOP not in why

@@ -63,6 +63,11 @@ def cancel(crew, turn):
     crew.shop.call("task.cancel", handle=turn.seat.handle, id=turn.task_ids[0])
 
 
+def erase(crew, turn):
+    conversation = turn.conversation.conversation_identity
+    crew.shop.call("task.erase", handle=turn.seat.handle, conversation=conversation)
+
+
 def stop_run(crew, turn):
     handle, run_id = turn.seat.handle, f"wait-{turn.turn_id}"
     crew.shop.wait(lambda: run_id in str(crew.shop.call("run.ls", handle=handle)))
@@ -73,6 +78,7 @@ ACTS = {
     # For each operation that holds work: what it needs, and how a person makes it.
     "send": [("chat", send)],
     "task.cancel": [("task", cancel)],
+    "task.erase": [("chat", erase)],
     "run.stop": [("run", stop_run)],
     "seat.tell": [on_turn("seat.tell", text=STOP)],
     "turn.stop": [on_turn("turn.stop")],

@@ -14,6 +14,7 @@ from typing import Final
 
 from actors.fleet.lease import SeatLease
 from crewlet.company import Company
+from crewlet.features.landing.checks.consent.erasure import MarkErasure
 from crewlet.features.landing.checks.consent.service import Lineages
 from crewlet.features.landing.checks.consent.verbs import VERBS
 from crewlet.features.landing.checks.marks.recorder import Recorder
@@ -44,6 +45,7 @@ async def setup(host: Host) -> Parts:
         verbs=VERBS.bound(host),
         hooks=hooks.only_for(has_merges),
         singletons=(sweeper,),
+        erasers=(MarkErasure(host, recorder),),
         provides=(lineages, recorder),
     )
 

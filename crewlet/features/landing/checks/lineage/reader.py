@@ -57,6 +57,7 @@ from crewlet.turns.messages.cancelled import has_cancelled
 
 _WITHOUT_TEXT: Final = {
     "run.stop": "(stopped a run)",
+    "task.erase": "(erased the conversation)",
     "turn.stop": "(stopped a turn)",
     "workspace.refuse": "(said no)",
 }
