@@ -4,6 +4,7 @@ import sys
 
 import pytest
 
+from crewlet.features.landing.checks.consent import watch
 from crewlet.features.landing.checks.marks.store import IN_CONVERSATIONS, ON_ITEMS
 from tests.features.landing.checks.crew import KINDS, crewed
 from tests.stories.test_comments import ada_says
@@ -396,3 +397,31 @@ def test_an_erasure_does_not_lift_the_hold_of_a_message_that_was_still_unread(cr
         assert erased["state"] == "done"
     why = crew.outcome()
     assert "in chat:plans of lead" in why and STOP not in why
+
+
+@pytest.mark.certifies(3003)
+@pytest.mark.parametrize("then", ["no: Round it", "yes", "nothing"])
+def test_a_stored_no_posts_no_new_request_while_its_answer_is_on_the_way(asking, monkeypatch, then):
+    crew, shop = asking, asking.shop
+    key = crew.file("dev")
+    (first,) = shop.wait(crew.requests)
+    crew.rests()
+    monkeypatch.setattr(watch, "ANSWER_S", 3600.0)
+    looks, look = [], watch.LineageWatch.look
+
+    async def counted(*args, **more):
+        looks.append(await look(*args, **more))
+
+    shop.call("workspace.refuse", key=key)
+    monkeypatch.setattr(watch.LineageWatch, "look", counted)
+    shop.wait(lambda: len(looks) > 1)
+    assert [one["id"] for one in crew.requests()] == [first["id"]]
+    if then == "nothing":
+        monkeypatch.setattr(watch, "ANSWER_S", 0.0)
+    elif then == "yes":
+        assert "said no" in crew.run("approve", first["id"], code=3)
+    else:
+        crew.run("refuse", key, "Round it")
+    (second,) = shop.wait(lambda: [one for one in crew.requests() if one["id"] != first["id"]])
+    assert (second["commit"] == first["commit"]) == (then in ("yes", "nothing"))
+    assert not crew.is_merged()

@@ -9,16 +9,25 @@ first.
 from __future__ import annotations
 
 from datetime import datetime
+from typing import Final
 
 from msgspec import Struct
 
 from crewlet.features.landing.checks.keeper import Keeper, is_in_turn
 from crewlet.features.landing.checks.lineage.places import Places, roots_of
 from crewlet.features.landing.checks.lineage.reader import read_consent
+from crewlet.features.landing.checks.machine.consent import Consent
 from crewlet.features.landing.checks.machine.inputs import Consented
 from crewlet.features.landing.checks.machine.row import Landing
 from crewlet.features.landing.checks.marks.recorder import Recorder
 from crewlet.features.landing.checks.people.holds import Holds
+
+ANSWER_S: Final = 10.0
+"""How long a new no leaves a request as it is.
+
+`crewlet refuse KEY` stores its no first, and then answers the request. A look between the two would
+ask the approvers again about the commit that one of them is refusing. A yes to the request is
+still shown the no, because it reads the lineage itself."""
 
 
 class _Signs(Struct, frozen=True):
@@ -64,11 +73,18 @@ class LineageWatch:
             if self._keeper.rows.get(row.id) != row:
                 return  # the branch has changed meanwhile; the next look has its new state
             consent = await read_consent(self._host, row, exact=False)
+            if row.state == "waiting" and self._has_new_no(consent):
+                return
             # Without the mode, objections are noted but no request is withdrawn. That must wait
             # while a running turn can still change the work.
             await apply(Consented(consent, "" if is_in_turn(self._keeper, row) else merge))
         self._seen = {id: one for id, one in self._seen.items() if id in self._keeper.rows}
         self._seen[row.id] = _Seen(item_ids, signs)
+
+    def _has_new_no(self, consent: Consent) -> bool:
+        now = self._host.clock.now()
+        unshown = (one for one in consent.words if one.is_no and one.shown_at is None)
+        return any(abs(now - one.at).total_seconds() < ANSWER_S for one in unshown)
 
     async def _signs(self, row: Landing, item_ids: tuple[str, ...]) -> _Signs:
         recorder = self._host.find(Recorder)
