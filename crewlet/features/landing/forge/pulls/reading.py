@@ -47,11 +47,7 @@ async def read(
     *,
     exact: bool,
 ) -> Seen:
-    """Read all that the rules need to know about the open pull request `found`.
-
-    `subjects` are its items. They are read again last, and with `exact` that read includes each
-    confirmed write. Raises Stale if an item or the seat's `workspace` is gone.
-    """
+    """Read the pull request, and its items last. With `exact`, no write to those is missed."""
     jobs = await forge.jobs(found.head)
     own_reviews = await forge.all_reviews(found.number)
     listed = [*await forge.objections_on(pull_of(row).replaced), *own_reviews]
