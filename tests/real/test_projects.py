@@ -51,6 +51,22 @@ DENO = {
     "sum_test.ts": 'import { sum } from "./sum.ts";\n'
     'Deno.test("sum", () => { if (sum(1, 2) !== 3) throw new Error("wrong"); });',
 }
+DEBIAN_MAVEN = Path("/usr/share/maven-repo")
+PLUGINS = {"compiler": "3.10.1", "resources": "3.3.0", "surefire": "2.22.3"}
+PLUGIN = "<plugin><artifactId>maven-{}-plugin</artifactId><version>{}</version></plugin>"
+MAVEN = {
+    ".mvn/maven.config": "--settings=.mvn/settings.xml",
+    ".mvn/settings.xml": "<settings><mirrors><mirror><id>debian</id><mirrorOf>*</mirrorOf>"
+    f"<url>{DEBIAN_MAVEN.as_uri()}</url></mirror></mirrors></settings>",
+    "pom.xml": "<project><modelVersion>4.0.0</modelVersion>"
+    "<groupId>a</groupId><artifactId>app</artifactId><version>1</version>"
+    "<dependencies><dependency><groupId>junit</groupId><artifactId>junit</artifactId>"
+    "<version>4.x</version><scope>test</scope></dependency></dependencies><build><plugins>"
+    f"{''.join(PLUGIN.format(*one) for one in PLUGINS.items())}</plugins></build></project>",
+    "src/main/java/Sum.java": "class Sum { static int of(int a, int b) { return a + b; } }",
+    "src/test/java/SumTest.java": "public class SumTest { @org.junit.Test\n"
+    "public void sums() { org.junit.Assert.assertEquals(3, Sum.of(1, 2)); } }",
+}
 DATABASE = {
     "Makefile": 'test:\n\ttest "$$(psql -h localhost -p {port} -Ushop -XAtf sum.sql postgres)" = 3',
     "sum.sql": "select a + b from (select min(id) a, max(id) - 1 b from orders) ends",
@@ -63,7 +79,7 @@ class Project(Acme):
         (folder / "company.yaml").unlink()
         make_repository(app := folder / "app", "")
         for name, text in files.items():
-            (app / name).parent.mkdir(exist_ok=True)
+            (app / name).parent.mkdir(parents=True, exist_ok=True)
             (app / name).write_text(f"{text}\n")
         (app / ".gitignore").write_text("node_modules\n.venv\n__pycache__\ntarget\n")
         sh(app, f"rm check.sh; {lock} && git add . && git commit -qm Project")
@@ -106,6 +122,17 @@ def test_an_item_merges(folder, vendor, monkeypatch, files, lock, source):  # no
         monkeypatch.setenv("RUSTUP_HOME", str(RUSTUP))  # the test has another home
     with Project(folder, vendor, files, lock) as project:
         project.merges_only_the_mended(source)
+
+
+@pytest.mark.certifies(3203)
+@pytest.mark.skipif(
+    not (DEBIAN_MAVEN / "org/apache/maven/plugins/maven-surefire-plugin").exists(),
+    reason="needs Debian's maven, junit4, libsurefire-java, libmaven-compiler-plugin-java "
+    "and libmaven-resources-plugin-java",
+)
+def test_an_item_merges_with_maven(folder, vendor):  # noqa: F811
+    with Project(folder, vendor, MAVEN, "true") as project:
+        project.merges_only_the_mended("src/main/java/Sum.java")
 
 
 @pytest.mark.certifies(3200)
