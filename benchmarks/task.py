@@ -23,6 +23,7 @@ from benchmarks.agent_servers import LOCAL
 from benchmarks.report import Report
 from benchmarks.task_company import WITHIN_S, Plan, finish_item, running
 from benchmarks.task_counts import count_checks, measure_flushes, started
+from benchmarks.task_large import measure_large
 from benchmarks.task_nights import measure_nights
 from benchmarks.task_projects import Project, Registry, projects, serving, sh
 from crewlet import Node
@@ -163,6 +164,7 @@ def run(*, quick: bool) -> Report:
     with TemporaryDirectory() as folder:
         asyncio.run(count_checks(report, Path(folder, "ask")))
         asyncio.run(measure_flushes(report, Path(folder, "flushes"), pairs=1 if quick else 40))
+        asyncio.run(measure_large(report, Path(folder, "large"), items=1 if quick else 15))
         nights, items = (3, 1) if quick else (10, 30)
         measure_nights(report, Path(folder), nights, items)
     return report

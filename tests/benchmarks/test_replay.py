@@ -8,6 +8,7 @@ import pytest
 from benchmarks import replay
 from benchmarks.report import Report
 from benchmarks.task_counts import count_checks, measure_flushes
+from benchmarks.task_large import measure_large
 from crewlet.agents.workspaces import durable
 from crewlet.common import disk
 from tests.agents.workspaces.conftest import needs_bwrap, sh
@@ -30,6 +31,13 @@ def test_an_approved_item_is_checked_once(tmp_path):
     report = Report("task")
     asyncio.run(count_checks(report, tmp_path / "a"))
     assert [row.value for row in report.rows] == [1]
+
+
+def test_an_item_takes_at_most_thirty_git_commands(tmp_path):
+    report = Report("task")
+    asyncio.run(measure_large(report, tmp_path, items=1))
+    counts = {row.metric: row.value for row in report.rows}
+    assert counts["git commands of an item"] <= 30
 
 
 def test_the_items_without_flushes_make_none(tmp_path, monkeypatch):
