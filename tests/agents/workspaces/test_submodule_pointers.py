@@ -8,7 +8,7 @@ from tests.agents.workspaces.conftest import needs_bwrap, sh
 from tests.agents.workspaces.test_following import LOCAL
 from tests.features.landing.checks.embedded import embedded
 from tests.features.landing.checks.shop import PUSH, claim, make_repository, run, work
-from tests.features.landing.checks.test_own_work import go_on
+from tests.features.landing.checks.test_own_work import next_turn
 
 pytestmark = [pytest.mark.real, pytest.mark.long, needs_bwrap, pytest.mark.certifies(1674)]
 
@@ -53,7 +53,7 @@ def open_item(shop):
 def test_the_bases_update_of_a_submodule_outlasts_the_agents_merge(shop, tag, script):
     key = open_item(shop)
     shop.commit("dev", move(tag))
-    go_on(shop, key, *work(f"{script}; touch b"))
+    next_turn(shop, key, *work(f"{script}; touch b"))
     assert pointer(shop) == tag
     assert "Still not pushed" not in shop.requests[key][-1]
     shop.say(key, "yes")
@@ -93,7 +93,7 @@ def test_if_either_may_have_moved_last_the_push_names_a_step_for_each(shop, stor
         shop.commit("dev", move("v3"))
     commit = shop.git("dev", f"git -C ../lib rev-parse --short=12 {tags[1]}")
     advice = (f"git add {LIB}", f"git -C {LIB} checkout {commit}")[step]
-    go_on(shop, key, run(f"{second}; touch b"), PUSH, run(advice), PUSH, "Pushed.")
+    next_turn(shop, key, run(f"{second}; touch b"), PUSH, run(advice), PUSH, "Pushed.")
     assert re.search(f"Not pushed.*`{re.escape(advice)}`", shop.requests[key][-1])
     assert pointer(shop) == tags[step]
     assert "b" in shop.git("dev", "git ls-tree --name-only crewlet/dev/eng-1").split()
@@ -107,7 +107,7 @@ def test_the_commit_has_the_turns_filter_and_hook(shop, script, tag):
         git config filter.s.clean 'sed s/raw/clean/'; echo 'a filter=s' > .gitattributes
         printf '#!/bin/sh\\necho hooked > b; git add b' > hook; chmod +x hook
         mkdir -p .git/hooks; ln -s ../../hook .git/hooks/pre-commit; echo raw > a"""
-    go_on(shop, key, run(script + settings), PUSH, "Pushed.", "Pushed.")
+    next_turn(shop, key, run(script + settings), PUSH, "Pushed.", "Pushed.")
     assert shop.git("dev", "git show crewlet/dev/eng-1:a") == "clean"
     assert shop.git("dev", "git show crewlet/dev/eng-1:b") == "hooked"
     assert pointer(shop) == tag
@@ -118,7 +118,7 @@ def test_an_approved_push_after_a_rebase_leaves_the_pointer(shop):
     key = shop.file("dev", run("touch a; git add a; git commit -qm A"), "Later.", "Later.")
     shop.after(key)
     shop.commit("dev", move("v3"))
-    go_on(shop, key, run("git rebase origin/main"), PUSH, claim(), "Done.")
+    next_turn(shop, key, run("git rebase origin/main"), PUSH, claim(), "Done.")
     assert "vendor" not in str(shop.say(key, "yes"))
     shop.after(key, 3)
     assert pointer(shop) == "v3"
@@ -127,6 +127,6 @@ def test_an_approved_push_after_a_rebase_leaves_the_pointer(shop):
 def test_the_files_of_a_removed_submodule_are_not_advised_into_the_commit(shop):
     key = open_item(shop)
     shop.commit("dev", f"git rm -q {LIB}")
-    go_on(shop, key, run(MERGE), PUSH, *work(f"rm -rf {LIB}"))
+    next_turn(shop, key, run(MERGE), PUSH, *work(f"rm -rf {LIB}"))
     assert "no longer a submodule" in shop.requests[key][-1]
     assert shop.git("dev", "git diff --name-only main crewlet/dev/eng-1") == "a"
