@@ -5,7 +5,6 @@ from asyncio import sleep
 import pytest
 
 from crewlet.agents.models.scripted import Step
-from crewlet.broker.coordination.store import CONFIG
 from crewlet.errors import StoreUnavailable
 from crewlet.features.landing.stalls import chaser, survey
 from crewlet.features.work.tracker.arguments import ListEdit
@@ -133,7 +132,7 @@ def test_an_item_that_waits_for_a_run_is_not_chased():
 def test_an_item_from_before_the_upgrade_is_only_listed():
     async def test(night):
         await night.new(assignee="dev")
-        await night.first.node.broker.store.delete(CONFIG, survey.CHASED_FROM)
+        await survey.CHASED_FROM.delete(night.first.node.broker.store, "")
         await night.replace_node("n2")
         await sleep(300)
         assert await night.chases() == []
