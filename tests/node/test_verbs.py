@@ -137,6 +137,7 @@ GOOD: dict[str, dict[str, object]] = {
     "task.reschedule": {"handle": "dev", "id": "a secret thing", "delay_s": 5},
     "task.ls": {"handle": "dev"},
     "task.history": {"handle": "dev", "conversation": "a secret thing"},
+    "task.erase": {"handle": "dev", "conversation": "a secret thing"},
     "task.delayed": {},
     "task.progress": {"turn_id": "t1", "text": "a secret thing"},
     "webhook.test": {"source": "dev", "text": "a secret thing"},
@@ -201,6 +202,7 @@ def test_an_action_is_recorded_once_without_its_arguments() -> None:
                     "invite",
                     "workspace.decide",
                     "task.cancel",
+                    "task.erase",
                     "task.retry",
                     "task.reschedule",
                 ):
