@@ -46,6 +46,8 @@ _HIDDEN: Final = (
         for tag in ("pre", "code", "a", "style", "script")
     ),
 )
+"""The opening and the closing of each HTML construct whose content mentions nobody."""
+
 _LINK: Final = re.compile(r"\[(?:[^\[\]]|\[bot\])*+\]\([^)\[\n]*+\)")
 _EMPHASIS_START: Final = re.compile(r"(?<![\w@])_{1,3}+(?=[^\s_])")
 _EMPHASIS_END: Final = re.compile(r"(?<=[^\s_])_{1,3}+(?!\w)")
@@ -77,6 +79,7 @@ def added(before: str, after: str, names: Names | None = None) -> tuple[str, ...
 
 
 def _names(visible: str) -> Iterator[str]:
+    """Yield the mentions in GitHub's syntax, except names that are too long to exist."""
     for match in _MENTION.finditer(visible):
         login = match["login"]
         team = match["team"]
@@ -96,12 +99,16 @@ def visible_text(text: str) -> str:
 
 
 def has_question(said: str) -> bool:
-    """Whether it has a question mark outside code and links. One that ends a URL counts."""
+    """Whether the text has a question mark outside code and links.
+
+    A question mark at the end of a URL counts, as in "Have you seen https://example.com/a?".
+    """
     typed = ATTACHED_PART.sub("", said)  # attached text could close a `<!--` around the question
     return any(map(_shows_question, {typed, said}))
 
 
 def _shows_question(said: str) -> bool:
+    """Quoted lines count here, and a final `?` is split from its URL before URLs are removed."""
     unquoted = re.sub(r"(?m)^ {0,3}>[> ]*", "", said)
     text = visible_text(re.sub(r"\?(?!\w)", " ?", unquoted))
     return any(mark in text for mark in QUESTION_MARKS)
@@ -131,7 +138,7 @@ def _prose(lines: list[str]) -> Iterator[str]:
             fence = "" if mark and _closes(fence, mark) else fence
             after_blank = True
             yield ""
-        elif mark and not (mark["mark"][0] == "`" and "`" in mark["rest"]):
+        elif mark and _opens(mark):
             fence = mark["mark"]
             after_blank = True
             yield ""
@@ -146,6 +153,11 @@ def _prose(lines: list[str]) -> Iterator[str]:
             )
             after_blank = not line.strip()
             yield line.rstrip()
+
+
+def _opens(mark: re.Match[str]) -> bool:
+    """A line such as ```code``` is a code span, and does not open a fenced block."""
+    return not (mark["mark"][0] == "`" and "`" in mark["rest"])
 
 
 def _closes(fence: str, mark: re.Match[str]) -> bool:

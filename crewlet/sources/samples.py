@@ -35,9 +35,10 @@ DEFAULT_EVENTS: Final[Mapping[str, str]] = {
 
 
 class Sample(Struct, frozen=True, kw_only=True):
-    """The content of a test delivery. Users have the vendor's names, and `id` is a new UUID.
+    """The content of a test delivery.
 
-    `number` selects the conversation. `assignee` and `author` may be empty.
+    `sender`, `assignee` and `author` are user names at the vendor; the last two may be empty. `id`
+    is a new UUID. `number` selects the conversation, for example the issue or the thread.
     """
 
     event: str
@@ -103,7 +104,7 @@ def _github(sample: Sample) -> Body:
         body["alert"] = item
     if event.endswith("comment"):
         body["comment"] = {"id": sample.serial, "body": sample.text, "commit_id": "0" * 40}
-    parts: Mapping[str, Body] = {
+    extra_fields: Mapping[str, Body] = {
         "push": {"ref": "refs/heads/main", "commits": [{"id": "0" * 40, "message": sample.text}]},
         "pull_request_review": {"review": {"state": "commented", "body": sample.text}},
         "deployment_review": {"reviewers": [{"type": "User", "reviewer": one} for one in people]},
@@ -111,7 +112,7 @@ def _github(sample: Sample) -> Body:
         "review_requested": {"requested_reviewer": next(iter(people), None)},
         "labeled": {"label": next(iter(labels), None)},
     }
-    return body | parts.get(event, {}) | parts.get(action, {})
+    return body | extra_fields.get(event, {}) | extra_fields.get(action, {})
 
 
 def _gitlab(sample: Sample) -> Body:
@@ -224,7 +225,7 @@ def _mattermost(sample: Sample) -> Body:
 
 def _generic(sample: Sample, rule: Rule) -> Body:
     """Put a value at each path of the rule. If two keys share a path, the later one here wins."""
-    stated = (
+    values_by_path = (
         (rule.subject, TITLE),
         (rule.body, sample.text),
         (rule.sender, sample.sender),
@@ -234,7 +235,7 @@ def _generic(sample: Sample, rule: Rule) -> Body:
         (rule.event, sample.event),
     )
     body: Any = {}
-    for path, value in stated:
+    for path, value in values_by_path:
         if path and value:
             body = _placed(body, parse_path(path), value)
     built: Body = body
@@ -242,7 +243,11 @@ def _generic(sample: Sample, rule: Rule) -> Body:
 
 
 def _placed(into: Any, steps: tuple[str | int | None, ...], value: str) -> Any:
-    """Return `into` with the value at the path, creating the objects and lists on the way."""
+    """Return `into` with the value at the path, creating the objects and lists on the way.
+
+    A step is a key or a list index; None stands for index 0. For example, the steps `("a", 1)` turn
+    `{}` into `{"a": [None, value]}`.
+    """
     if not steps:
         return value
     step = steps[0]

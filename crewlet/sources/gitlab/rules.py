@@ -1,7 +1,8 @@
 """Rules for GitLab events: the conversation an event belongs to, and the users it addresses.
 
-The body names the event. The header names only the hook, and a system hook also sends merge
-requests and pushes. Numbers are the `iid` that users see, not the installation-wide `id`.
+The kind of an event is read from the body. The header names only the hook, and a system hook also
+sends merge requests and pushes. Numbers are the `iid` that users see, not the installation-wide
+`id`.
 """
 
 from __future__ import annotations
@@ -37,6 +38,8 @@ _IN_URL: Final[Mapping[str, re.Pattern[str]]] = {
     "!": re.compile(r"/merge_requests/(\d{1,15})(?![\w-])"),
     "&": re.compile(r"/(?:epics|work_items)/(\d{1,15})(?![\w-])"),
 }
+"""Finds an object's number in its URL, by its sign: `#` issue, `!` merge request, `&` epic."""
+
 ITEMS: Final[Mapping[str, str]] = {"issue": "#", "work_item": "#", "merge_request": "!"}
 """Object kinds that are conversations, mapped to the sign before their number."""
 
@@ -111,24 +114,29 @@ def number(payload: Payload) -> int | None:
 
 
 def identity(payload: Payload) -> str:
-    """Return the payload's conversation, or ''."""
-    base = project(payload)
+    """Return the payload's conversation, or ''.
+
+    It is in GitLab's notation: `group/project#1` for an issue, `!1` for a merge request, `$1` for a
+    snippet, `@SHA` for a commit, and `group&1` for an epic. A wiki page is
+    `group/project/wiki/SLUG`.
+    """
+    project_path = project(payload)
     name, thing = about(payload)
     if kind(payload) == "wiki_page":
         slug = fields.name(payload, "object_attributes", "slug")
-        return f"{base}/wiki/{slug}" if base and slug else ""
+        return f"{project_path}/wiki/{slug}" if project_path and slug else ""
     if name == "snippet":
         snippet = fields.number(thing, "id")
-        return f"{base}${snippet}" if base and snippet else ""
+        return f"{project_path}${snippet}" if project_path and snippet else ""
     if name == "commit":
         sha = fields.text(thing, "id") or fields.text(payload, "object_attributes", "commit_id")
-        return f"{base}@{sha}" if base and _SHA.fullmatch(sha) else ""
-    count = number(payload)
-    if name == "epic" or (name == "work_item" and not base):
-        epics = group(payload)
-        return f"{epics}&{count}" if epics and count else ""
+        return f"{project_path}@{sha}" if project_path and _SHA.fullmatch(sha) else ""
+    iid = number(payload)
+    if name == "epic" or (name == "work_item" and not project_path):
+        group_path = group(payload)
+        return f"{group_path}&{iid}" if group_path and iid else ""
     sign = ITEMS.get(name, "")
-    return f"{base}{sign}{count}" if base and sign and count else ""
+    return f"{project_path}{sign}{iid}" if project_path and sign and iid else ""
 
 
 def group(payload: Payload) -> str:
@@ -162,34 +170,34 @@ def followed(payload: Payload) -> bool:
 
 def opened(payload: Payload) -> bool:
     """Return whether the object is new. Without an action, it must be open and never updated."""
-    done = action(payload)
+    action_name = action(payload)
     thing = fields.obj(payload, "object_attributes")
-    if done:
-        return done in ("open", "create")
-    made = fields.text(thing, "created_at")
-    changed = fields.text(thing, "updated_at")
+    if action_name:
+        return action_name in ("open", "create")
+    created_at = fields.text(thing, "created_at")
+    updated_at = fields.text(thing, "updated_at")
     state = fields.text(thing, "state")
-    return bool(made) and made == changed and state in ("", "opened")
+    return bool(created_at) and created_at == updated_at and state in ("", "opened")
 
 
 def addressed(payload: Payload) -> Iterator[str]:
     """Yield the addressed users in payload order, including the sender."""
-    what = kind(payload)
-    done = action(payload)
-    if what == "note" and opened(payload) and followed(payload):
+    object_kind = kind(payload)
+    action_name = action(payload)
+    if object_kind == "note" and opened(payload) and followed(payload):
         yield from mentions(fields.text(payload, "object_attributes", "note"), names)
-    elif what in ITEMS and opened(payload):
+    elif object_kind in ITEMS and opened(payload):
         yield from fields.names(payload, ["assignees"], "username")
         yield fields.name(payload, "assignee", "username")
         yield from fields.names(payload, ["reviewers"], "username")
         yield from mentions(fields.text(payload, "object_attributes", "description"), names)
-    elif what in ITEMS and done == "update":
+    elif object_kind in ITEMS and action_name == "update":
         yield from _added_users(payload, "assignees")
         yield from _added_users(payload, "reviewers")
         yield from _newly_mentioned(payload)
         if review_state(payload):
             yield from _author(payload)
-    elif what == "merge_request" and done in _APPROVED:
+    elif object_kind == "merge_request" and action_name in _APPROVED:
         yield from _author(payload)
 
 
@@ -210,18 +218,18 @@ def review_state(payload: Payload) -> str:
 def involved(payload: Payload) -> Iterator[str]:
     """Yield the item's author and assignees, by name if the payload has it and else by number."""
     _, thing = about(payload)
-    named = {number: name for name, (number,) in aliases(payload).items()}
+    name_by_id = {number: name for name, (number,) in aliases(payload).items()}
     ids = [fields.at(thing, "author_id"), fields.at(thing, "assignee_id")]
     for each in [*ids, *fields.items(thing, "assignee_ids")]:
         if by_id := _by_id({"id": each}):
-            yield named.get(by_id, by_id)
+            yield name_by_id.get(by_id, by_id)
     yield from fields.names(payload, ["assignees"], "username")
     yield from fields.names(thing, ["assignees"], "username")
     yield fields.name(thing, "assignee", "username")
 
 
 def aliases(payload: Payload) -> dict[str, tuple[str]]:
-    """Return the number of each user for whom the payload has both name and number."""
+    """Return `{"ann": ("id:7",)}` for the users whose name and number the payload both has."""
     _, thing = about(payload)
     people = [fields.at(payload, "user"), fields.at(thing, "assignee")]
     for where, key in ((payload, "assignees"), (payload, "reviewers"), (thing, "assignees")):

@@ -1,4 +1,8 @@
-"""The reads of the store. Each opens one day at a time and holds no transaction open."""
+"""The queries of one node's event store, which has one SQLite file for each day.
+
+Each query opens one day at a time and holds no transaction open. Times are microseconds since 1970,
+a `day` is such a time divided by DAY, and `floor` is the oldest time that a query returns.
+"""
 
 # ruff: noqa: S608 - statements are built from constants; all values are bound
 
@@ -33,9 +37,13 @@ from crewlet.storage.event_store.spend import Change, Period, Periods
 
 FIRST_WINDOW: Final = 2000
 LARGEST_WINDOW: Final = 32_000
+"""The index entries that one statement of `_scan` tests: at first, and at most."""
+
 MAX_TURN_EVENTS: Final = 50_000
 SHORTEST_PREFIX: Final = 6
 MATCHES: Final = 5
+"""The most ids of one kind that a search by prefix returns."""
+
 STEPS: Final = 200_000
 """SQLite instructions between two looks at the time budget."""
 
@@ -48,15 +56,22 @@ _OF_TYPE: Final = (
 _DELIVERED: Final = f"""
 SELECT coalesce(source, ''), iif(summary LIKE '% woke no seat', 'quiet', 'woke'), '', count(*),
   max(at) {_OF_TYPE} GROUP BY 1, 2"""
+"""For each source: the deliveries that woke a seat, and those that woke none."""
+
 _SKIPPED: Final = f"""
 SELECT source, 'dropped', substr(rest, 1, instr(rest, ': ') - 1), count(*) FROM (
   SELECT source, substr(summary, instr(summary, ': ') + 2) || ': ' AS rest {_OF_TYPE}
 ) WHERE source IS NOT NULL GROUP BY 1, 3"""
+"""For each source and reason: the skipped notifications. The reason follows the first `: `."""
+
 _MERGED: Final = f"SELECT {_WITH_BODY} {_OF_TYPE}"
 
 
 class Reader:
-    """One read. `late` says when its time is up. A day that fails is reported and left out."""
+    """The queries of one read. `late` returns True once the read's time is up.
+
+    If a day's file cannot be read, the day and the error go to `report`, and the day is left out.
+    """
 
     def __init__(
         self,
@@ -71,6 +86,11 @@ class Reader:
     def page(
         self, wanted: Filter, before: Key | None, limit: int, floor: int
     ) -> tuple[list[EventRow], Key | None]:
+        """Return up to `limit` matching rows below the key `before`, newest first.
+
+        The second result is the `before` of the next page, or None if there are no more rows. If
+        the time is up, a page may be short or empty and still have a next one.
+        """
         where = conditions_of(wanted)
         rows = list[EventRow]()
         low, high = span_of(wanted, before, floor)
@@ -138,6 +158,7 @@ class Reader:
         return None
 
     def ids_from(self, start: str, floor: int) -> tuple[tuple[str, ...], tuple[str, ...]]:
+        """Return the turn ids and the event ids that begin with `start`."""
         if len(start := start.removeprefix("turn-")) < SHORTEST_PREFIX:
             return (), ()
         of_turns = (
@@ -159,6 +180,7 @@ class Reader:
         return ids(of_turns), ids(of_events)
 
     def bodies(self, keys: Sequence[Key]) -> list[StoredEvent]:
+        """Return the events at these keys with their payloads. Unknown keys are left out."""
         sql = (
             f"SELECT {_WITH_BODY} FROM event WHERE no IN (SELECT no FROM json_each(:among) AS key "
             "CROSS JOIN event INDEXED BY by_time ON at = value ->> 0 AND event.id = value ->> 1)"
@@ -175,6 +197,10 @@ class Reader:
         return [found[key] for key in keys if key in found]
 
     def trace(self, id: str, floor: int, limit: int) -> tuple[list[StoredEvent], int]:
+        """Return up to `limit` events of a trace, oldest first, and how many were left out.
+
+        A longer trace loses its middle, so that its beginning and its end are shown.
+        """
         sql = "SELECT at, id, no FROM event INDEXED BY by_trace WHERE trace = :id AND at >= :floor"
         values = {"id": packed(id) or "", "floor": floor}
         keys = sorted(
@@ -196,7 +222,10 @@ class Reader:
     def turn_starts(
         self, wanted: Filter, before: Key | None, limit: int, floor: int
     ) -> tuple[list[Key], Key | None]:
-        """Page through the start events, and keep the first of each turn that meets the filter."""
+        """Return a page of the turns that meet the filter, as `page` does for events.
+
+        A turn's key is the time of its first start event and the turn's id.
+        """
         starts = replace(wanted, type=types.AGENT_TURN_STARTED, category="", failed=False, text="")
         low, high = span_of(wanted, before, floor)
         # The starts of one microsecond are ordered by turn id here, so all of them must be read.
@@ -208,13 +237,13 @@ class Reader:
             keys = {Key(row.key.microseconds, row.turn_id) for row in rows}
             found |= {key for key in self._first_starts(keys, wanted, low) if key < high}
             edge = stop and Key(stop.microseconds + bool(stop.id), "")
-            whole = sorted((key for key in found if edge is None or key >= edge), reverse=True)
-            if len(whole) > limit:
-                return whole[:limit], whole[limit - 1]
+            complete = sorted((key for key in found if edge is None or key >= edge), reverse=True)
+            if len(complete) > limit:
+                return complete[:limit], complete[limit - 1]
             if stop is None or edge is None:
-                return whole, None
+                return complete, None
             if edge < high and self._late():
-                return whole, edge
+                return complete, edge
             cursor = stop
             size = min(4 * size, FIRST_WINDOW)
 
@@ -257,7 +286,11 @@ class Reader:
         return events
 
     def counts(self, wanted: Filter, step: int) -> list[Bucket]:
-        """Count from the tallies if they have the filter's columns, else from the rows."""
+        """Count the matching events, and the failed ones, in buckets of `step` microseconds.
+
+        The tallies are tables of counts by type, category and failure. They are used if the filter
+        needs no other column. Otherwise the events themselves are counted.
+        """
         where = conditions_of(wanted)
         low, high = span_of(wanted)
         tallied = where.values.keys() <= {"type", "category", "failed"}
@@ -278,7 +311,11 @@ class Reader:
         return [Bucket(one * step, counts[one], failures[one]) for one in sorted(counts)]
 
     def deliveries(self, since: int, until: int) -> list[Tally]:
-        """Deliveries and skips are counted by their summaries, because a body has the webhook."""
+        """Count each source's deliveries, skipped notifications and merged notifications.
+
+        The first two are counted from their summaries, to avoid reading bodies that contain a
+        webhook's payload.
+        """
         values = {"since": since, "until": until}
         tallies: list[Tally] = []
         for day in self._between(since, until - 1):
@@ -296,6 +333,7 @@ class Reader:
         return tallies
 
     def spend(self, periods: Periods, seat: str, since: int, until: int) -> list[Sum]:
+        """Return the sums of spending in a period. `periods` caches them between reads."""
         period = periods.take(seat, since, until)
         try:
             while not self._update(period):
@@ -308,7 +346,10 @@ class Reader:
         return sums
 
     def _update(self, period: Period) -> bool:
-        """Correct the sums. Return False if a day that they include is gone or was replaced."""
+        """Bring the cached sums of `period` up to date.
+
+        Return False if a day that they include is gone or was replaced: they must be computed anew.
+        """
         changes: dict[int, Change] = {}
         try:
             for day in sorted({*period.days, *self._between(period.since, period.until - 1)}):
@@ -322,9 +363,11 @@ class Reader:
         return True
 
     def heads(self) -> dict[int, Cursor]:
+        """Return the position of the last row of each day."""
         return {day: last for day in self._between(0) if (last := self._on(day, last_row))}
 
     def origins(self, day: int) -> list[str]:
+        """Return the ids of the nodes whose events this day has."""
         return self._select(day, "SELECT node FROM origin", {}, lambda row: str(row[0]))
 
     def added(self, day: int, after: Cursor, types: Sequence[str], span: range) -> AddedPage | None:
@@ -334,6 +377,7 @@ class Reader:
     # -- days -------------------------------------------------------------------------
 
     def _between(self, low: int, high: int = LATEST) -> list[int]:
+        """Return the stored days that overlap the times `low` to `high`, oldest first."""
         try:
             days = self._days.days()
         except OSError as error:
@@ -343,6 +387,7 @@ class Reader:
         return [day for day in days if low <= high and low // DAY <= day <= high // DAY]
 
     def _on[T](self, day: int, read: Callable[[apsw.Connection], T]) -> T | None:
+        """Run `read` on a day's file. Return None if the file is missing or cannot be read."""
         try:
             with self._days.reading(day) as db:
                 return None if db is None else read(db)
@@ -380,7 +425,12 @@ class Reader:
 def _parts(
     since: int, until: int, tallies: Sequence[str], rows: str
 ) -> list[tuple[str, str, int, int]]:
-    """Split a period into (count of a row, table, since, until), using the coarsest tables."""
+    """Split a period into parts that are each counted from one table, the coarsest that fits.
+
+    `tallies` names the tally tables, coarsest first. The ends of the period that fill no unit of
+    any tally are counted from `rows`, the table of events. A part is (SQL for the number of events
+    that one row stands for, table, since, until).
+    """
     if not tallies:
         return [("1", rows, since, until)]
     unit = TALLIES[tallies[0]]

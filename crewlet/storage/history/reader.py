@@ -1,4 +1,12 @@
-"""`FleetHistory` answers each question about the past from the stores of all nodes."""
+"""`FleetHistory` answers each question about the past from the stores of all nodes.
+
+Every node has its own event store. A read (a `Scatter`) sends a question to all nodes, and their
+replies are merged. Each answer has a `Coverage`, which says whether events may be missing from it.
+
+Times are microseconds since 1970. `read.instant` is when the read began, and `read.floor` is the
+oldest time that it looks at. Pages run from new to old. The `edge` of a page is the key below which
+the next page goes on, or None on the last page.
+"""
 
 from __future__ import annotations
 
@@ -48,6 +56,8 @@ RECENT_S: Final = 300.0
 """The period of `recent_reads`."""
 
 _SHORT_ID: Final = re.compile(r"(turn-)?[0-9a-f]{6}[0-9a-f-]{0,29}")
+"""The first six or more characters of a turn's id, but not a whole id."""
+
 _KINDS: Final = ("turn", "event", "trace", "conversation", "seat")
 
 ReadSteps: TypeAlias = Callable[[str, Sequence[TaskRef]], Awaitable[tuple[StepStatus, ...]]]
@@ -55,9 +65,12 @@ ReadSteps: TypeAlias = Callable[[str, Sequence[TaskRef]], Awaitable[tuple[StepSt
 
 
 class FleetHistory:
-    """Each method is one read. `reads` and `partial` count them since the start.
+    """Answers questions about the past. `reads` counts its reads, `partial` the incomplete ones.
 
-    Raises Refused for a bad cursor, for an id that no node has, and if no node has a store."""
+    `begin` starts a read. `unit_of` returns a seat's unit, and `sources` the names of the company's
+    sources. The methods raise Refused for a bad cursor, for an id that no node has, and if no node
+    has a store.
+    """
 
     def __init__(
         self,
@@ -76,7 +89,10 @@ class FleetHistory:
         self._missing: dict[str, tuple[float, Missing]] = {}
 
     def uncounted(self) -> FleetHistory:
-        """Return a reader for routine reads, which would keep an alarm up for one old gap."""
+        """Return a reader with counters of its own, for routine reads.
+
+        If those were counted here, one old gap would keep the alarm about partial reads raised.
+        """
         return FleetHistory(self._begin, self._monotonic, self._unit_of, self._sources)
 
     def recent_reads(self) -> tuple[int, int]:
@@ -86,7 +102,7 @@ class FleetHistory:
         return len(recent), sum(recent)
 
     def recently_missing(self) -> tuple[Missing, ...]:
-        """Return the nodes that those reads lacked, each with its latest reason."""
+        """Return the nodes missing from a read in the last five minutes, with the last reason."""
         since = self._monotonic() - RECENT_S
         return tuple(one for _, (at, one) in sorted(self._missing.items()) if at >= since)
 
@@ -106,12 +122,14 @@ class FleetHistory:
     ) -> answers.EventDetailPage:
         """Return a page with payloads. With `most`, join pages until they have that many events.
 
-        `refill_suffices`: a gap that was refilled from the broker does not make it partial."""
+        With `refill_suffices`, a gap in a store does not make the answer partial if it was refilled
+        from the events that the broker retains.
+        """
         read = self._begin()
         before = key_of("events", args.cursor)
         wanted = _filter(args, read)
         edge = before
-        ends = self._monotonic() + WALK_S
+        deadline = self._monotonic() + WALK_S
         events: list[StoredEvent] = []
         while True:
             limit = min(MAX_PAGE, most - len(events)) if most else args.limit
@@ -119,7 +137,7 @@ class FleetHistory:
             pages = ((reply.events, reply.stop) for reply in replies)
             page, edge = merge.merge_pages(pages, lambda event: event.row.key, limit)
             events += page
-            if edge is None or len(events) >= most or self._monotonic() > ends:
+            if edge is None or len(events) >= most or self._monotonic() > deadline:
                 break
             read.renew()
         read.needs_unretained &= not refill_suffices
@@ -153,6 +171,7 @@ class FleetHistory:
         )
 
     async def series(self, args: SeriesArgs) -> answers.Series:
+        """Count the matching events for each step of time. The default period is one day."""
         read = self._begin()
         until = _until(args, read)
         since = min(max(read.floor, micros(args.since) if args.since else until - DAY), until)
@@ -171,7 +190,11 @@ class FleetHistory:
         )
 
     async def turns(self, args: TurnsArgs) -> answers.TurnPage:
-        """List the turns of a page first, then fetch every node's share of exactly those."""
+        """Return a page of turns.
+
+        The events of one turn may be on several nodes. So a first question finds the page's turn
+        ids, and a second asks every node for what it has of those turns.
+        """
         listing = "failed turns" if args.failed else "turns"
         read = self._begin()
         before = key_of(listing, args.cursor)
@@ -184,14 +207,17 @@ class FleetHistory:
         found = {id: found[id] for id in ids if id in found}
         rows = turns.turns_of_page(found, wanted, edge, read.restarts())
         since = min([_period(wanted, read, edge)[0], *(micros(row.started_at) for row in rows)])
-        whole = all(turns.is_from_start(found[row.id]) for row in rows)
-        coverage = self._coverage(read, since if whole else read.floor)
+        has_all_starts = all(turns.is_from_start(found[row.id]) for row in rows)
+        coverage = self._coverage(read, since if has_all_starts else read.floor)
         return answers.TurnPage(
             rows=tuple(rows), cursor=cursor_of(listing, edge), coverage=coverage
         )
 
     async def whole_turn_id(self, id: str) -> str:
-        """Complete the start of a turn's id, as pages print it. Any other text stays as it is."""
+        """Return the id of the turn that starts with `id`, or `id` itself if there is none.
+
+        Listings print shortened ids. Raises Refused if several turns match.
+        """
         if not _SHORT_ID.fullmatch(id):
             return id
         found = (await self.find(ById(id))).turns
@@ -200,6 +226,7 @@ class FleetHistory:
         return found[0] if found else id
 
     async def turn(self, args: ById, steps: ReadSteps | None = None) -> answers.TurnAnswer:
+        """Return one turn in detail. `steps`, if given, reads the finished steps of its tasks."""
         args = ById(await self.whole_turn_id(args.id))
         read = self._begin()
         replies = await read.ask("turn", ids=(args.id,), until_s=FIRST_OF_TWO_S)
@@ -231,7 +258,10 @@ class FleetHistory:
         )
 
     async def conversations(self, args: ConversationsArgs) -> answers.ConversationPage:
-        """Find the conversations of the latest starts first, then sum each on every node."""
+        """Return a page of conversations, the one with the latest start of a turn first.
+
+        A first question finds the conversations, and a second asks every node for its sums of them.
+        """
         read = self._begin()
         before = key_of("conversations", args.cursor)
         wanted = _filter(args, read)
@@ -285,6 +315,7 @@ class FleetHistory:
         )
 
     async def find(self, args: ById) -> answers.Found:
+        """Return what an id names: a turn, an event, a trace, a conversation or a seat."""
         read = self._begin()
         replies = await read.ask("find", ids=(args.id,))
         found = {kind for reply in replies for kind in reply.kinds}
@@ -311,7 +342,7 @@ class FleetHistory:
         return coverage
 
     def _not_found(self, read: Scatter, kind: str, id: str) -> Coverage:
-        """Refuse an unknown id, unless a missing node may know it."""
+        """Raise Refused for an unknown id. If the read was incomplete, return its coverage."""
         coverage = self._coverage(read, read.floor)
         if coverage.complete:
             text = f"no node has recorded the {kind} {id[:64]!r} in the last {read.days} days"
@@ -320,7 +351,7 @@ class FleetHistory:
 
 
 def _filter(args: Window, read: Scatter) -> Filter:
-    """Return the filter of the arguments, with times that every node can compute with."""
+    """Return the filter of the arguments. Extreme times are clamped, so that no node overflows."""
     given = {key: value for key, value in asdict(args).items() if key in Filter.__struct_fields__}
     for name in ("since", "until"):
         if given[name] is not None:
@@ -329,7 +360,7 @@ def _filter(args: Window, read: Scatter) -> Filter:
 
 
 def _until(args: Window, read: Scatter) -> int:
-    """Return the exclusive end of a count. It includes the instant and nothing later."""
+    """Return the exclusive end of a period. No event after the read's start is included."""
     end = read.instant + 1
     return min(max(micros(args.until), read.floor), end) if args.until else end
 
@@ -375,7 +406,11 @@ async def _listed_turns(
 
 
 async def _inputs(read: Scatter, events: Sequence[StoredEvent]) -> list[StoredEvent]:
-    """Fetch a turn's triggers. A message between seats is recorded under another id."""
+    """Fetch the events that triggered the turn which has these `events`.
+
+    A message from another seat is recorded under another id than the trigger's, so it is looked up
+    in the turn's trace.
+    """
     start = next((each for each in events if each.row.type == types.AGENT_TURN_STARTED), None)
     if start is None:
         return []
@@ -393,7 +428,11 @@ def _covered(
     replies: Sequence[Reply],
     edge: Key | None,
 ) -> tuple[tuple[str, ...], Key | None]:
-    """End a page above the first of `ids` that some node left out of its reply."""
+    """Return the `ids` that every node answered for, and the edge of that shorter page.
+
+    A node may answer for only the first `reply.covered` of the ids. The others move to the next
+    page. `listed` has the key and the id of each row that the ids came from, newest first.
+    """
     count = min((max(1, reply.covered) for reply in replies), default=len(ids))
     if count >= len(ids):
         return ids, edge

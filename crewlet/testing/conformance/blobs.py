@@ -1,4 +1,7 @@
-"""Cases for blobs: what is stored comes back whole, and a full store evicts nothing."""
+"""Cases for blobs: what is stored comes back whole, and a full store evicts nothing.
+
+The numbers of a case are the lines of tests/contract.md that it checks.
+"""
 
 from __future__ import annotations
 

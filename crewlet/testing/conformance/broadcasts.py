@@ -1,4 +1,7 @@
-"""Cases for broadcasts: they reach every subscriber, and retained messages can be read again."""
+"""Cases for broadcasts: they reach every subscriber, and retained messages can be read again.
+
+The numbers of a case are the lines of tests/contract.md that it checks.
+"""
 
 from __future__ import annotations
 

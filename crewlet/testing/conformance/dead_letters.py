@@ -1,4 +1,7 @@
-"""Cases for dead letters: they are stored once, complete, and in a namespace of their own."""
+"""Cases for dead letters: they are stored once, complete, and in a namespace of their own.
+
+The numbers of a case are the lines of tests/contract.md that it checks.
+"""
 
 from __future__ import annotations
 

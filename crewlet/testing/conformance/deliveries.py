@@ -1,4 +1,7 @@
-"""Cases for fetches: which messages arrive, in which order and with which counts."""
+"""Cases for fetches: which messages arrive, in which order and with which counts.
+
+The numbers of a case are the lines of tests/contract.md that it checks.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Cases for recall, release and reclaim: no message is lost or left to its ack window."""
+"""Cases for recall, release and reclaim: no message is lost or left to its ack window.
+
+The numbers of a case are the lines of tests/contract.md that it checks.
+"""
 
 from __future__ import annotations
 

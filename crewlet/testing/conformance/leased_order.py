@@ -1,4 +1,7 @@
-"""Cases for one owner of a leased mailbox: the delivery order, and what other clients see."""
+"""Cases for one owner of a leased mailbox: the delivery order, and what other clients see.
+
+The numbers of a case are the lines of tests/contract.md that it checks.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,8 @@
 """Cases for a leased mailbox that changes its owner: hand-offs, crashes and takeovers.
 
 A crash is played by `abandon`, which writes as little as a process that dies.
+
+The numbers of a case are the lines of tests/contract.md that it checks.
 """
 
 from __future__ import annotations
@@ -27,7 +29,7 @@ from crewlet.testing.conformance.harness import (
 CASES: Final = Table()
 
 CRASHES: Final = 3
-"""Crashes in a row after which a message's turn is isolated."""
+"""Crashes in a row after which a message's turn is isolated: such turns run one at a time."""
 
 ROUNDS: Final = 20
 """Repetitions of a race, each with the two sides one loop iteration further apart."""

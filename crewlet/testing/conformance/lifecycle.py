@@ -1,4 +1,7 @@
-"""Cases for a client that is not live: every call raises NotLive and changes nothing."""
+"""Cases for a client that is not live: every call raises NotLive and changes nothing.
+
+The numbers of a case are the lines of tests/contract.md that it checks.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Cases for creating, listing and deleting mailboxes, and for publishing to them."""
+"""Cases for creating, listing and deleting mailboxes, and for publishing to them.
+
+The numbers of a case are the lines of tests/contract.md that it checks.
+"""
 
 from __future__ import annotations
 

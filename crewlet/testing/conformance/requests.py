@@ -1,4 +1,7 @@
-"""Cases for request and reply: a request reaches every responder and is not stored."""
+"""Cases for request and reply: a request reaches every responder and is not stored.
+
+The numbers of a case are the lines of tests/contract.md that it checks.
+"""
 
 from __future__ import annotations
 
@@ -23,6 +26,8 @@ Answer = Callable[[bytes], Awaitable[bytes]]
 
 
 def _says(text: str) -> Answer:
+    """Return a responder that answers `TEXT:QUESTION`."""
+
     async def answer(question: bytes) -> bytes:
         return text.encode() + b":" + question
 

@@ -1,4 +1,7 @@
-"""Cases for watches of the coordination store: a watch reports a prefix of the writes."""
+"""Cases for watches of the coordination store.
+
+A watch reports writes in their order: whoever has heard of a write has heard of those before it.
+"""
 
 from __future__ import annotations
 
@@ -25,6 +28,7 @@ class Ear:
 
     @property
     def said(self) -> list[tuple[str, bytes]]:
+        """The last part of each entry's key, and its value."""
         return [(entry.key.rpartition(".")[2], entry.value) for entry in self.entries]
 
     def has(self, key: str, value: bytes) -> bool:
@@ -165,6 +169,7 @@ class View:
 
     @property
     def right(self) -> bool:
+        """Whether the view has, for each seat, the session that was written before it."""
         return all(self.sessions.get(node, -1) >= taken for node, taken in self.seats.items())
 
 

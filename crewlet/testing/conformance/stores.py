@@ -1,4 +1,7 @@
-"""Cases for reads and writes of the coordination store."""
+"""Cases for reads and writes of the coordination store.
+
+The numbers of a case are the lines of tests/contract.md that it checks.
+"""
 
 from __future__ import annotations
 

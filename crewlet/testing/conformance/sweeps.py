@@ -1,4 +1,7 @@
-"""Cases for `sweep`: a message at the broker's delivery limit becomes one dead letter."""
+"""Cases for `sweep`: a message at the broker's delivery limit becomes one dead letter.
+
+The numbers of a case are the lines of tests/contract.md that it checks.
+"""
 
 from __future__ import annotations
 
@@ -14,8 +17,10 @@ CASES: Final = Table()
 
 
 async def _exhaust(harness: Harness, box: Seat, *, last: bool = True) -> int:
-    """Fetch and requeue everything until the broker stops delivering; returns the rounds. Without
-    `last`, the final delivery stays in flight, as after a crash."""
+    """Fetch and requeue everything until the broker stops delivering. Return the rounds.
+
+    With `last=False`, the 30th and final delivery stays in flight, as after a crash.
+    """
     times = 0
     # Before the limit, silence only means that the broker is slow.
     while some := await box.fetch(20, harness.quiet_s + harness.slack_s * (times < 30)):
@@ -29,6 +34,7 @@ async def _exhaust(harness: Harness, box: Seat, *, last: bool = True) -> int:
 
 
 async def _bury(box: Seat, swept: Sequence[Delivery]) -> None:
+    """Make dead letters of the swept messages."""
     await box.client.settle([(one, Dead("the broker gave up")) for one in swept])
 
 

@@ -1,4 +1,7 @@
-"""Cases for a fenced reader of a shared mailbox: it writes nothing, and a successor reclaims."""
+"""Cases for a fenced reader of a shared mailbox: it writes nothing, and a successor reclaims.
+
+The numbers of a case are the lines of tests/contract.md that it checks.
+"""
 
 from __future__ import annotations
 

@@ -27,16 +27,24 @@ from crewlet.common.redaction import redacted
 from crewlet.company.sign_in import OidcSettings, is_protected
 
 ANSWER_S: Final = 15.0
+"""The time limit for all requests to the provider in one step of a sign-in."""
+
 METADATA_S: Final = 600.0
+"""How long the provider's discovery document is cached."""
+
 LEEWAY_S: Final = 120
+"""How far the provider's clock may differ from ours when a token's times are checked."""
+
 LONGEST_EMAIL: Final = 254
 
 _SUB: Final = re.compile(r"[ -~]{1,255}")
+"""A valid `sub` claim, the provider's id of an account: printable ASCII."""
+
 _ALGORITHMS: Final = [
     *(f"{family}{bits}" for family in ("RS", "PS", "ES") for bits in (256, 384, 512)),
     *("EdDSA", "Ed25519"),
 ]
-"""Neither `none`, nor one whose key is the client's secret."""
+"""The accepted signatures: not `none`, and no HMAC, whose key would be the client's secret."""
 
 log = structlog.get_logger(__name__)
 
@@ -51,7 +59,7 @@ class Metadata(Struct, frozen=True):
 
 
 class _Routed(httpx2.AsyncBaseTransport):
-    """A provider's endpoints may be on several hosts, so each request has its own route."""
+    """Chooses the network route for each request, as a provider may use several hosts."""
 
     async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
         async with network.route(str(request.url)).transport() as transport:
@@ -61,7 +69,11 @@ class _Routed(httpx2.AsyncBaseTransport):
 
 
 class Provider:
-    """Its methods raise Refused: `unauthorized` for a wrong answer, `provider` for none."""
+    """One OpenID Connect provider. `callback` is the URL that it sends the browser back to.
+
+    The methods raise Refused: `unauthorized` if the sign-in is rejected or its token is invalid,
+    and `provider` if the provider gives no usable answer.
+    """
 
     def __init__(self, settings: OidcSettings, callback: str, clock: Clock) -> None:
         self._settings = settings
@@ -77,7 +89,7 @@ class Provider:
             return str(url)
 
     async def account(self, code: str, nonce: str, verifier: str) -> tuple[str, str]:
-        """Redeem the code. Return the subject, and the e-mail address if it is verified."""
+        """Redeem the code. Return the account as "ISSUER SUB", and its verified e-mail or ""."""
         async with self._session() as (client, metadata):
             token = await client.fetch_token(
                 metadata.token_endpoint,
@@ -97,6 +109,7 @@ class Provider:
             return f"{metadata.issuer} {sub}", str(email) if usable else ""
 
     def _claims(self, token: Any, keys: KeySet, metadata: Metadata, nonce: str) -> CodeIDToken:
+        """Verify the ID token's signature, issuer, audience, nonce and times; return its claims."""
         client_id = self._settings.client_id
         registry = JWSRegistry(algorithms=_ALGORITHMS, strict_check_header=False)
         signed = jwt.decode(token["id_token"], keys, registry=registry)
@@ -114,6 +127,7 @@ class Provider:
 
     @asynccontextmanager
     async def _session(self) -> AsyncIterator[tuple[Any, Metadata]]:
+        """Yield a client and the provider's metadata. Any error in the block becomes Refused."""
         try:
             async with asyncio.timeout(ANSWER_S):
                 metadata = await self._metadata()
@@ -175,6 +189,7 @@ async def _get(client: Any, url: str, *, with_token: bool = False) -> Any:
 
 
 def _logged(error: Exception) -> str:
+    """Log the error without secrets, and return the logged text."""
     text = network.describe(error) if network.setup_error(error) else str(error)
     text = redacted(text or type(error).__name__)[:300]
     log.warning("sign_in_failed", error=text)

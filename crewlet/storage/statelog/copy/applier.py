@@ -1,6 +1,10 @@
 """Follows one log and commits its records to the copy, through errors of broker and disk.
 
-The copy is this node's SQLite database of that state log.
+The copy is this node's SQLite database of that state log, and its checkpoint is the position of the
+last record in it. A follower is a subscription that delivers the records after the checkpoint.
+Whenever the follower may be wrong, it is dropped (`doubt`), the log is checked against the copy,
+and a new one starts. `progress.epoch` changes each time, so that late results of the old follower
+are recognised and ignored.
 """
 
 from __future__ import annotations
@@ -50,22 +54,32 @@ BATCH_S: Final = 0.25
 SMALL_RECORDS: Final = 8
 SMALL_BYTES: Final = 16 * 1024
 SMALL_S: Final = 0.005
-"""A batch this small is applied on the event loop. After this time it leaves the rest."""
+"""A batch within SMALL_RECORDS and SMALL_BYTES is applied on the event loop.
+
+After this time, its remaining records are left for the next batch.
+"""
+
 MAX_WAITING: Final = 20_000
 MAX_WAITING_BYTES: Final = 32 * 2**20
+"""The follower is paused when this many records, or bytes, wait to be committed."""
+
 FIRST_RETRY_S: Final = 0.25
 LAST_RETRY_S: Final = 5.0
 STALLED_S: Final = 60.0
+"""How long a commit may take, or local errors may last, before the copy counts as stalled."""
+
 QUICK_FOLLOWS: Final = 10
-"""After this many new followers in a moment, the next one waits."""
+"""If this many followers are started within FIRST_RETRY_S, the last one waits that long."""
+
 SILENCE_S: Final = 10.0
 """A follower that reports nothing for this long, while the log has more, is replaced."""
 
 
 class Applier:
-    """The state of one copy, and the task that moves it.
+    """The state of one copy, and the background task that applies new records to it.
 
-    `check` is awaited before each follower starts, and says whether the log is still this copy's.
+    `check` is awaited before each follower starts. It returns whether the log is still the one that
+    this copy was built from, so that following it is safe.
     """
 
     def __init__(
@@ -170,11 +184,14 @@ class Applier:
         return self.reached >= mark
 
     def has_own_writes(self, last: float = math.inf) -> bool:
-        """Whether the copy follows a checked log and holds this node's writes up to `last`."""
+        """Whether the copy is following the log and has applied all of this node's writes.
+
+        With `last`, writes after that sequence are not required.
+        """
         return self.progress.following and self.reached[1] >= min(last, self.own_last)
 
     async def wait_for_own_writes(self, within_s: float) -> bool:
-        """Whether the copy gets what this node has written so far."""
+        """Wait until the copy has what this node has written so far. Return whether it has."""
         last = self.own_last
         await self._waiters.until(lambda: self.has_own_writes(last) or self._is_blocked(), within_s)
         return self.has_own_writes(last)
@@ -193,6 +210,7 @@ class Applier:
     # -- what they, and the heartbeat, report ---------------------------------------------
 
     def changed(self) -> None:
+        """Wake the waiting callers and the background task, to look at the state again."""
         self._waiters.check()
         self._work.set()
 
@@ -206,11 +224,13 @@ class Applier:
         self._waiters.check()
 
     def read_failed(self, error: BaseException) -> None:
+        """Note the error of a read. If it shows that the file is corrupt, the file is replaced."""
         if isinstance(error, CORRUPT) and self._loaded:
             self._corrupt = str(error)
             self.doubt()
 
     def set_log_state(self, state: LogState) -> None:
+        """Note the log's current extent, and drop a follower that has fallen silent."""
         now = self._clock.monotonic()
         self.progress.read_state(state, now)
         if self._paused or not self.progress.following or not self.progress.unheard():
@@ -221,6 +241,7 @@ class Applier:
             self.doubt()
 
     async def set_wrong_stream(self, detail: str) -> None:
+        """Store why the broker's log is not this copy's log. An empty `detail` clears that."""
         if detail == self._wrong_stream:
             return
         self._wrong_stream = detail
@@ -231,6 +252,7 @@ class Applier:
             await self._save(self.checkpoint.identity)
 
     async def adopt(self, path: Path) -> Checkpoint:
+        """Replace the copy by the snapshot at `path`, and return the snapshot's checkpoint."""
         async with self._committing:
             try:
                 await self._open()
@@ -251,6 +273,7 @@ class Applier:
     # -- the task ---------------------------------------------------------------------
 
     def _is_blocked(self) -> bool:
+        """Whether the copy cannot advance for now, so that waiting for it is pointless."""
         stuck = self._halted or self._foreign or self._wrong_stream
         return bool(stuck) or self.below_floor or self._stopped
 
@@ -300,12 +323,14 @@ class Applier:
         return True
 
     async def _migrate(self) -> None:
+        """Run one step of the domain's migration. New records are committed between the steps."""
         async with self._committing:
             if self._migration is not None and await self._store.write(self._migration.step):
                 self._migration = None
         self._work.set()
 
     def _failed(self, error: Exception) -> None:
+        """Log a new problem once. An error that a peer caused does not count towards `stalled`."""
         problem = str(error) or type(error).__name__
         of_peer = isinstance(error, CrewletError) and error.blame == "peer"
         if problem != self._problem:
@@ -319,6 +344,7 @@ class Applier:
             self._failing_since = self._clock.monotonic()
 
     async def _open(self) -> None:
+        """Open the file. A corrupt one is set aside, and an empty copy takes its place."""
         if not self._corrupt:
             try:
                 await self._store.open()
@@ -334,7 +360,10 @@ class Applier:
         await self._store.open()
 
     async def _load(self) -> None:
-        """Start from the file's checkpoint, after applying the retained records that can be."""
+        """Start from the file's checkpoint.
+
+        First apply the retained records (stored, but not applied) that this version can now apply.
+        """
         batch = await self._store.write(lambda db: fold.apply_retained(db, self._domain))
         self._wrong_stream = self._wrong_stream or batch.checkpoint.wrong_stream
         self._loaded = True
@@ -343,7 +372,7 @@ class Applier:
         self._publish(batch)
 
     async def _save(self, identity: str) -> None:
-        """Write the log's identity and the finding `wrong_stream`, if the file has others."""
+        """Store the log's identity and `wrong_stream` in the file, if either has changed."""
 
         def save(db: apsw.Connection) -> Checkpoint:
             db.execute("UPDATE log_checkpoint SET identity = ?, wrong_stream = ?", values)
@@ -357,6 +386,7 @@ class Applier:
                 self.checkpoint = await self._store.write(save)
 
     async def _follow(self) -> bool:
+        """Check the log and start a follower. Return False if a retry should wait for a backoff."""
         now = self._clock.monotonic()
         self._follows.append(now)
         if len(self._follows) == QUICK_FOLLOWS and now - self._follows[0] < FIRST_RETRY_S:
@@ -373,9 +403,9 @@ class Applier:
                 raise
             await self.set_wrong_stream("the stream no longer exists")
             return False
-        passed = await self.check()
+        may_follow = await self.check()
         await self._save(state.identity)
-        if not passed or self._is_blocked():
+        if not may_follow or self._is_blocked():
             return False
         if epoch != self.progress.epoch:
             self._work.set()  # the check was about an earlier state
@@ -402,9 +432,11 @@ class Applier:
         return unchanged
 
     async def _is_log_unchanged(self) -> bool:
-        """A follower reports a restore of the broker, but not one between the check and its start.
+        """Whether the log still has the record at the checkpoint, or passes `check` again.
 
-        No record is applied before this has returned."""
+        A running follower reports a restore of the broker from a backup. It would miss a restore
+        between the first check and its own start. No record is applied before this has returned.
+        """
         at = self.checkpoint
         if not at.seq:
             return True
@@ -419,6 +451,7 @@ class Applier:
                 await follower.close()
 
     def _heard(self, epoch: int, entries: Sequence[LogEntry], pending: int) -> None:
+        """Queue the records that the follower of `epoch` delivered, unless it was dropped."""
         if epoch != self.progress.epoch:
             return
         self._silent_since = None
@@ -431,6 +464,7 @@ class Applier:
             self._work.set()
 
     def _regulate(self) -> None:
+        """Pause the follower when the queue is full, and resume it when the queue is half empty."""
         load = max(
             len(self.progress.waiting) / MAX_WAITING,
             self.progress.waiting_bytes / MAX_WAITING_BYTES,
@@ -440,7 +474,12 @@ class Applier:
             (self._follower.pause if self._paused else self._follower.resume)()
 
     async def _check_gaps(self) -> None:
-        """Missing sequences are purged barriers, unless the log now begins after them."""
+        """Find out why the follower skipped sequences, and go on if no record was lost.
+
+        A barrier is a record that changes no data, and old ones are purged from the log, so their
+        gaps are harmless. But if the log now begins after a gap, a trim may have removed real
+        records.
+        """
         epoch = self.progress.epoch
         count = len(self.progress.gaps)
         start = self.progress.gaps[0]
@@ -459,6 +498,7 @@ class Applier:
         await self._commit()  # before the next gaps, or a steady stream of them would starve it
 
     async def _commit(self) -> None:
+        """Apply the next batch of waiting records in one write."""
         async with self._committing:
             epoch = self.progress.epoch
             entries = self.progress.batch(BATCH_RECORDS)
@@ -492,13 +532,17 @@ class Applier:
             self._publish(batch)
 
     def _step_back(self, error: Exception) -> None:
-        """The rows of the open group are lost. The next follower brings their records again."""
+        """Go back to the checkpoint before a group of writes whose shared commit failed.
+
+        The next follower delivers their records again.
+        """
         self._failed(error)
         self.progress.restart(self._before_group.seq)
         self._publish(Batch(checkpoint=self._before_group))
         self._work.set()
 
     def _publish(self, batch: Batch) -> None:
+        """Take over the batch's checkpoint, and tell the watchers, waiters and listeners."""
         before = self.checkpoint
         self.checkpoint = batch.checkpoint
         self._position = batch.checkpoint.position

@@ -1,6 +1,8 @@
 """`LogKeeper` periodically checks one node's copy of a state log, and reports its position.
 
-If the copy can no longer follow the log, it has it replaced by another node's snapshot.
+Each such round is a heartbeat. The positions of all nodes decide how far the log may be trimmed;
+the floor is the sequence below which records may be gone. If the copy can no longer follow the log,
+the keeper replaces it by another node's snapshot, which is called adoption.
 """
 
 from __future__ import annotations
@@ -39,10 +41,11 @@ _MISSING: Final = Verdict("wrong_stream", "recreated", "the stream no longer exi
 
 
 class LogKeeper:
-    """Build it before the replica starts, and start it afterwards.
+    """Checks one replica. Build it before the replica starts, and start it afterwards.
 
-    `folder` holds the replica's file; None for a replica in memory. While `lock` is held, the copy
-    is not judged and not replaced."""
+    `folder` holds the replica's file; None for a replica in memory. Hold `lock` to keep the copy
+    from being checked or replaced.
+    """
 
     def __init__(
         self,
@@ -102,7 +105,7 @@ class LogKeeper:
         await self._report()
 
     def position(self) -> NodePosition:
-        """This node's row as of now."""
+        """Return the row that tells other nodes how far this copy is, and what is wrong with it."""
         at = self.replica.checkpoint
         health = self.replica.health()
         finding = self.verdict.finding
@@ -171,15 +174,15 @@ class LogKeeper:
             await self._hand_over(at, found)
 
     async def _inspect(self) -> tuple[Checkpoint, Inspection]:
+        """Compare the copy with the log. Return the checkpoint that was used, and the result."""
         at = self.replica.checkpoint
         node = self.replica.node_id
         rows = await self.rows.positions(self._domain)
         own = next((row for row in rows if row.node == node), None)
         self._had_records |= bool(at.seq or (own and own.seq))
         if own is None or (own.generation, own.seq) > at.position.mark:
-            await (
-                self._report()
-            )  # registered before the floor is read: see crewlet.storage.statelog.trim
+            # Register before the floor is read: see crewlet.storage.statelog.trim.
+            await self._report()
         peers = [row for row in rows if row.node != node]
         found = await inspect_log(self.replica.logs, self.rows, self._domain, at, peers)
         if found.verdict.finding == "trimmed" and not self._had_records:
@@ -193,15 +196,18 @@ class LogKeeper:
         return at, found
 
     def _is_new_fault(self, found: Inspection) -> bool:
+        """Whether the inspection found a wrong or truncated log that the replica is unaware of."""
         health = self.replica.health()
         if found.verdict.action == "wrong_stream":
             return not health.wrong_stream
         return bool(found.truncated) and not health.truncated
 
     async def _floor_unread(self) -> None:
-        """The last floor holds for one heartbeat, and for as long as the log is out of reach too.
+        """Mark the floor as unknown once it has been unreadable for a whole heartbeat.
 
-        No records arrive then, so the copy stays a prefix that stale reads may use."""
+        The last known floor stays while the log is unreachable too. No records arrive then, so the
+        copy stays a prefix of the log, which stale reads may use.
+        """
         try:
             await self.replica.logs.state(self.replica.domain.stream)
         except LogError:
@@ -213,6 +219,7 @@ class LogKeeper:
             self.replica.set_floor(None)
 
     async def _hand_over(self, at: Checkpoint, found: Inspection) -> None:
+        """Pass an inspection's result to the replica, and start an adoption if it calls for one."""
         replica = self.replica
         verdict = found.verdict
         overtaken = verdict.finding == "re_anchored" and at.seq > 0
@@ -251,6 +258,7 @@ class LogKeeper:
     # -- adoption -----------------------------------------------------------------------
 
     async def _adopt_when_lost(self) -> None:
+        """Wait until the copy needs a snapshot, then try to adopt one until it no longer does."""
         await self._lost.wait()
         for wait_s in Backoff(RETRY_S, HEARTBEAT_S).waits():
             if self.verdict.action != "adopt" or await self.adoption.attempt():
@@ -259,6 +267,7 @@ class LogKeeper:
         self._lost.clear()
 
     async def _swap(self, path: Path) -> None:
+        """Install the snapshot at `path`. First save the old copy, if it diverged from the log."""
         async with self.lock:
             if self.verdict.action != "adopt":  # an operator has re-anchored this copy meanwhile
                 return
@@ -266,9 +275,9 @@ class LogKeeper:
             overtaken = self.verdict.finding == "re_anchored"
             if (overtaken or at.wrong_stream) and at.seq and self._folder is not None:
                 # These rows may hold work that the log has given up.
-                end = "" if overtaken else f".record-{at.seq}"
-                kept = f"{self._domain}.generation-{at.generation}{end}.db"
-                await self.replica.snapshot(self._folder / kept)
+                suffix = "" if overtaken else f".record-{at.seq}"
+                backup_name = f"{self._domain}.generation-{at.generation}{suffix}.db"
+                await self.replica.snapshot(self._folder / backup_name)
             await self.install(path)
 
     async def install(self, path: Path) -> None:
@@ -279,6 +288,7 @@ class LogKeeper:
         await self._report()
 
     def _offer(self) -> Offer | None:
+        """Describe the snapshot that this node can give. None if its copy is empty or unfit."""
         own = self.position()
         health = self.replica.health()
         if own.finding or health.closed or not own.seq:

@@ -24,12 +24,15 @@ TIMEOUT_S: Final = 2.0
 
 
 class Link:
+    """The simulated network between the broker and one process (`life`) of a node."""
+
     def __init__(self, world: World, node: str, life: Life) -> None:
         self.world = world
         self.node = node
         self.life = life
 
     def delay_s(self) -> float:
+        """Return a random one-way delay, which is longer while the node is slow."""
         world = self.world
         slow = ("slow_node", self.node) in world.active
         return (0.3 if slow else 0.01) * world.random.random() ** 2
@@ -41,7 +44,11 @@ class Link:
     async def call[T](
         self, act: Callable[[], T], silence: type[CrewletError], within_s: float = TIMEOUT_S
     ) -> T:
-        """Run `act` at the broker. If no answer arrives, raise `silence` after `within_s`."""
+        """Run `act` at the broker. If no answer arrives, raise `silence` after `within_s`.
+
+        `act` may have run even then: its answer can be lost (`lost_ack`), or the request can arrive
+        late (`late_request`).
+        """
         world = self.world
         sleep = self.world.runtime.sleep
         world.step(self.node)
@@ -69,6 +76,7 @@ class Link:
         raise silence(f"no answer within {within_s:g} s")
 
     def _fate(self) -> str:
+        """Draw the fault that hits one request. Return its name, or "" for no fault."""
         world = self.world
         roll = 1.0 if world.calm else world.random.random()
         for name, chance in world.plan.chances.items():
@@ -177,6 +185,7 @@ class FaultyLogs:
             raise
 
     def _leader(self) -> StoredLog:
+        """Return the current log. Raises NoQuorum if this node cannot reach a majority."""
         if ("quorum_loss", "") in self._world.active or self._node in self._world.old_logs:
             raise NoQuorum("the log has no majority of its servers")
         return self._world.log
@@ -277,6 +286,7 @@ class FaultyStore:
         raise NotImplementedError("the simulated store has no leases")
 
     def _readable(self) -> dict[str, Entry]:
+        """Return the rows as this node sees them, which during a fault is an old copy."""
         world = self._world
         if ("store_outage", self._node) in world.active:
             raise StoreUnavailable("the store does not answer")
@@ -285,6 +295,10 @@ class FaultyStore:
         return world.old_rows.get(self._node, world.rows)
 
     async def _write(self, key: str, value: bytes | None, expected: int | None) -> int:
+        """Write a row, or delete it if `value` is None. Return the new revision.
+
+        `expected` is the revision that the row must have: 0 for no row, None for any.
+        """
         world = self._world
 
         def write() -> int:
