@@ -69,7 +69,7 @@ async def begin(host: ErasureHost, handle: str, conversation: str, by: str) -> s
         stored = await ROWS.read(store, key)
         row = Progress(id=new_token(), handle=handle, conversation=conversation, at=survey.scope.at)
         if stored is not None and stored.value.stage != "done":
-            row = structs.replace(stored.value, at=row.at, stage="running", quiet=(), pending=())
+            row = stored.value.asked_again(row.at)
         pages = await ErasureStore(store).store_parts(row.id, survey.scope.parts)
         row = structs.replace(row, by=by, leader=host.tasks.node_id, pages=row.pages + pages)
         if not row.tasks:

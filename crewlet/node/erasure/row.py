@@ -29,6 +29,8 @@ class Progress(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     - `leader` is the node that searches for its parts, and erases what the broker has.
     - `pages` are the names of the pages with the parts that were found so far.
+    - `earlier` are the pages of an earlier call, whose parts the broker no longer has. Only the
+      nodes' files still need them: in the broker, their ids may belong to other tasks by now.
     - `quiet` are the nodes that have read all those pages, and have stopped all work on them.
     - `pending` are the nodes that have yet to erase their own files.
     - `searched` counts the broker's events that were read.
@@ -44,6 +46,7 @@ class Progress(Struct, frozen=True, kw_only=True, omit_defaults=True):
     leader: str = ""
     stage: Literal["running", "waiting", "done"] = "running"
     pages: tuple[str, ...] = ()
+    earlier: tuple[str, ...] = ()
     quiet: tuple[str, ...] = ()
     pending: tuple[str, ...] = ()
     searched: int = 0
@@ -69,6 +72,16 @@ class Progress(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     def with_kept(self, kept: Collection[Kept]) -> Progress:
         return structs.replace(self, kept=tuple(dict.fromkeys((*self.kept, *kept))))
+
+    def asked_again(self, at: datetime) -> Progress:
+        row = structs.replace(self, at=at, stage="running", quiet=(), pending=())
+        return (
+            row if self.stage == "running" else structs.replace(row, pages=(), earlier=self.pages)
+        )
+
+    def waiting_for(self, nodes: tuple[str, ...]) -> Progress:
+        pages = self.earlier + self.pages
+        return structs.replace(self, stage="waiting", pending=nodes, pages=pages, earlier=())
 
     def applied_by(self, node: str) -> Progress:
         """Return the row after this node has erased its files. After the last node, it is done."""

@@ -218,7 +218,7 @@ class Erasures:
         # Only a node with a data folder has a seal. One without keeps nothing once it is off.
         with_files = {one.node for one in host.sessions() if "seal" in one.about}
         pending = tuple(sorted(with_files.union(await host.alive())))
-        await self._store.change(row, partial(structs.replace, stage="waiting", pending=pending))
+        await self._store.change(row, lambda now: now.waiting_for(pending))
 
     async def _erase_here(self, row: Progress, scope: Scope) -> None:
         """Erase the conversation from this node's files and memory, and record that."""
