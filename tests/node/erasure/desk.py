@@ -19,6 +19,8 @@ COMPANY = """
 name: Desk
 project: ENG
 space: docs
+skill_space: skills
+auxiliary_model: m
 approvers: [boss]
 retry: {attempts: 2}
 learning: {review: false}

@@ -2,6 +2,7 @@
 
 import asyncio
 import itertools
+import json
 
 import pytest
 
@@ -9,11 +10,12 @@ from crewlet.broker.memory.client import MemoryClient
 from crewlet.broker.memory.store import MemoryStore
 from crewlet.errors import NodeRefused, TaskFailed
 from crewlet.node.erasure.row import ERASURES
+from crewlet.node.erasure.service import Erasures
 from crewlet.node.tables import all_tables
 from crewlet.testing import Step
 from tests.node.callers.office import ask, reply
 from tests.node.erasure import traces
-from tests.node.erasure.desk import SEATS, play
+from tests.node.erasure.desk import COMPANY, SEATS, play
 from tests.node.erasure.traces import MARK
 from tests.node.operated import Operated
 from tests.node.tasks.fleet import BROKERS
@@ -178,6 +180,84 @@ def test_a_colleagues_lesson_goes_although_the_events_and_the_question_have_expi
         assert await stored(desk) == []
 
     play(test)
+
+
+@pytest.mark.parametrize("earlier", [False, True])
+@pytest.mark.certifies(3375)
+def test_the_removal_of_a_lesson_keeps_no_copy_of_its_text(earlier):
+    async def test(desk):
+        if earlier:
+            await desk.verb("lesson.add", handle="lead", key="rule", text="Be brief.")
+        desk.scripts["lead"] = [Step("remember", {"key": "rule", "text": MARK})]
+        await desk.node.request("lead", MARK, conversation="ada")
+        await desk.verb("lesson.rm", id="lead/rule")
+        await desk.node.erase("lead", "ada")
+        assert await stored(desk) == []
+        assert await desk.verb("lesson.ls") == []
+
+    play(test)
+
+
+@pytest.mark.parametrize("source", ["turns", "lessons"])
+@pytest.mark.parametrize("is_accepted", [False, True])
+@pytest.mark.certifies(3375, 3379)
+def test_a_draft_of_a_skill_goes_with_any_of_its_sources(source, is_accepted, monkeypatch):
+    reflecting = COMPANY.replace("review: false", "review: false, reflect: true")
+    monkeypatch.setattr("tests.node.erasure.desk.COMPANY", reflecting)
+
+    async def test(desk):
+        async def draft():
+            return json.dumps({"description": "How to refund.", "text": MARK})
+
+        node = desk.node
+        desk.scripts[""] = [draft]
+        await node.request("lead", "I am Bob.", conversation="bob")
+        for number in range(4 if source == "lessons" else 0):
+            more = {"key": str(number), "text": f"Rule {number}", "tool": "page_search"}
+            await desk.verb("lesson.add", handle="lead", **more)
+        lesson = {"key": "rule", "text": MARK, "tool": "page_search"}
+        desk.scripts["lead"] = [Step("remember", lesson)]
+        await node.request("lead", MARK, conversation="ada")
+        await asyncio.sleep(5)
+        name = "lead-page-search"
+        if source == "turns":
+            pages = [await node.history("lead", one) for one in ("bob", "ada")]
+            await desk.verb("skill.draft", name=name, turns=[p.exchanges[0].turn_id for p in pages])
+        assert MARK in str(await desk.verb("lesson.ls", state="proposed"))
+        if is_accepted:
+            await desk.verb("lesson.accept", id=f"lead/skill:{name}")
+        result = await node.erase("lead", "ada")
+        assert MARK not in str(await desk.verb("lesson.ls", state="all"))
+        assert [one.what for one in result.kept] == [f"the skill {name}"] * is_accepted
+        assert is_accepted or await stored(desk) == []
+
+    play(test)
+
+
+@pytest.mark.certifies(3378, 3382)
+def test_a_repeat_for_a_node_that_stays_off_spares_an_id_that_was_taken_since(monkeypatch):
+    erase_here = Erasures._erase_here
+
+    async def only_on_n1(self, row, scope):
+        if self.host.tasks.node_id == "n1":
+            await erase_here(self, row, scope)
+
+    async def test(desk):
+        await desk.node.send("code", f"wait {MARK}", conversation="ada", id="order")
+        await desk.reaches("code", "order", "running")
+        await desk.node.erase("code", "ada", within_s=5)
+        for id in ("n2", "n1"):
+            await desk.nodes.pop(id).stop()
+        await asyncio.sleep(9 * 86_400)
+        node = await desk.start("n1")
+        await node.send("code", "wait for bob", conversation="bob", id="order")
+        await desk.reaches("code", "order", "running")
+        await node.erase("code", "ada")
+        status = await node.status("code", "order")
+        assert (status.state, len(status.steps)) == ("running", 1)
+
+    monkeypatch.setattr(Erasures, "_erase_here", only_on_n1)
+    play(test, ids=("n1", "n2"))
 
 
 @pytest.mark.certifies(3378)

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from msgspec.structs import replace
 
+from crewlet.common.task_status import Kept
 from crewlet.features.knowledge.learning.episodes import EPISODES, Episode
-from crewlet.features.knowledge.learning.lesson import Lesson, Version
+from crewlet.features.knowledge.learning.lesson import DRAFT, Lesson, Version
 from crewlet.features.knowledge.learning.lessons import LESSONS
 from crewlet.framework.erasure import Eraser
 from crewlet.framework.feature import Host
@@ -18,9 +21,22 @@ class MemoryEraser(Eraser):
     def __init__(self, host: Host) -> None:
         self._host = host
 
+    async def kept(self, scope: Scope) -> Iterable[Kept]:
+        """An accepted draft has become a skill, which is a page that a person has written."""
+        return [
+            Kept(f"the skill {lesson.key.removeprefix(DRAFT)}")
+            for handle in self._seats(scope)
+            for lesson in await LESSONS.values(self._host.store, f"{handle}.")
+            for one in lesson.versions
+            if one.draft and one.accepted_by and _is_own(scope, lesson, one)
+        ]
+
+    def _seats(self, scope: Scope) -> list[str]:
+        return sorted({*scope.seats, *self._host.company().remembering})
+
     async def erase(self, scope: Scope) -> None:
         store = self._host.store
-        for handle in sorted({*scope.seats, *self._host.company().remembering}):
+        for handle in self._seats(scope):
             for episode in await EPISODES.rows(store, f"{handle}."):
                 if _is_from(scope, handle, episode.value):
                     await EPISODES.discard(store, episode.key, episode.revision)
@@ -33,21 +49,32 @@ class MemoryEraser(Eraser):
 
 
 def without(scope: Scope, lesson: Lesson) -> Lesson:
-    """Return the lesson without the versions and the proposal that came from the conversation.
+    """Drop the versions from the conversation. A removal stays, or the lesson would be back."""
+    texts = {one.text for one in lesson.versions if _is_own(scope, lesson, one) and _writes(one)}
 
-    A version that removed the lesson stays, with the previous version's text. Otherwise the lesson
-    would be in force again.
-    """
+    def goes(one: Version) -> bool:
+        """A removal quotes the text that it removes, whoever has made it."""
+        return _is_own(scope, lesson, one) or (not _writes(one) and one.text in texts)
+
     versions = []
     for one in lesson.versions:
-        if not _is_from(scope, lesson.handle, one):
+        if not goes(one):
             versions.append(one)
-        elif one.state == "removed" and versions:
+        elif one.state == "removed" and not one.draft and versions:
             versions.append(replace(one, text=versions[-1].text, quote=""))
     proposal = lesson.proposal
-    if proposal is not None and _is_from(scope, lesson.handle, proposal):
+    if proposal is not None and goes(proposal):
         proposal = None
     return replace(lesson, versions=tuple(versions), proposal=proposal)
+
+
+def _writes(one: Version) -> bool:
+    return one.draft or not (one.removes or one.state == "removed")
+
+
+def _is_own(scope: Scope, lesson: Lesson, one: Version) -> bool:
+    is_source = (name in scope.turns or scope.is_root(name) for name in one.made_from)
+    return _is_from(scope, lesson.handle, one) or any(is_source)
 
 
 def _is_from(scope: Scope, handle: str, one: Version | Episode) -> bool:

@@ -59,6 +59,7 @@ class Version(Struct, frozen=True, kw_only=True, omit_defaults=True):
     - `event`: the id of the message that had the line `remember:`.
     - `removes`: a proposal to remove the active lesson. `draft`: a proposal of a skill.
     - `supersedes`: the keys of the lessons that a draft is made of.
+    - `made_from`: the turns and the roots of all that a draft is made of, for an erasure.
     - `decided_at`: when a person last accepted, rejected or undid it.
     """
 
@@ -79,6 +80,7 @@ class Version(Struct, frozen=True, kw_only=True, omit_defaults=True):
     removes: bool = False
     draft: bool = False
     supersedes: tuple[str, ...] = ()
+    made_from: tuple[str, ...] = ()
     accepted_by: str = ""
     rejected_by: str = ""
     undone_by: str = ""

@@ -88,6 +88,7 @@ class Drafts:
             turn_id=next(iter(turns)),
             quote=f"drafted from the turns {', '.join(turns)}",
             draft=True,
+            made_from=(*turns, *(f"{handle}/{one.conversation}" for one in turns.values())),
         )
         texts = [_described(await self._entries(id, turn), share) for id, turn in turns.items()]
         evidence = "\n\n".join(f"# A turn\n{text}" for text in texts)
@@ -146,6 +147,7 @@ class Drafts:
             quote=f"drafted from {len(chosen)} lessons for {tool}",
             draft=True,
             supersedes=tuple(chosen),
+            made_from=tuple(one for key in chosen for one in _origins(handle, active[key])),
         )
         lines = [f"Lessons for the tool {tool}:", *(f"- {active[key].text}" for key in chosen)]
         await self._propose(handle, name, origin, "\n".join(lines), {TOOLS: tool})
@@ -210,6 +212,11 @@ class Drafts:
         await self._editor.put(Author(name=by, role=OPERATOR), name, SKILL_MD, text, proposal.quote)
         promoted = SkillPromoted(agent_role=row.handle, turn_id=proposal.turn_id, skill=name)
         publish(self._host, promoted)
+
+
+def _origins(handle: str, lesson: Version) -> list[str]:
+    root = lesson.root or f"{handle}/{lesson.conversation}"
+    return [lesson.turn_id, root] if lesson.turn_id else []
 
 
 def _described(entries: Sequence[Entry], most: int) -> str:
