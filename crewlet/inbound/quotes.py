@@ -11,6 +11,7 @@ from typing import Final
 from crewlet.sources.quoting import ATTACHED, ATTACHED_PART
 
 _QUOTE_LINE: Final = re.compile(r"\s*(?:>|bq\. )")
+"""The start of a quoted line: `>` in Markdown and e-mail, `bq. ` in Jira."""
 _BLOCK_MARK: Final = re.compile(r"\{quote\}|^>>>[ \t]*$", re.MULTILINE)
 """Starts and ends a quote at Jira and at GitLab."""
 
@@ -24,9 +25,11 @@ _ATTRIBUTION: Final = re.compile(
 """The line with which a mail program introduces the quoted mail. It may be wrapped once."""
 
 _EARLIER_MAIL: Final = re.compile(r"^(?:-{3,20} ?Original Message ?-{3,20}|_{20,80}\nFrom: )", re.M)
+"""The separator below which some mail programs repeat the earlier mail, without `>`."""
 _SIGNATURE: Final = re.compile(
     r"^-- \n(?:(?!\[forwarded\])[^>\n].*\n?){0,8}|^Sent from my [\w ]{1,30}$", re.M
 )
+"""An e-mail signature: up to eight lines below `-- `, or a line like "Sent from my phone"."""
 
 _CODE_BLOCK: Final = re.compile(
     r"(?P<fence>`{3,}+|~{3,}+)(?s:.*?)(?:(?P=fence)|\Z)"
@@ -43,6 +46,7 @@ An HTML comment matches too, because its sender may not see that text.
 
 _ITEM: Final = r"(?:[-*+\u2022]|\d{1,3}[.)]) .*"
 _LIST: Final = re.compile(rf"^ {{0,3}}{_ITEM}(?:\n[ \t]*+{_ITEM})+", re.MULTILINE)
+"""A Markdown list of at least two items."""
 
 MAX_READ: Final = 200_000
 """The most characters that are searched for quotations. A longer message is never a yes."""
@@ -51,20 +55,22 @@ MAX_READ: Final = 200_000
 def own_and_quoted(said: str) -> tuple[str, str]:
     """Return the sender's own words, and the quoted ones.
 
-    An e-mail's signature and its "On ... wrote:" line are in neither. Nor is the text of an
-    attachment, so it cannot choose the request or undo a no. The mark ATTACHED is added to the own
-    words instead. They then no longer read as a plain yes, which is right, because the attachment
-    may hold a condition.
+    An e-mail's signature and its "On ... wrote:" line are in neither. The text of an attachment is
+    in neither too, so that it cannot decide which request is answered, or turn a no into a yes. The
+    mark ATTACHED is added to the own words in its place. "Yes" with an attachment then does not
+    count as a plain yes, because the attachment may hold a condition.
     """
     typed, attachments = ATTACHED_PART.subn("", said)
     own, quoted = _parted(typed)
     return (f"{own}\n{ATTACHED}".lstrip() if attachments else own), quoted
 
 
-def _parted(said: str) -> tuple[str, str]:
-    if len(said) > MAX_READ:
-        return said, ""
-    text, *earlier = _EARLIER_MAIL.split(said.replace("\r\n", "\n"), maxsplit=1)
+def _parted(message: str) -> tuple[str, str]:
+    """Return the own and the quoted words. A text longer than MAX_READ is returned unsplit."""
+    if len(message) > MAX_READ:
+        return message, ""
+    text, *earlier = _EARLIER_MAIL.split(message.replace("\r\n", "\n"), maxsplit=1)
+    # The marks come in pairs, so the pieces at odd indexes are inside a quote.
     pieces = _BLOCK_MARK.split(text)
     lines = _SIGNATURE.sub("", _ATTRIBUTION.sub("", "\n".join(pieces[::2]))).split("\n")
     own = [line for line in lines if not _QUOTE_LINE.match(line)]

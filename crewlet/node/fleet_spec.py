@@ -1,4 +1,8 @@
-"""Builds the `FleetSpec` of a node: its seats, its singletons and its listener for fleet events."""
+"""Builds the `FleetSpec` of a node: its seats, its singletons and its listener for fleet events.
+
+The fleet actors decide which node runs what. A *singleton* is a background task that runs on one
+node of the fleet. A *companion* is a background task of one seat, on the node that owns the seat.
+"""
 
 from __future__ import annotations
 
@@ -42,7 +46,10 @@ def has_data(settings: NodeSettings) -> bool:
 
 
 def _roles_of(settings: NodeSettings) -> tuple[str, ...]:
-    """A node that lists no roles has all of them, except that a leaf keeps no data."""
+    """Return the node's roles. The empty tuple means all roles.
+
+    A leaf node, which has no broker storage of its own, by default has all roles except `data`.
+    """
     if settings.node.roles or settings.stream.leaf is None:
         return settings.node.roles
     return tuple(role for role in NODE_ROLES if role != DATA)
@@ -66,7 +73,7 @@ class FleetListener:
         self._on_rewound = on_rewound
 
     def on_event(self, event: str, about: Mapping[str, object]) -> None:
-        """Runs inside an actor, so it must not block or raise."""
+        """Pass one event on. This runs inside an actor, so it must not block or raise."""
         match event:
             case "id_taken":
                 log.critical("node_id_taken", node=self._core.node_id, by=about.get("owner"))
@@ -129,7 +136,10 @@ class FleetSpecBuilder:
         )
 
     def _placeables(self) -> list[Placeable]:
-        """Return seats and singletons. Cached per company: every placement pass calls this."""
+        """Return the seats and singletons that need a node, each with what it demands of the node.
+
+        The list is cached for each company, because every placement pass asks for it.
+        """
         company = self._core.company
         if self._cached is None or self._cached[0] is not company:
             seats = [Placeable(seat.handle, seat.demand) for seat in company.agents()]
@@ -150,6 +160,7 @@ class FleetSpecBuilder:
         await self._core.chores.run(singleton.chore(lease, self._core.clock))
 
     async def _prepare(self, name: str) -> SeatSpec | SingletonSpec:
+        """Return how to run the singleton or seat whose lease this node has acquired."""
         if name in self._singletons:
             return SingletonSpec(name, partial(self._run, self._singletons[name]))
         return await self._seat_factory.prepare(name)

@@ -1,8 +1,11 @@
 """The singleton that retires removed seats: it deletes their mailboxes and what they hold.
 
-It changes nothing if the roster is unreadable or the node is behind the active revision. To retire
-a seat it acquires the seat lease, so that no node runs the seat, and marks the seat's record, so
-that a successor can finish an interrupted retirement (docs/internals/adr/0016).
+The *roster* has a stored record for each seat: present, absent, retiring or retired. Nothing is
+changed if the roster is unreadable or the node is behind the active revision.
+
+To retire a seat, the singleton acquires the seat's lease, so that no node runs the seat. It also
+marks the record as retiring, so that a successor can finish an interrupted retirement
+(docs/internals/adr/0016). `own_lease` is always the singleton's own lease, not the seat's.
 """
 
 from __future__ import annotations
@@ -147,28 +150,34 @@ class Retirement:
         wanted: frozenset[str],
         own_lease: SeatLease,
     ) -> None:
-        last = known.get(handle)
-        if last is None and handle in known:
+        """Take the next step for one seat: update its record, retire it, or do nothing.
+
+        `known` is the roster, `mail` counts the messages of each seat that has a mailbox, and
+        `wanted` has the agent seats of the active revision.
+        """
+        stored = known.get(handle)
+        if stored is None and handle in known:
             return  # a later version wrote the record, and this one cannot read it
-        record = None if last is None else last.record
+        record = None if stored is None else stored.record
         now = self._core.clock.now()
         step = next_step(record, wanted=handle in wanted, listed=handle in mail, now=now)
         try:
             if isinstance(step, SeatRecord):
-                await self._roster.write(handle, step, last)
+                await self._roster.write(handle, step, stored)
                 if step.state == "absent":
                     log.info("seat_absent", seat=handle, mail=mail.get(handle, 0))
                     await self._announce_removal(handle, step)
-            elif isinstance(step, Retire) and last is not None:
-                is_begun = last.record.state == "retiring"
-                if is_begun or not (await self._removed.of(handle, last.record)).holds:
-                    await self._retire(handle, last, own_lease, is_ordered=is_begun)
+            elif isinstance(step, Retire) and stored is not None:
+                is_begun = stored.record.state == "retiring"
+                if is_begun or not (await self._removed.of(handle, stored.record)).holds:
+                    await self._retire(handle, stored, own_lease, is_ordered=is_begun)
         except Conflict:
             return  # the seat is being registered: the next sweep checks it again
 
     # -- one seat -----------------------------------------------------------------------
 
     async def _announce_removal(self, handle: str, record: SeatRecord) -> None:
+        """Record the event that says when a removed seat will be retired, or what prevents that."""
         seat = await self._removed.of(handle, record)
         at = retirement.due_at(record)
         if seat.holds:
@@ -183,6 +192,10 @@ class Retirement:
     async def _retire(
         self, handle: str, known: Known, own_lease: SeatLease, *, is_ordered: bool
     ) -> None:
+        """End the seat's tasks and delete the seat, under its lease. Do nothing if it has an owner.
+
+        With `is_ordered`, the seat is deleted even if it still holds something, such as messages.
+        """
         seat_lease = await self._acquire(handle, own_lease)
         if seat_lease is None:
             return
@@ -201,6 +214,7 @@ class Retirement:
     async def _delete(
         self, handle: str, known: Known, own_lease: SeatLease, *, is_ordered: bool
     ) -> None:
+        """Delete the seat within WORK_S, unless it holds something and `is_ordered` is false."""
         try:
             async with asyncio.timeout(WORK_S):
                 # Read under the seat's lease, when no turn can add anything.
@@ -232,28 +246,32 @@ class Retirement:
         roster = self._roster
         clock = self._core.clock
         by = self._core.node_id
-        marked = retirement.retiring(known.record, by=by, now=clock.now(), mail=mail)
-        mark = await roster.write(handle, marked, known)
+        record = retirement.retiring(known.record, by=by, now=clock.now(), mail=mail)
+        stored = await roster.write(handle, record, known)
         if not await self._is_removed(handle):  # added again while the lease was acquired
-            await roster.write(handle, retirement.spared(marked), mark)
+            await roster.write(handle, retirement.spared(record), stored)
             return
         await self._runs.end_all(handle, f"the company has no agent {handle} any more")
         for box in BOXES:
             # A renewed mark is respected for WAIT_S, which is longer than this may take.
-            marked = retirement.retiring(marked, by=by, now=clock.now())
-            mark = await roster.write(handle, marked, mark)
+            record = retirement.retiring(record, by=by, now=clock.now())
+            stored = await roster.write(handle, record, stored)
             if not own_lease.may_settle(clock.monotonic()):
                 log.warning("retirement_aborted", seat=handle)
                 return
             await self._core.broker.delete(box(handle))
         for erase in self._erasers:
             await erase(handle)
-        await self._announce(handle, marked)
-        await roster.write(handle, retirement.retired(marked, now=clock.now()), mark)
-        log.warning("seat_retired", seat=handle, mail=marked.mail)
+        await self._announce(handle, record)
+        await roster.write(handle, retirement.retired(record, now=clock.now()), stored)
+        log.warning("seat_retired", seat=handle, mail=record.mail)
 
     async def _announce(self, handle: str, marked: SeatRecord) -> None:
-        """Record `seat_retired`. Its id derives from the absence, so a successor adds no copy."""
+        """Record `seat_retired`.
+
+        The event's id derives from the time of the removal, so a node that repeats an interrupted
+        retirement publishes only a duplicate.
+        """
         since = marked.absent_since or marked.since
         messages = counted(marked.mail, "message")
         body = SeatRetired(

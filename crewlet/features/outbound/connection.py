@@ -36,6 +36,7 @@ MAX_SKEW: Final = timedelta(minutes=10)
 """A search starts this much earlier, because the vendor's clock may differ from the node's."""
 
 ROUNDING: Final = timedelta(seconds=1)
+"""Allows for a vendor that gives the time of a comment in whole seconds."""
 
 BETWEEN_POSTS_S: Final = 1.0
 """GitHub and Slack ask for at most one post a second."""
@@ -61,7 +62,12 @@ log = structlog.get_logger(__name__)
 
 
 class Connection:
-    """What one seat does at one vendor. Its methods raise PostFailed."""
+    """Reads and posts comments as one seat, at one vendor. Its methods raise PostFailed.
+
+    A `Place` is an issue, a pull request or a chat thread. `mention` is the format of a mention,
+    with `{}` for the account. `may_use_threads` is about threads of this process, not of a chat.
+    `colleagues` are the seats whose names may replace their account ids in a text.
+    """
 
     def __init__(
         self,
@@ -83,6 +89,7 @@ class Connection:
         self._accounts = {fold(seat.account(kind)) for kind in ACCOUNTS[vendor]} - {""}
 
     async def comments(self, place: Place, since: datetime) -> Sequence[Comment]:
+        """Return the place's comments since that time, and perhaps some earlier ones."""
         thread = self._thread(place)
         try:
             return await thread.comments(since - MAX_SKEW)
@@ -90,13 +97,19 @@ class Connection:
             raise await thread.explain(failure) from None
 
     def is_own(self, comment: Comment, since: datetime | None = None) -> bool:
-        """Whether the seat's account wrote it, not before the node's time `since`."""
+        """Whether the seat's account wrote the comment, and, given `since`, no earlier than that.
+
+        `since` is a time by this node's clock, which may differ from the vendor's.
+        """
         if since and (comment.at is None or comment.at < since + self.api.skew - ROUNDING):
             return False
         return not self._accounts.isdisjoint(map(fold, comment.author))
 
     async def posts(self, text: str, to: Sequence[Seat] = ()) -> Posts:
-        """Return the text as the vendor gets it, after a mention of these people."""
+        """Convert the text to the vendor's markup, split into as many posts as it needs.
+
+        Secrets are redacted, and the people in `to` are mentioned first.
+        """
         mentions = " ".join([await self._mention(person) for person in to])
         kind = ACCOUNTS[self._vendor][0]
         names = {one.account(kind).lower(): one.name for one in self._colleagues}
@@ -108,7 +121,11 @@ class Connection:
     async def post(
         self, place: Place, posts: Posts, marker: str, found: Sequence[Comment] = ()
     ) -> str:
-        """Make the posts that follow the last one among `found`. Return the URL of the first."""
+        """Send the posts in order, and return the URL of the first.
+
+        Each post carries a marker that is derived from `marker`, by which it can be found again.
+        `found` has the posts of an earlier try. Sending goes on after the last of them.
+        """
         markers = [marker_of_part(marker, index) for index in range(len(posts.texts))]
         urls = {markers.index(one.marker): one.url for one in found if one.marker in markers}
         for index in range(max(urls, default=-1) + 1, len(markers)):
@@ -116,11 +133,13 @@ class Connection:
             try:
                 urls[index] = (await self._post(place, posts.texts[index], markers[index])).url
             except PostFailed as failure:
-                failure.unknown |= index > 0  # the next try must search
+                # If earlier parts were posted, the next try must search for them first.
+                failure.unknown |= index > 0
                 raise
         return urls[min(urls)]
 
     async def _post(self, place: Place, text: str, marker: str) -> Comment:
+        """Send one post. Log an error if the token turns out to be another account's."""
         thread = self._thread(place)
         try:
             comment = await thread.post(text, marker)
@@ -136,7 +155,11 @@ class Connection:
         return comment
 
     async def at_or_direct[T](self, place: Place, post: Callable[[Place], Awaitable[T]]) -> T:
-        """A person can send a command where the seat's account is no member, or in no channel."""
+        """Call `post` for the place, or else for a direct channel with the person who asked.
+
+        A person can send a command in a channel that the seat's account cannot post in, or outside
+        any channel.
+        """
         if place.item:
             try:
                 return await post(place)
@@ -153,7 +176,10 @@ class Connection:
         return Place(vendor=self._vendor, item=channel)
 
     def chat(self, place: Place | None = None) -> ChatThread:
-        """Only for a chat vendor. Calls about accounts need no place."""
+        """Return the chat thread at `place`. This works only for a chat vendor.
+
+        A call that is about accounts needs no place.
+        """
         return CHAT_THREADS[self._vendor](self.api, place or Place(vendor=self._vendor, item=""))
 
     def _thread(self, place: Place) -> VendorThread:
@@ -163,6 +189,7 @@ class Connection:
         return make(self.api, place)
 
     async def _mention(self, person: Seat) -> str:
+        """Return a mention of the person, or their plain name if they have no usable account."""
         account = person.account(ACCOUNTS[self._vendor][0])
         if account and self._vendor in CHAT_THREADS:
             try:
@@ -183,7 +210,11 @@ async def connect(
     transport: Any,
     reveal: HeaderValue = as_written,
 ) -> AsyncIterator[Connection]:
-    """Raises PostFailed if the seat has no token, or the token would go to the wrong server."""
+    """Open the seat's connection to the vendor of `place`.
+
+    `reveal` turns the configured token into the one to send. Raises PostFailed if the seat has no
+    token, or the token would go to the wrong server.
+    """
     vendor = place.vendor
     seat = company.seat(handle)
     token = company.posting.token(handle, vendor)
@@ -205,7 +236,11 @@ async def connect(
 
 
 def _form(vendor: str, url: str, secret: str) -> str:
-    """How a person is mentioned. Only Jira Cloud has account ids, and logins by e-mail address."""
+    """Return the format of a mention, with `{}` for the account.
+
+    Jira Cloud mentions people by account id. It is recognised by its URL, or by a token of the form
+    `EMAIL:TOKEN`.
+    """
     if vendor != "jira":
         return "@{}"
     is_cloud = _JIRA_CLOUD.match(url) or "@" in secret.rpartition(":")[0]
@@ -213,7 +248,11 @@ def _form(vendor: str, url: str, secret: str) -> str:
 
 
 def server_of(posting: Posting, place: Place) -> str:
-    """The vendor's URL. The token of a self-hosted server must not go to the public one."""
+    """Return the URL of the vendor's API.
+
+    Raises PostFailed if the event came from a self-hosted server and the company file names none.
+    That server's token would otherwise be sent to the public service.
+    """
     vendor = place.vendor
     is_default = vendor in PUBLIC_URLS and vendor not in posting.urls
     if is_default and place.site and not f".{place.site}".endswith(f".{vendor}.com"):

@@ -18,24 +18,28 @@ STATUS_EVERY_S: Final = 60.0
 """How often the status "is working..." is set again. Slack removes it after two minutes."""
 
 CLEAR_S: Final = 2.0
+"""How long clearing that status may take when the work has ended."""
 
 _OUTAGES: Final = frozenset(
     {"ratelimited", "rate_limited", "internal_error", "fatal_error", "request_timeout"}
     | {"service_unavailable", "team_added_to_org"}
 )
-_OF_THE_TOKEN: Final = frozenset(
+"""Slack's errors after which another try may succeed."""
+_TOKEN_ERRORS: Final = frozenset(
     {"not_authed", "invalid_auth", "account_inactive", "token_revoked", "token_expired"}
     | {"missing_scope", "no_permission", "not_allowed_token_type", "accesslimited"}
     | {"org_login_required", "team_access_not_granted", "two_factor_setup_required"}
 )
+"""Slack's errors that say that the token is invalid or lacks a permission."""
 _CLOSED: Final = (
     *("is_archived", "channel_not_found", "not_in_channel", "thread_not_found", "user_not_found"),
     *("cannot_reply_to_message", "restricted_action", "user_disabled", "messages_tab_disabled"),
 )
+"""The prefixes of Slack's errors that say that this channel or thread takes no posts."""
 
 
 class SlackThread:
-    """Implements `ChatThread`."""
+    """A Slack channel, or one thread in it. Implements `ChatThread`."""
 
     def __init__(self, api: VendorApi, place: Place) -> None:
         self._api = api
@@ -76,6 +80,7 @@ class SlackThread:
         return await self.comments(datetime.fromtimestamp(0, UTC))
 
     async def show_working(self, account: str, post: str) -> None:
+        """Show "is working..." in the thread until cancelled, and then clear it."""
         # A status needs a thread, so outside one it goes to the message itself.
         if not (thread := self._place.thread or post):
             return
@@ -89,7 +94,7 @@ class SlackThread:
             raise
 
     async def _set_status(self, thread: str, status: str) -> None:
-        """Slack shows it after the bot's name. An empty status clears it."""
+        """Set the status that Slack shows after the bot's name. An empty one clears it."""
         body = {"channel_id": self._place.item, "thread_ts": thread, "status": status}
         answer = await self._api.post("/assistant.threads.setStatus", body, writes=False)
         _checked(self._api, answer)
@@ -103,13 +108,16 @@ class SlackThread:
 
 
 def _checked(api: VendorApi, answer: Any, *, writes: bool = False) -> Any:
-    """Return the answer, or raise PostFailed. Slack sends its errors with the status 200."""
+    """Return the answer, or raise PostFailed. Slack sends its errors with the HTTP status 200.
+
+    `writes` says that the request was a post, which may have arrived despite an outage.
+    """
     if fields.flag(answer, "ok"):
         return answer
     error = fields.short(answer, "error")
     needed = fields.short(answer, "needed")
     reason = f"slack answered {error or 'an error'}{f' (needed: {needed})' if needed else ''}"
-    if error in _OF_THE_TOKEN:
+    if error in _TOKEN_ERRORS:
         raise api.refused(reason)
     if not error or error in _OUTAGES:
         raise PostFailed("outage", reason, unknown=writes)

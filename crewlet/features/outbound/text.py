@@ -1,4 +1,8 @@
-"""Turns an answer into a vendor's posts, which run no command and call no whole channel. No I/O."""
+"""Turns an agent's Markdown answer into posts for a vendor, such as GitHub or Slack. No I/O.
+
+The posts fit the vendor's limit on length. They are made *inert*: nothing in them runs a command,
+as `/merge` would at GitLab, or notifies a whole channel, as `@all` would.
+"""
 
 from __future__ import annotations
 
@@ -29,10 +33,12 @@ MAX_POSTS: Final = 50
 CUT: Final = "(The answer is too long for {most} posts, so a part of it is left out here.)\n\n"
 
 _CONVERTED: Final[dict[str, type[Markup]]] = {"slack": Slack, "jira": Jira}
+"""The vendors that have a markup of their own. The others render Markdown."""
 _GROWS: Final = ("gitlab", "mattermost")
-"""Each of their posts is escaped after the cut, which adds at most a third."""
+"""The vendors whose posts are made inert after the cut, which adds at most a third."""
 
 _STARTS_WITH_TEXT: Final = re.compile(r"(?!h\d\. |bq\. )[^\W\d_][^\n|]*(?:\Z|\n(?![-=|]))")
+"""A first line that is plain text and not a heading or table, so mentions can precede it."""
 
 
 class Posts(Struct, frozen=True):
@@ -50,8 +56,9 @@ def posts_for(
     At Slack and Jira, a mention in the text becomes the name that `names` has for its account."""
     blocks = _blocks(vendor, text, mentions, names)
     room = LIMITS[vendor] - RESERVE
-    if _units(whole := joined(blocks)) <= room and _units(whole := _inert(vendor, whole)) <= room:
-        return Posts((whole,))
+    whole = joined(blocks)
+    if _units(whole) <= room and _units(inert := _inert(vendor, whole)) <= room:
+        return Posts((inert,))
     texts = packed(blocks, room * 3 // 4 if vendor in _GROWS else room, _units)
     left_out = max(0, len(texts) - MAX_POSTS)
     if left_out:  # the end is kept, because it usually has the conclusion
@@ -72,6 +79,7 @@ def split_markdown(text: str, room: int, size: Size) -> list[str]:
 def _blocks(
     vendor: str, text: str, mentions: str, names: Mapping[str, str] | None = None
 ) -> list[Block]:
+    """Return the text as blocks in the vendor's markup, with `mentions` at the start."""
     text = _cleaned(text)
     if vendor in _CONVERTED:
         markup = _CONVERTED[vendor](names)
@@ -88,16 +96,21 @@ def _blocks(
 
 
 def _cleaned(text: str) -> str:
+    """Return the text with plain line breaks, and without NULs or unpaired surrogates.
+
+    A text that would take too long to parse is put into a code block.
+    """
     text = re.sub("[\ud800-\udfff]", "?", text).replace("\x00", "")
     return markdown.fenced_if_costly(re.sub(r"\r\n?", "\n", text))
 
 
 def _inert(vendor: str, text: str) -> str:
+    """Disarm commands and mentions of everyone at GitLab and Mattermost."""
     if vendor == "gitlab":
         text = markdown.without_quick_actions(text)
     return markdown.without_calls(text, html=vendor == "gitlab") if vendor in _GROWS else text
 
 
 def _units(text: str) -> int:
-    """Some servers count UTF-16 units, of which an emoji has two."""
+    """Return the length in UTF-16 units, as some servers count it. An emoji has two."""
     return len(text.encode("utf-16-le")) // 2

@@ -31,7 +31,7 @@ from crewlet.turns.runs.actions import action_of
 from crewlet.turns.runs.publication import MERGE, publication_of
 from crewlet.turns.runs.state_machine import Run, RunState, waits_for
 
-USUAL: Final = Path(".crewlet")
+DEFAULT_DATA: Final = Path(".crewlet")
 """The default data folder, where commands look for a node."""
 
 TEXT_CHARS: Final = 160
@@ -43,12 +43,15 @@ REMEMBERED_QUESTIONS: Final = 100
 
 TITLE_CHARS: Final = 50
 LAST_COMMENTS: Final = 5
+"""How many of an item's latest comments are searched for a question to a person."""
 READ_S: Final = 1.0
+"""The time limit for reading an item. After it, the turn is shown with only the item's key."""
 
 LONG_ACTIVITY_S: Final = 10.0
 """The time between looks at running turns. An activity is shown once two looks have seen it."""
 
 _HOLDS: Final = ("unavailable", "misconfigured", "over_budget")
+"""The outcomes after which a seat is held and tries again. Only the first in a row is shown."""
 
 
 class Console:
@@ -58,6 +61,7 @@ class Console:
         self._quiet = quiet
 
     def report(self, at: datetime, who: str, kind: str, text: str, note: str = "") -> None:
+        """Print one line of progress: the time, the seat, a word such as `asks`, and a text."""
         plain = " ".join(text.split())
         short = plain if len(plain) <= TEXT_CHARS else f"{plain[: TEXT_CHARS - 3]}..."
         self.line(f"{at:%H:%M:%S}  {who:<12} {kind:<5}  {short}{f'  ({note})' if note else ''}")
@@ -86,6 +90,7 @@ class Progress:
         self._shown: deque[tuple[str, str, datetime]] = deque(maxlen=REMEMBERED_QUESTIONS)
         self._outcomes: dict[str, str] = {}
         self._reading = Tasks()
+        # How many looks in a row have seen each activity, by turn id and activity key.
         self._looks = Counter[tuple[str, str]]()
 
     def banner(self, secret: str) -> None:
@@ -107,7 +112,7 @@ class Progress:
             line(f"secret       {secret}")
         if activate := _script_off_the_path("activate"):
             line(f"commands     . {shlex.quote(activate)}")
-        if data != USUAL:
+        if data != DEFAULT_DATA:
             line(f"commands     export CREWLET_DATA={shlex.quote(str(data.resolve()))}")
         first = company.agents()[0].handle if agents else "HANDLE"
         line(f"try          crewlet chat {first}")
@@ -142,6 +147,7 @@ class Progress:
                     self._console.report(datetime.now(UTC), turn.seat, "busy", about)
 
     def event(self, topic: str, event: Event) -> None:
+        """Print what the user should know of an event that the node publishes."""
         if event.type == types.AGENT_TURN_COMPLETED:
             self._turn(event)
         elif event.type == WorkChecked.TYPE:
@@ -156,6 +162,7 @@ class Progress:
                 self._question(run)
 
     def _is_asked_in_turn(self, run: Run) -> bool:
+        """Whether the run's question will be shown when the turn that asked it ends."""
         if run.request is None or run.request.kind == "loop":
             return False
         return run.request.tool != MERGE or self._is_running(run.handle, run.origin.turn_id)
@@ -164,8 +171,10 @@ class Progress:
         return self._node.parts.turns.running(seat, turn_id) is not None
 
     def _checked(self, at: datetime, checked: WorkChecked) -> None:
-        """Print the result of a check. A running turn's verdict is left to be shown with its
-        answer.
+        """Print the result of a check of a seat's work.
+
+        While the turn still runs, print only that the work was sent back, if it was. The verdict is
+        then shown with the turn's answer.
         """
         seat = checked.agent_role
         items = " ".join(checked.items)
@@ -177,6 +186,7 @@ class Progress:
             self._console.report(at, seat, "check", f"{items} {back}")
 
     def _turn(self, event: Event) -> None:
+        """Print a completed turn: the question on which it is suspended, or else its outcome."""
         seat = event.value("agent_role", str, "")
         outcome = event.value("outcome", str, "")
         spend = str(event.value("spend", Spend, Spend()))
@@ -194,6 +204,7 @@ class Progress:
             self._ended(event, spend)
 
     async def _ended_on_item(self, event: Event, spend: str, key: str) -> None:
+        """Print the end of a turn on a tracker item, with the item's title and new questions."""
         about = key
         comments: list[dict[str, Any]] = []
         call = DomainCall(
@@ -213,6 +224,7 @@ class Progress:
             self._question_on_item(event, key, comment)
 
     def _question_on_item(self, ended: Event, key: str, comment: dict[str, Any]) -> None:
+        """Print the comment if it is an open question that this turn put to a person."""
         seat = ended.value("agent_role", str, "")
         is_new = (comment["by"], comment.get("turn")) == (seat, ended.value("turn_id", str, ""))
         person = self._node.company.seat(comment.get("ask") or "")
@@ -230,12 +242,17 @@ class Progress:
             self._console.report(event.timestamp, seat, "work", line)
 
     def _asking(self, event: Event, field: str) -> Run | None:
+        """Return the run whose id is in the event's `field`, if it waits for an answer."""
         run_id = event.value(field, str, "")
         runs = self._node.runs
         found = (r for r in runs.of(event.value("agent_role", str, "")) if r.run_id == run_id)
         return next((run for run in found if run.state is RunState.ASKING), None)
 
     def _question(self, run: Run, spend: str = "") -> None:
+        """Print the run's question, and the first time also how to answer it.
+
+        `spend` is set when a turn has just ended on this question.
+        """
         if run.question is None:
             return
         # A further message in the conversation suspends another turn on the same question.
@@ -248,13 +265,13 @@ class Progress:
         source, _, key = run.origin.conversation_identity.partition(":")
         if source == "tracker":
             text = f"on {key} {text}"
-        code = run.request and publication_of(run.request.tool, run.request.arguments)
+        publication = run.request and publication_of(run.request.tool, run.request.arguments)
         action = run.request and action_of(run.request.tool, run.request.arguments)
         text += action or run.question.text
         self._console.report(run.question.at, run.handle, "waits", text, spend)
         if is_repeat:
             return
-        for line in code.lines() if code else ():
+        for line in publication.lines() if publication else ():
             self._console.line(f"          {line}")
         self._shown.append(asked)
         if kind == "question":
@@ -263,14 +280,18 @@ class Progress:
             self._how_to_answer(["approve", run.run_id], " (or with refuse)")
 
     def _how_to_answer(self, words: list[str], other: str = "") -> None:
-        data = [] if self._data == USUAL else ["--data", str(self._data.resolve())]
+        data = [] if self._data == DEFAULT_DATA else ["--data", str(self._data.resolve())]
         program = _script_off_the_path("crewlet") or "crewlet"
         self._console.line(f"          To answer, run this in another terminal{other}:")
         self._console.line(f"            {shlex.join([program, *words, *data])}")
 
 
 def _script_off_the_path(name: str) -> str:
-    """Return a script of this environment if `crewlet` is not on the PATH, as after `make up`."""
+    """Return the path of a script in this Python environment, for a command that is printed.
+
+    Return '' if there is no such script, or if `crewlet` is on the PATH, so that no path is needed.
+    It is not on the PATH after `make up`, for example.
+    """
     script = Path(sys.executable).with_name(name)
     if shutil.which("crewlet") or not script.exists():
         return ""

@@ -1,4 +1,7 @@
-"""Tries what a company needs from outside, without a node: one finding for each part."""
+"""The checks of `crewlet doctor`: it tries a company's keys, programs, models and repositories.
+
+They need no running node. Each check gives a `Finding`.
+"""
 
 from __future__ import annotations
 
@@ -41,7 +44,9 @@ from crewlet.errors import SeatBlocked
 from crewlet.node.doctor import connections
 
 WAIT_S: Final = 60.0
+"""The time limit for the test of one model or repository."""
 PROBE_TOKENS: Final = 256
+"""The most tokens that a model may write in answer to the test."""
 
 
 class Finding(Struct, frozen=True):
@@ -75,9 +80,11 @@ async def findings(
         yield found
     for line in connections.ignored_urls(company, folder):
         yield Finding(*line)
-    specs = sorted(company.workspaces.values(), key=must_push)  # the last of equal ones counts
+    # Seats that share a repository, token and base get one test. A seat that must push sorts last,
+    # so that `repos` keeps its workspace, for which a refused push is a failure.
+    specs = sorted(company.workspaces.values(), key=must_push)
     repos = {(one.repo, one.token, one.base): one for one in specs}
-    tries = [
+    checks = [
         *(_model(spec, offline) for spec in company.models.values()),
         *(
             _repository(spec, folder, offline, data or folder)
@@ -85,7 +92,7 @@ async def findings(
             if spec.repo
         ),
     ]
-    for task in [asyncio.create_task(one) for one in tries]:
+    for task in [asyncio.create_task(one) for one in checks]:
         yield await task
     for found in _mirrors(company):
         yield found
@@ -98,6 +105,7 @@ def _folder_of(file: Path) -> Path:
 
 
 async def _env_file(folder: Path) -> list[Finding]:
+    """Check that `.env` is private, is ignored by git, and agrees with the environment."""
     path = folder / env_file.NAME
     if not (stored := env_file.read(folder)):
         return []
@@ -119,6 +127,7 @@ async def _env_file(folder: Path) -> list[Finding]:
 
 
 def _mirrors(company: Company) -> Iterator[Finding]:
+    """Report whether the sandbox uses the package mirrors that the user has set up, if any."""
     specs = [spec for spec in company.workspaces.values() if spec.repo and spec.hosts]
     if not specs or not (urls := UserMirrors().urls):
         return
@@ -130,6 +139,7 @@ def _mirrors(company: Company) -> Iterator[Finding]:
 
 
 def _programs(company: Company, folder: Path) -> Iterator[Finding]:
+    """Check that each seat's program is installed and has a key. Equal findings are merged."""
     found: dict[Finding, None] = {}
     for seat in company.agents():
         if (handler := company.handler_of(seat)) is None or (spec := handler.program) is None:
@@ -141,18 +151,19 @@ def _programs(company: Company, folder: Path) -> Iterator[Finding]:
         if path is None:
             package = PACKAGES.get(program)
             fix = f"npm install -g {package}" if package else "install it, or correct its path"
-            one = Finding("failed", check, f"{program} is not installed", fix)
+            finding = Finding("failed", check, f"{program} is not installed", fix)
         elif missing and not spec.pass_env:
-            one = Finding(
+            finding = Finding(
                 "failed", check, "it has no key", f"crewlet secret set {argument(missing[0])}"
             )
         else:
-            one = Finding("ok", check, f"{path}; its key is tried by the first turn")
-        found[one] = None
+            finding = Finding("ok", check, f"{path}; its key is tried by the first turn")
+        found[finding] = None
     yield from found
 
 
 def _sandbox(company: Company) -> Iterator[Finding]:
+    """Check that the sandbox works here, if a seat starts processes without its own `wrapper`."""
     found: dict[Finding, None] = {}
     for seat in company.agents():
         handler = company.handler_of(seat)
@@ -177,6 +188,7 @@ def _starts_processes(handler: HandlerSpec | None, spec: WorkspaceSpec) -> bool:
 
 
 async def _model(spec: ModelSpec, offline: bool) -> Finding:
+    """Send the model a short test, and check its context size and its price."""
     check = f"model {spec.name}"
     model = Model(spec)
     if offline:
@@ -205,6 +217,10 @@ async def _model(spec: ModelSpec, offline: bool) -> Finding:
 
 
 async def _repository(spec: WorkspaceSpec, folder: Path, offline: bool, data: Path) -> Finding:
+    """Test a repository within WAIT_S, and turn any failure into a finding.
+
+    It is skipped if its token is a GitHub App's, or if it is remote and `offline` is set.
+    """
     check = f"repository {spec.repo}"
     token = spec.token.reveal() if spec.token else ""
     is_local = ":" not in spec.repo.partition("/")[0]
@@ -225,6 +241,7 @@ async def _repository(spec: WorkspaceSpec, folder: Path, offline: bool, data: Pa
 async def _try_repository(
     check: str, spec: WorkspaceSpec, url: str, token: str, data: Path
 ) -> Finding:
+    """Check that the base branch exists, and that a push would be allowed."""
     env = credentials(url, token)
     base = spec.base
     if not base and is_checkout(url):

@@ -1,4 +1,8 @@
-"""Decides whether starting with a file undoes a change applied since the last start. No I/O."""
+"""Detects a start with an outdated company file, so that the user can be warned. No I/O.
+
+For example, a node starts with its file, somebody adds a seat with `crewlet apply` from another
+copy, and the node restarts with the first file. That start removes the seat again.
+"""
 
 from __future__ import annotations
 
@@ -11,44 +15,53 @@ from crewlet.node.revisions.revision import Revision
 
 
 def undoes(text: str, kept: Sequence[Revision], node_id: str, *, is_read_only: bool) -> bool:
-    """Whether applying the file's `text` undoes a change that others applied since this node did.
+    """Whether starting with the file's `text` undoes a change that somebody else has applied.
 
-    The last of `kept` is the active revision, and differs from `text`. A text that matches an
-    earlier revision undoes the change. A new text in a file that the node can write counts as an
-    edit of the active revision. A read-only file may never have received the change, so its lines
-    are compared.
+    `kept` has the stored revisions, oldest first. The last one is active, and differs from `text`.
+    Only changes after the last revision that `node_id` applied count.
+
+    A text that equals an earlier revision undoes them. A new text in a writable file is taken for
+    an edit of the active revision, because applied changes are written back to that file. A
+    read-only file may never have received them, so its lines are compared with each change.
     """
-    start = max((at for at, one in enumerate(kept) if one.by == node_id), default=0)
-    since = [one.source_text for one in kept[start:]]
-    if len(since) == 1 or since[-1].splitlines() == text.splitlines():
+    own_last = max((at for at, one in enumerate(kept) if one.by == node_id), default=0)
+    texts = [one.source_text for one in kept[own_last:]]
+    if len(texts) == 1 or texts[-1].splitlines() == text.splitlines():
         return False
     if any(one.source_text == text for one in kept):
         return True
     if not is_read_only:
         return False
     file = _lines(text)
-    active = _lines(since[-1])
-    return any(_lacks(file, *change, active) for change in pairwise(map(_lines, since)))
+    active = _lines(texts[-1])
+    return any(_lacks(file, *change, active) for change in pairwise(map(_lines, texts)))
 
 
 def _lacks(
     file: Counter[str], before: Counter[str], after: Counter[str], active: Counter[str]
 ) -> bool:
-    """Whether the file lacks the change from `before` to `after`.
+    """Whether the file lacks the change from `before` to `after`. `active` is today's revision.
 
-    Only lines that no later change has touched are compared. A line that occurs both before and
-    after, such as `kind: human`, is ignored unless the change has only such lines.
+    Each argument counts how often each line occurs in a text. A line that occurs both before and
+    after the change, such as `kind: human`, says little about it. Such lines are compared only if
+    the change has no others.
     """
-    changed = [line for line in before | after if before[line] != after[line] == active[line]]
-    telling = [line for line in changed if not (before[line] and after[line])] or changed
-    return bool(telling) and all(file[line] == before[line] for line in telling)
+
+    def is_changed_and_not_touched_since(line: str) -> bool:
+        return before[line] != after[line] and after[line] == active[line]
+
+    changed = [line for line in before | after if is_changed_and_not_touched_since(line)]
+    compared = [line for line in changed if not (before[line] and after[line])] or changed
+    return bool(compared) and all(file[line] == before[line] for line in compared)
 
 
 def _lines(text: str) -> Counter[str]:
+    """Count each line of the text, ignoring indentation and blank lines."""
     return Counter(filter(None, map(str.strip, text.splitlines())))
 
 
 def undone_notice(lost: int) -> str:
+    """Return the warning for a start that has undone changes of the revision numbered `lost`."""
     return (
         f"the company file lacks changes of revision {lost}, so this start has undone them; "
         f"`crewlet revision diff` shows them, and "

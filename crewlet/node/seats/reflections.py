@@ -1,4 +1,8 @@
-"""Handles the reflect mailboxes: gives each finished turn to the features, then to `reflect`."""
+"""Runs *reflections*: the work that looks back at a seat's finished turn, as to learn from it.
+
+Each finished turn is a message in the seat's reflect mailbox. It goes first to the features'
+reflectors, and then to the `reflect` function that an embedding program gave to `Node`, if any.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +27,7 @@ from crewlet.turns.pending import ErasureGate
 from crewlet.turns.running_reflection import RunningReflection
 
 DRAIN_S: Final = 60.0
-"""How long a seat that leaves waits for `reflect`. Its calls wait meanwhile."""
+"""How long a seat that leaves this node waits for a running `reflect` function."""
 
 log = structlog.get_logger(__name__)
 
@@ -63,6 +67,7 @@ class Reflections:
         return self._function is not None or any(one.reads(handle) for one in self._reflectors)
 
     def consumer(self, handle: str) -> ConsumerSpec:
+        """Return the consumer of the seat's reflect mailbox, which takes one turn at a time."""
         has_function = self._function is not None
         return ConsumerSpec(
             topics.reflect_of(handle),
@@ -83,6 +88,7 @@ class Reflections:
             await self._function.stop()
 
     async def _run(self, handle: str, partition: Partition) -> Outcome:
+        """Reflect on one finished turn, unless its conversation was erased."""
         event = event_of(partition.letters[0])
         if self._erasures is not None and self._erasures.has_erased(event):
             return Ack()
@@ -102,6 +108,7 @@ class Reflections:
     async def _call(
         self, function: ReflectFunction, event: Event, running: RunningReflection
     ) -> Outcome:
+        """Call the `reflect` function. If it fails, keep the reason and have the turn retried."""
         running.function = function.name
         about = {"seat": running.seat, "turn": running.turn_id, "function": function.name}
 

@@ -32,7 +32,9 @@ from crewlet.web.live.seat_states import with_condition
 from crewlet.web.live.tabs import Tab, fan_out
 
 TICK_S: Final = 0.25
+"""How often the changes are sent to the open tabs."""
 LISTING_S: Final = 5.0
+"""How often all seats are listed."""
 ALARMS_S: Final = 15.0
 """How often the alarms are read, which costs a listing on every node.
 
@@ -54,9 +56,11 @@ log = structlog.get_logger(__name__)
 
 
 class LiveFeed:
-    """Reads the sources of the live view and sends the changes to the open tabs.
+    """Reads the sources of the live view and sends the changes to the open browser tabs.
 
-    Each source has its own loop, so that a slow one does not delay the changes.
+    The `Projection` holds the view. It is filled from the stored history (`_seed`), and then kept
+    current by the events that the nodes broadcast. Each source has its own loop, so that a slow one
+    does not delay the changes.
     """
 
     def __init__(self, node: NodeParts, tabs: Sequence[Tab], alarms: ReadAlarms) -> None:
@@ -74,28 +78,30 @@ class LiveFeed:
         self._seeded = False
         self._erasures = node.erasures.applied
         now = node.clock.monotonic()
+        # When each of these reads is next due, by the monotonic clock.
         self._list_at = self._dead_at = self._spend_at = self._alarms_at = now
         self._dead: Mapping[str, int] | None = None
         self._pauses: dict[str, datetime | None] = {}
 
     async def run(self) -> None:
+        """Run until cancelled. Sending begins once each source was read, or after FIRST_S."""
         chores = self._node.chores
         sources = (
             ("live-history", self._read_history, LISTING_S),
             ("live-seats", self._read_seats, 2 * TICK_S),
             ("live-alarms", self._read_alarms, LISTING_S),
         )
-        firsts = [asyncio.Event() for _ in sources]
+        first_reads = [asyncio.Event() for _ in sources]
         try:
             async with asyncio.TaskGroup() as group:
-                for (name, read, every_s), first in zip(sources, firsts, strict=True):
+                for (name, read, every_s), first_read in zip(sources, first_reads, strict=True):
                     group.create_task(
-                        chores.run(Chore(name, partial(_noted, read, first), every_s))
+                        chores.run(Chore(name, partial(_noted, read, first_read), every_s))
                     )
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(FIRST_S):
-                        for first in firsts:
-                            await first.wait()
+                        for first_read in first_reads:
+                            await first_read.wait()
                 await chores.run(Chore("live-deltas", self._tick, TICK_S))
         finally:
             for subscription in (self._subscription, self._transcripts):
@@ -103,7 +109,8 @@ class LiveFeed:
                     await subscription.close()
 
     async def _tick(self) -> None:
-        if self._erasures != self._node.erasures.applied:  # its rows may quote erased texts
+        """Send the changes to the tabs. Have the history loaded again if the view may be wrong."""
+        if self._erasures != self._node.erasures.applied:  # the view may quote erased texts
             self._erasures = self._node.erasures.applied
             self._projection.forget_events()
             self._seeded = False
@@ -147,7 +154,7 @@ class LiveFeed:
         await asyncio.gather(*map(_logged, reads))
 
     async def _check_coverage(self) -> None:
-        """Check with a minimal query which nodes answer. Reload if a silent one is back."""
+        """Find out which nodes answer, and have the history reloaded if a silent one is back."""
         coverage = (await self._node.history.events(EventsArgs(limit=1))).coverage
         known = self._projection.coverage.nodes if self._projection.coverage else ()
         silent = {one.id for one in known if not one.answered}
@@ -156,6 +163,7 @@ class LiveFeed:
         self._projection.coverage = coverage
 
     async def _seed(self) -> None:
+        """Fill the view from the history: the latest events, and the counts for each second."""
         history = self._node.history
         connected = self._node.broker.connected
         since = self._node.clock.now() - timedelta(seconds=SERIES_S)
@@ -177,6 +185,7 @@ class LiveFeed:
                 tab.restart()
 
     async def _read_spend(self) -> None:
+        """Read the spend of the last 24 hours. If that fails, the view has no stored total."""
         node = self._node
         spend = None
         until = max(self._subscribed_at, node.clock.now() - SETTLED)
@@ -184,8 +193,8 @@ class LiveFeed:
         try:
             window = SpendArgs(since=until - timedelta(hours=24), until=until)
             total = (await node.history.spend(window)).total
-            names = set(Spend.__struct_fields__) & set(total.__struct_fields__)
-            spend = Spend(**{name: getattr(total, name) for name in names})
+            shared_fields = set(Spend.__struct_fields__) & set(total.__struct_fields__)
+            spend = Spend(**{name: getattr(total, name) for name in shared_fields})
         finally:
             self._projection.set_spend(spend, until)
 
@@ -224,12 +233,12 @@ class LiveFeed:
             self._dead = (await count_letters(self._node.broker)).by_seat
 
     async def _read_pauses(self, seats: Sequence[LiveSeat]) -> None:
-        """Read when each paused seat was paused, once for each pause."""
-        new = [one.handle for one in seats if one.state == "paused"]
-        new = [handle for handle in new if handle not in self._pauses][:64]
-        pauses = await asyncio.gather(*map(self._node.pauses.of, new))
+        """Read when each paused seat was paused: once for each pause, and at most 64 at a time."""
+        unread = [one.handle for one in seats if one.state == "paused"]
+        unread = [handle for handle in unread if handle not in self._pauses][:64]
+        pauses = await asyncio.gather(*map(self._node.pauses.of, unread))
         self._pauses.update(
-            zip(new, (pause.at if pause else None for pause in pauses), strict=True)
+            zip(unread, (pause.at if pause else None for pause in pauses), strict=True)
         )
 
     def _live_seat(self, row: SeatRow) -> LiveSeat:
@@ -271,6 +280,7 @@ async def _logged(read: Awaitable[None]) -> None:
 
 
 async def _noted(read: Callable[[], Awaitable[None]], has_ended: asyncio.Event) -> None:
+    """Run `read`, and set `has_ended` when it has ended, also with an error."""
     try:
         await read()
     finally:

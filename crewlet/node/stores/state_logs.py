@@ -1,6 +1,8 @@
 """Starts and stops a node's copies of the tracker, the pages and the other state logs.
 
-It runs those that the company file uses, and follows each revision.
+A *state log* is a stream of changes in the broker, and a *copy* (or replica) is the SQLite database
+that a node builds from it. A node runs only the copies that the company file uses, and adjusts them
+after each revision.
 """
 
 from __future__ import annotations
@@ -58,7 +60,7 @@ def check_state_logs(
 
 
 def log_trouble(service: StateLogService) -> Trouble | None:
-    """Return why a default read would be refused, or None.
+    """Return why one of this node's copies refuses reads, or None if none does.
 
     `/ready` shows the code and the summary to any client.
     """
@@ -136,6 +138,11 @@ class StateLogRunner:
         )
 
     async def _declare(self, company: Company, used: Sequence[DomainParts]) -> None:
+        """Write to each log what the company file declares for it, such as the pages' spaces.
+
+        A write that the log refuses is tried again until it succeeds. Any other error is only
+        logged.
+        """
         by = Author(name=self._node_id, role=SYSTEM)
         access = Access(service=self.service, company=company, by=by)
         waiting = [one.declare for one in used if one.declare]

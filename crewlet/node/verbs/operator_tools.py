@@ -1,4 +1,7 @@
-"""The tools of an operator's assistant: admin verbs, and the domains' tools."""
+"""The MCP tools with which an operator's own AI assistant inspects and steers a node.
+
+They are admin verbs, and the tools of the *domains*, such as the tracker and the pages.
+"""
 
 from __future__ import annotations
 
@@ -36,12 +39,14 @@ ACTS: Final = {
     "seat.tell": "Send a note to an agent's running turn.",
     "dlq.replay": "Deliver dead letters again, by their ids. `dry_run` only reports.",
 }
-"""The actions offered over HTTP to an operator's token.
+"""The verbs that change something and are offered over HTTP to an operator's token.
 
-An assistant reads strangers' text, so it gets none for approvals, lessons, shares or people.
+An assistant reads text by strangers, which may steer it. So it gets no verb for approvals, lessons,
+shares or people.
 """
 
 Explain = Callable[[Exception], Failure | None]
+"""Turns a foreseen exception into a failure for the assistant. Returns None for any other."""
 
 
 def _tool(verb: str, operation: AnyOperation) -> Tool:
@@ -62,10 +67,12 @@ def _tool(verb: str, operation: AnyOperation) -> Tool:
 
 
 class OperatorTools:
-    """Calls admin verbs as `caller`. A result has one JSON object per line.
+    """Offers admin verbs as tools, and calls them as `caller`.
 
-    It offers the `operations` that have a `tool`, and with `acts` those in ACTS. `more` serves
-    further tools."""
+    A verb is offered if its entry in `operations` has a `tool` description. With `acts`, the verbs
+    in ACTS are offered too. `more` has further tools, which are not verbs. A result has one JSON
+    object on each line.
+    """
 
     def __init__(
         self,
@@ -111,6 +118,7 @@ class OperatorTools:
             return ToolResult(failure.message, failed=True)
 
     async def _rows(self, verb: str, arguments: Mapping[str, Any]) -> str:
+        """Run the verb, and return its rows as lines of JSON, cut at MAX_RESULT_BYTES."""
         text = bytearray()
         args = msgspec.Raw(msgspec.json.encode(arguments))
         async with aclosing(self._verbs[verb].start(args, self._caller)) as rows:
@@ -152,6 +160,7 @@ class _DomainTools:
         reply = None
         try:
             result = await tools.call(name, arguments)
+            # "left" records that the result of the write is not known.
             outcome = "left" if result.unknown else "refused" if result.failed else "done"
             with suppress(msgspec.DecodeError):
                 reply = msgspec.json.decode(result.text) if writes else None
@@ -168,7 +177,10 @@ def assistant_tools(
     *,
     of_turn: bool = False,
 ) -> OperatorTools:
-    """The tools for the socket's user, or for a token's role."""
+    """Return the tools for the caller: a user of the local socket, or the holder of a token.
+
+    A token gets only what its role allows. `of_turn` says that the call comes from an agent's turn.
+    """
     caller = msgspec.structs.replace(caller, transport="mcp", is_person=False)
     dispatcher = VerbDispatcher(node, operations)
     local = is_local(caller)

@@ -32,9 +32,11 @@ ACCEPT_WITHIN_S: Final = 8.0
 
 
 class ChatListener[IntegrationT, StatusT]:
-    """Keeps one vendor's websockets on an `ingress` node in line with the company file.
+    """Keeps the websockets to one chat vendor connected, as the company file says.
 
-    On a change it disconnects first and then reconnects. `accounts` has the state of each.
+    `configured` picks the vendor's settings from a company, and `connect` opens the websockets. On
+    a change it disconnects first and then reconnects. `accounts` has the state of each account's
+    websocket.
     """
 
     def __init__(
@@ -109,7 +111,7 @@ class WebhookEdge:
         return [secret.encode() for secret in self._company().integrations.extra_secrets(vendor)]
 
     async def context(self, vendor: str, payload: object) -> Mapping[str, str]:
-        """Return pseudo-headers with facts that a verified payload leaves out."""
+        """Return headers to add to a delivery, with facts that its verified payload leaves out."""
         return (
             await self._slack_context.of(payload)
             if self._slack_context and vendor == "slack"
@@ -117,7 +119,10 @@ class WebhookEdge:
         )
 
     def facts(self, vendor: str) -> Mapping[str, str]:
-        """Return the pseudo-headers: the arrival time, and the rule of a generic source."""
+        """Return the arrival time and, for a generic source, its rule, as pseudo-headers.
+
+        A *pseudo-header* is a header that the node adds to a delivery, for the router's parser.
+        """
         facts = {RECEIVED: f"{self._clock.now().timestamp():.3f}"}
         integration = self._company().integrations.of(vendor)
         if isinstance(integration, GenericIntegration):
@@ -139,8 +144,10 @@ class WebhookEdge:
     async def hear(
         self, vendor: str, headers: Mapping[str, str], body: bytes, trace: Trace
     ) -> bool:
-        """Like `accept`, for websocket posts. Every node gets them, so duplicates are not
-        recorded."""
+        """Like `accept`, for a post that came over a websocket.
+
+        Every node receives each such post, so a duplicate is normal and is not recorded.
+        """
         _, new = await self._publish(vendor, headers, body, trace, None)
         return new
 
@@ -152,6 +159,10 @@ class WebhookEdge:
         trace: Trace,
         direct: DirectRouter | None,
     ) -> tuple[Event, bool]:
+        """Publish a delivery, and return its event and whether it is new.
+
+        With `direct`, it may be routed at once. Otherwise it goes to the router's mailbox.
+        """
         check_storage(self._trouble())
         delivery = headers.get(DELIVERY)
         if delivery is None:  # the caller has not decoded the body
@@ -177,6 +188,8 @@ class WebhookEdge:
         return event, await direct.accept(reading, enqueue)
 
     def _is_agent(self, contact: str) -> Callable[[str], bool]:
+        """Return a test of whether a chat account is an agent's. `contact` is the kind of id."""
+
         def is_agent(account: str) -> bool:
             seat = self._company().by_contact(contact, account)
             return seat is not None and seat.kind != "human"
@@ -184,6 +197,7 @@ class WebhookEdge:
         return is_agent
 
     def _record_gap(self, detail: str) -> None:
+        """Record that Mattermost posts may have been missed while the websocket was down."""
         source = "mattermost"
         self._queue.record_soon(
             Event.new(
@@ -216,8 +230,10 @@ class WebhookEdge:
 
 
 def check_storage(trouble: Trouble | None) -> None:
-    """Raise StorageFull if a new message would use the broker's reserve. Other trouble may pass
-    while the publish is retried."""
+    """Raise StorageFull if a new message would use the broker's reserve of space.
+
+    Any other trouble is ignored, because it may end while the publish is being retried.
+    """
     if trouble is not None and trouble.code == STORAGE_FULL:
         raise StorageFull(f"the message was not stored, because {trouble}")
 

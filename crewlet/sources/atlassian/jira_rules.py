@@ -17,17 +17,21 @@ from crewlet.sources.mentions import MAX_MENTIONS, MAX_SCANNED, without_between
 
 _NAME: Final = re.compile(r"[a-z][a-z0-9_]{0,63}")
 _KEY: Final = re.compile(r"[A-Z][A-Z0-9_]{0,254}-[1-9][0-9]{0,14}", re.ASCII)
+"""An issue key, such as `OPS-12`."""
 _IN_SELF: Final = re.compile(r"/issue/([0-9]{1,18})/(?:comment|worklog)/", re.ASCII)
+"""Finds the issue's id in the `self` URL of a comment or a work log entry."""
 _MENTION: Final = re.compile(r"\[~(?:accountid:)?([^\[\]|\r\n]{1,255})\]")
 _CODE: Final = tuple(
     (re.compile(rf"\{{{word}(?::[^}}\n]{{0,200}})?\}}"), re.compile(rf"\{{{word}\}}"))
     for word in ("code", "noformat")
 )
+"""The opening and closing patterns of `{code}` and `{noformat}` blocks."""
 _COMMENTED: Final[Mapping[str, str]] = {
     "issue_commented": "created",
     "issue_comment_edited": "updated",
     "issue_comment_deleted": "deleted",
 }
+"""What was done to the comment, for each `issue_event_type_name` that is about one."""
 _NOISE: Final = frozenset({"rank"})
 """Fields whose changes are ignored. `rank` is the position on a board."""
 
@@ -48,12 +52,15 @@ def issue_event(payload: Payload) -> str:
 
 
 def finer_event(payload: Payload) -> str:
-    """Return the specific name of an update. If none was sent, derive it from the comment."""
+    """Return the specific name of an `issue_updated` event, such as `issue_commented`, or ''.
+
+    If the server sent none, the name is derived from what happened to the payload's comment.
+    """
     if event(payload) != "issue_updated":
         return ""
     action = comment_deed(payload)
-    named = (name for name, done in _COMMENTED.items() if done == action)
-    return issue_event(payload) or next(named, "")
+    derived = (name for name, done in _COMMENTED.items() if done == action)
+    return issue_event(payload) or next(derived, "")
 
 
 def identity(payload: Payload) -> str:
@@ -79,9 +86,9 @@ def issue_id(payload: Payload) -> str:
     """Return Jira's internal issue id, which a lookup uses for a comment without an issue."""
     stated = fields.name(payload, "issue", "id") or fields.name(payload, "worklog", "issueId")
     stated = stated or fields.name(payload, "attachment", "issueId")
-    places = (fields.short(payload, name, "self") for name in ("comment", "worklog"))
-    found = (match[1] for place in places if (match := _IN_SELF.search(place)))
-    return stated or next(found, "")
+    urls = (fields.short(payload, name, "self") for name in ("comment", "worklog"))
+    in_urls = (match[1] for url in urls if (match := _IN_SELF.search(url)))
+    return stated or next(in_urls, "")
 
 
 def sender(payload: Payload) -> tuple[str, ...]:
@@ -101,18 +108,18 @@ def sender(payload: Payload) -> tuple[str, ...]:
 
 def comment_deed(payload: Payload) -> str:
     """Return what was done to the payload's comment: created, updated, deleted or ''."""
-    what = event(payload)
-    if what in COMMENT_EVENTS:
-        return what.removeprefix("comment_")
+    event_name = event(payload)
+    if event_name in COMMENT_EVENTS:
+        return event_name.removeprefix("comment_")
     comment = fields.obj(payload, "comment")
-    if what != "issue_updated":
+    if event_name != "issue_updated":
         return ""
-    if named := _COMMENTED.get(issue_event(payload)):
-        return named
-    made = fields.text(comment, "created")
-    if not made:
+    if action := _COMMENTED.get(issue_event(payload)):
+        return action
+    created_at = fields.text(comment, "created")
+    if not created_at:
         return ""
-    return "created" if made == fields.text(comment, "updated") else "updated"
+    return "created" if created_at == fields.text(comment, "updated") else "updated"
 
 
 def changes(payload: Payload) -> list[Payload]:
@@ -124,21 +131,21 @@ def changes(payload: Payload) -> list[Payload]:
 
 def followed(payload: Payload) -> bool:
     """Return whether this event wakes the issue's followers."""
-    what = event(payload)
-    if what in COMMENT_EVENTS:
-        return what != "comment_deleted"
-    if what == "issue_updated":
+    event_name = event(payload)
+    if event_name in COMMENT_EVENTS:
+        return event_name != "comment_deleted"
+    if event_name == "issue_updated":
         return comment_deed(payload) in ("created", "updated") or bool(changes(payload))
-    return what in ISSUE_EVENTS
+    return event_name in ISSUE_EVENTS
 
 
 def addressed(payload: Payload) -> Iterator[str]:
-    """Yield the addressed users in payload order, including the sender."""
-    what = event(payload)
-    if what == "issue_created":
+    """Yield the users whom the event assigns or newly mentions. The sender may be among them."""
+    event_name = event(payload)
+    if event_name == "issue_created":
         yield from person(payload, "issue", "fields", "assignee")[:1]
         yield from _mentioned(fields.at(payload, "issue", "fields", "description"))
-    if what == "issue_updated":
+    if event_name == "issue_updated":
         for entry in changes(payload):
             yield from _changed(entry, payload)
     if comment_deed(payload) == "created":

@@ -1,4 +1,9 @@
-"""`retention ...`: the state of the logs, their capacity, evictions, re-anchor and snapshots."""
+"""The verbs of `crewlet retention`, which maintain the state logs, such as the tracker's.
+
+Each data node has a copy of a log, and a *keeper* that reports how far that copy has come. The
+*trim* deletes old records, and waits for the copies that still need them. To *evict* a node makes
+the trim stop waiting for it. To *re-anchor* a log recovers it from this node's copy.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +35,9 @@ if TYPE_CHECKING:
 
 MIN_CAPACITY: Final = 16 * 2**20
 USAGE: Final = 2
+"""The exit code for wrong arguments."""
 PARTIAL: Final = 4
+"""The exit code for a command that may have been only partly carried out."""
 
 
 class OfLog(Struct, frozen=True, forbid_unknown_fields=True):
@@ -88,6 +95,7 @@ def _the_log(args: Any) -> str:
 
 
 _GATE: Final = {"target": the_node, "people_only": True, "route": ACT, "row": GateRow}
+"""The options that `retention.evict` and `retention.readmit` share."""
 
 VERBS: Final = Verbs["RetentionVerbs"]()
 
@@ -126,6 +134,7 @@ class RetentionVerbs:
             yield status
 
     async def _status(self, domain: Domain) -> LogStatus:
+        """Return a log's status. If this node runs no copy of it, `error` says why."""
         retention = self._retention
         keeper = self._retention.keeper(domain.name)
         status = await log_status(
@@ -144,6 +153,7 @@ class RetentionVerbs:
     @VERBS.add("retention.set-capacity", Capacity, target=_the_log, people_only=True)
     async def resize(self, args: Capacity, caller: Caller) -> Rows:
         spec = self._service.register.get(args.log)
+        # A derived log, such as usage, is marked by `no_barrier`.
         domain: Domain | _Derived = (
             _Derived(spec.name, spec.stream) if spec and spec.no_barrier else self._domain(args.log)
         )
@@ -199,7 +209,7 @@ class RetentionVerbs:
 
         All writes share one operation id. They cannot collide, because each log tracks its own ids.
         """
-        unsure = False
+        is_unconfirmed = False
         op_id = args.op_id
         by = Author(name=caller.user, role=OPERATOR)
         for keeper in keepers:
@@ -212,7 +222,7 @@ class RetentionVerbs:
             op_id = written.op_id
             # Publish this node's position at once, because the trim learns of evictions from it.
             await keeper.beat()
-            unsure |= written.outcome == "unknown"
+            is_unconfirmed |= written.outcome == "unknown"
             yield GateRow(
                 log=replica.domain.name,
                 node=args.node,
@@ -220,7 +230,7 @@ class RetentionVerbs:
                 position=written.position,
                 op_id=op_id,
             )
-        if unsure:
+        if is_unconfirmed:
             message = f"the broker did not confirm a record; run it again with --op-id {op_id}"
             raise Refused("partial", message, PARTIAL)
 

@@ -1,6 +1,7 @@
-"""Pure rules that turn facts into alarms.
+"""Turns the facts about a node or the fleet into alarms. No I/O.
 
-An alarm whose facts do not say when it began has `since == facts.now`; `dated` corrects that.
+Each rule yields the alarms of one kind. Where the facts do not say when the trouble began, a rule
+sets `since` to `facts.now`. `dated` then replaces that with the time at which it was first seen.
 """
 
 from __future__ import annotations
@@ -26,11 +27,14 @@ STALLED: Final = timedelta(minutes=5)
 """How long a message may wait for a seat that nothing holds."""
 
 REFUSED: Final = timedelta(minutes=15)
+"""How long `webhooks_refused` stays after the last refusal."""
 DROPPED: Final = timedelta(minutes=5)
-"""How long these alarms stay after the last refusal or dropped event."""
+"""How long `record_dropping` stays after the last dropped event."""
 
 COMPARED_CHARS: Final = 200
+"""How much of a failure's reason `cause_of_failure` compares."""
 _VARIABLE: Final = re.compile(r"""'[^']*'|"[^"]*"|\S*\d\S*""")
+"""The parts of a reason that differ with each message: quoted text, and words with a digit."""
 
 UNPOSTED: Final = timedelta(hours=24)
 """How long the alarm stays after an answer was not posted."""
@@ -63,6 +67,7 @@ _RECORD: Final = {
     "broken": "a file of the event store was corrupt",
     "unwritable": "the event store cannot write",
 }
+"""The alarm's text for each bad state of the event store."""
 
 
 def node_alarms(facts: NodeFacts) -> list[Alarm]:
@@ -86,6 +91,7 @@ def fleet_alarms(facts: FleetFacts) -> list[Alarm]:
 
 
 def silent(node: str, what: str, now: datetime) -> Alarm:
+    """Return the alarm for a node that cannot be asked. `what` completes "NODE ..."."""
     return Alarm(
         code="node_silent",
         since=now,
@@ -103,13 +109,19 @@ def ordered(alarms: Iterable[Alarm]) -> list[Alarm]:
 
 
 def without_echoes(alarms: Sequence[Alarm]) -> list[Alarm]:
-    """Drop `history_partial` while a node is gone. Each other node would raise it for that one."""
+    """Drop `history_partial` while a node is gone.
+
+    Every other node misses that node in its history reads, and would report the same cause again.
+    """
     is_explained = any(one.code == "node_gone" for one in alarms)
     return [one for one in alarms if not (is_explained and one.code == "history_partial")]
 
 
 def dated(alarms: Iterable[Alarm], before: Iterable[Alarm], now: datetime) -> list[Alarm]:
-    """Give each alarm that does not know its start the time at which it was first seen."""
+    """Give each alarm that does not know its start the time at which it was first seen.
+
+    `before` has the alarms of the previous check.
+    """
     seen = {(one.code, one.node): one.since for one in before}
     return [
         replace(one, since=seen.get((one.code, one.node), now)) if one.since == now else one
@@ -119,9 +131,9 @@ def dated(alarms: Iterable[Alarm], before: Iterable[Alarm], now: datetime) -> li
 
 def may_stall(backlog: Backlog, now: datetime) -> bool:
     """Whether nothing explains the backlog, so that it is stalled if its oldest message is old."""
-    recent = backlog.last_turn is not None and now - backlog.last_turn < STALLED
-    retrying = backlog.in_flight > 0 and backlog.state == "idle"
-    return backlog.state in _UNEXPLAINED and not retrying and not recent
+    had_recent_turn = backlog.last_turn is not None and now - backlog.last_turn < STALLED
+    is_retrying = backlog.in_flight > 0 and backlog.state == "idle"
+    return backlog.state in _UNEXPLAINED and not is_retrying and not had_recent_turn
 
 
 def _broker(facts: NodeFacts) -> Iterator[Alarm]:
@@ -179,6 +191,7 @@ def _stuck(facts: NodeFacts) -> Iterator[Alarm]:
 
 
 def _idle(facts: NodeFacts) -> Iterator[Alarm]:
+    """Yield an alarm for each turn whose program has shown no activity for too long."""
     for turn in facts.turns:
         if turn.stalls_at is not None and turn.stalls_at <= facts.now:
             yield Alarm(
@@ -200,7 +213,7 @@ def _held(facts: NodeFacts) -> Iterator[Alarm]:
         seats = [seat for _, seat in held]
         first = facts.outages[seats[0]]
         release = remedy("seat", "release", seats[0], hold)
-        way = remedy("spend", "--seat", seats[0]) if hold == BUDGET else release
+        command = remedy("spend", "--seat", seats[0]) if hold == BUDGET else release
         whose = "" if len(seats) == 1 else f"; {seats[0]}"
         yield Alarm(
             code=f"held_by_{hold}",
@@ -210,16 +223,16 @@ def _held(facts: NodeFacts) -> Iterator[Alarm]:
             seat=_only(seats),
             count=len(seats),
             text=f"{cause} holds {_listed(seats)}{whose}: {first.reason}",
-            fix="; ".join(filter(None, (first.fix, fix.format(way)))),
-            remedies=(*first.remedies, way),
+            fix="; ".join(filter(None, (first.fix, fix.format(command)))),
+            remedies=(*first.remedies, command),
         )
 
 
 def _cause(outage: Outage) -> str:
     """Return a text that stays the same throughout one outage, so that it is reported once.
 
-    That is the budget's name, or the remedy. The reason will not do, because it varies with each
-    try.
+    That is the budget's name, or the remedy. The outage's reason cannot be used, because its words
+    vary with each try.
     """
     if outage.hold == BUDGET:
         return outage.budget
@@ -228,12 +241,16 @@ def _cause(outage: Outage) -> str:
 
 
 def _stalled(backlogs: Sequence[Backlog], now: datetime) -> Iterator[Alarm]:
+    """Yield one alarm for all seats whose mail waits without a reason, and one for the router.
+
+    The router's backlog has an empty `seat`.
+    """
     stalled = sorted(
         (one.oldest, one.seat, one.waiting + one.in_flight)
         for one in backlogs
         if one.oldest is not None and now - one.oldest >= STALLED and may_stall(one, now)
     )
-    if of_seats := [one for one in stalled if one[1]]:
+    if of_seats := [(since, seat, count) for since, seat, count in stalled if seat]:
         seats = [seat for _, seat, _ in of_seats]
         why = remedy("why", seats[0])
         mail = counted(sum(count for _, _, count in of_seats), "message")
@@ -257,9 +274,9 @@ def _stalled(backlogs: Sequence[Backlog], now: datetime) -> Iterator[Alarm]:
 def _chores(facts: NodeFacts) -> Iterator[Alarm]:
     """Yield one alarm for the node's background tasks that keep failing.
 
-    Without its broker a node fails at most of them, and `broker_away` reports the cause. So errors
-    of an outage are left out then. Otherwise they count only from now, because the broker may have
-    just returned.
+    While the broker is away most of them fail, and `broker_away` already reports the cause. So
+    foreseen errors, those of an outage, are left out then. With the broker connected they are
+    included, but dated from now, because the broker may have only just returned.
     """
     failures = [one for one in facts.failing_chores if facts.connected or not one.is_foreseen]
     if not failures:
@@ -277,6 +294,7 @@ def _chores(facts: NodeFacts) -> Iterator[Alarm]:
 
 
 def _unposted(facts: NodeFacts) -> Iterator[Alarm]:
+    """Yield one alarm for the answers that could not be posted. The facts have the newest first."""
     if rows := facts.unposted:
         yield Alarm(
             code="answers_not_posted",
@@ -312,6 +330,7 @@ def _remedy(refusal: Refusal, node: str) -> str:
 
 
 def _record(facts: NodeFacts) -> Iterator[Alarm]:
+    """Yield an alarm if the node's event store cannot write, or has recently dropped events."""
     health = facts.record
     if health.state in _RECORD:
         text = _RECORD[health.state]
@@ -331,6 +350,7 @@ def _record(facts: NodeFacts) -> Iterator[Alarm]:
 
 
 def _history(facts: NodeFacts) -> Iterator[Alarm]:
+    """Yield an alarm if too many recent reads of the fleet's history lacked a node's part."""
     if facts.partial_reads > PARTIAL_SHARE * facts.reads:
         reasons = "".join(f". {one.node}: {one.error}" for one in facts.missing[:NAMED])
         yield Alarm(
@@ -382,6 +402,7 @@ def _gone(facts: FleetFacts) -> Iterator[Alarm]:
 
 
 def _absent(one: Absent, *, gone: bool) -> Alarm:
+    """Return the alarm for a server of the broker's cluster that is gone, down or behind."""
     server = one.server or "a server of the cluster"
     what = "is gone" if gone else "is down or behind"
     if one.surplus:
@@ -443,6 +464,7 @@ def _dead(facts: FleetFacts) -> Iterator[Alarm]:
 
 
 def _only(seats: Sequence[str]) -> str:
+    """Return the seat if there is exactly one, or else ''."""
     return seats[0] if len(seats) == 1 else ""
 
 

@@ -50,16 +50,21 @@ LISTING_S: Final = 5.0
 """A broker that does not list the mailboxes within this time counts as away."""
 
 DETAILS_S: Final = 2.0
-"""The limit for each further step. With the listing, a scrape stays under Prometheus's 10 s."""
+"""The time limit for each step after the listing.
+
+Together they keep a scrape under Prometheus's default timeout of 10 s.
+"""
 
 PEEKED: Final = 200
 """The most mailboxes whose oldest message is read. Seats longest without a turn come first."""
 
 AT_A_TIME: Final = 20
+"""How many mailboxes are read at once."""
 DESCRIBED: Final = 256
-"""How many mailboxes are read at once (AT_A_TIME), and how many seats are described (DESCRIBED)."""
+"""How many seats' states are asked for at once."""
 
 COUNTED_ANSWERS: Final = 100
+"""The most answers that were not posted that the alarm counts."""
 MAX_REASON: Final = 300
 
 
@@ -98,6 +103,7 @@ class Survey:
         return states
 
     async def of_node(self, mail: Mail | None, *, ages: bool = False) -> NodeFacts:
+        """Return the facts about this node and its seats. `mail` is the result of `mail()`."""
         host = self._host
         backlogs = None
         seats = self.seats_of(host.node_id)
@@ -127,6 +133,7 @@ class Survey:
         )
 
     async def of_fleet(self, mail: Mail, *, ages: bool = False) -> FleetFacts:
+        """Return the facts that belong to no node: unowned seats, dead letters, missing nodes."""
         host = self._host
         fleet = self._host.fleet
         unowned = self.seats_of(None)
@@ -161,6 +168,7 @@ class Survey:
         return found
 
     async def _unposted(self) -> tuple[EventRow, ...]:
+        """Return this node's recent events about answers that could not be posted."""
         rows: Sequence[EventRow] = ()
         since = self._host.clock.now() - UNPOSTED
         wanted = Filter(type=types.ANSWER_NOT_POSTED, failed=True, since=since)
@@ -188,6 +196,7 @@ class Survey:
         )
 
     def _backlogs(self, mail: Mail, states: Mapping[str, str]) -> list[Backlog]:
+        """Return a backlog for each seat in `states` that has mail."""
         return [
             Backlog(
                 seat=handle,
@@ -212,6 +221,10 @@ class Survey:
         ]
 
     async def _with_ages(self, backlogs: Sequence[Backlog], *, ages: bool) -> tuple[Backlog, ...]:
+        """Return the backlogs with `oldest` filled in, as far as PEEKED and DETAILS_S allow.
+
+        Those that may be stalled are read first. The others are read only with `ages`.
+        """
         now = self._host.clock.now()
         wanted = [one for one in backlogs if ages or may_stall(one, now)]
         wanted.sort(key=lambda one: (not may_stall(one, now), _seconds(one.last_turn)))
@@ -243,6 +256,7 @@ class Survey:
 
 
 def _summary(counts: Counts, newest: Sequence[LetterHead]) -> DeadLetters | None:
+    """Summarise the dead letters for their alarm. Return None if there are none."""
     if counts.since is None or not newest:
         return None
     causes = {cause_of_failure(one.handle, one.at, one.reason) for one in newest}

@@ -1,7 +1,7 @@
-"""Chooses the providers of a node's spans and metrics, and flushes them when the node stops.
+"""Chooses the OpenTelemetry providers of a node, and flushes them when the node stops.
 
-An embedding program's own provider comes first. Otherwise the `OTEL_*` variables may switch on a
-private one: the node never sets or stops the process's global provider.
+If a program that embeds the node has set a global provider, that one is used. Otherwise the
+`OTEL_*` variables may switch on a private one. The node never sets or stops the global provider.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ async def setup(host: Host) -> Parts:
 
 
 class Telemetry:
-    """`tracing` and `meter` are None if nothing receives that signal."""
+    """The node's tracing and meter. Each is None if nothing receives its data."""
 
     def __init__(self, host: Host) -> None:
         self.tracing: Tracing | None = None
@@ -92,7 +92,11 @@ class Telemetry:
         return None
 
     async def _flush(self) -> None:
-        """Shut down in daemon threads: the SDK retries for longer, and the exit must not wait."""
+        """Shut the private providers down, and wait at most FLUSH_S for their last export.
+
+        The SDK retries an export for much longer. It runs in daemon threads, so that it cannot
+        delay the process's exit.
+        """
         threads = [
             threading.Thread(target=stop, name="otlp-flush", daemon=True)
             for stop in self._shutdowns
@@ -110,7 +114,10 @@ class Telemetry:
 
 
 def _programs(provider: object) -> Any:
-    """Return the global provider if the program has set one. The API's own record nothing."""
+    """Return the global provider if the embedding program has set one, or else None.
+
+    Until then, OpenTelemetry's API returns a placeholder of its own, which records nothing.
+    """
     module = type(provider).__module__
     is_default = module.startswith(("opentelemetry.trace", "opentelemetry.metrics"))
     return None if provider is None or is_default else provider

@@ -38,6 +38,7 @@ _PART_OF_ANOTHER_SPAN: Final = frozenset(
         types.PROMPT_SIZE,
     }
 )
+"""Events that get no span, because the span of their turn or phase covers them."""
 
 
 class Span(Struct, frozen=True, kw_only=True):
@@ -66,7 +67,11 @@ class TurnEnd(Struct, frozen=True, kw_only=True):
 
 
 def event_spans(topic: str, event: Event, now: datetime) -> Iterator[Span]:
-    """Yield the spans of an event that was stored under `topic` at `now`."""
+    """Yield the spans of an event that was stored under `topic` at `now`.
+
+    A completed phase has a span, with one below it for each model call and tool call. A message to
+    a mailbox has a `send` span. Most other events have a span of no length.
+    """
     if event.type == types.AGENT_PHASE_COMPLETED:
         phase = event.read(AgentPhaseCompleted)
         yield _phase(event, phase.phase, phase, phase.error_kind)
@@ -92,8 +97,9 @@ def turn_spans(
 ) -> tuple[Span, Span]:
     """Return the spans of the delivery and of the attempt. `text` is the captured input.
 
-    Both are children of the first trigger's span: an event names one parent, and that of
-    `agent_turn_started` is its trigger (tests/contract.md 202).
+    `triggers` are the messages that started the turn. Both spans are children of the first
+    trigger's span. The attempt is not below the delivery, because the event `agent_turn_started`
+    names the trigger as its parent (tests/contract.md 202).
     """
     handle = turn.seat.handle
     error = end.outcome if end.failed else ""
@@ -192,16 +198,17 @@ def _phase(event: Event, name: str, body: AgentPhaseCompleted | AuxiliarySpend, 
 
 
 def _calls(event: Event, rounds: Sequence[Round], tools: Sequence[ToolUse]) -> Iterator[Span]:
-    for number, made in enumerate(rounds):
-        start = made.started_at or event.timestamp
+    """Yield a span for each model call (a *round*) and each tool call of a phase."""
+    for number, call in enumerate(rounds):
+        start = call.started_at or event.timestamp
         yield Span(
-            name=f"chat {made.model}".strip(),
+            name=f"chat {call.model}".strip(),
             kind=SpanKind.CLIENT,
             trace=_below(event.trace, f"round/{number}"),
             start=start,
-            end=start + timedelta(milliseconds=made.ms),
-            error=made.error_kind,
-            attributes=_usage(made),
+            end=start + timedelta(milliseconds=call.ms),
+            error=call.error_kind,
+            attributes=_usage(call),
         )
     for number, use in enumerate(tools):
         start = use.started_at or event.timestamp
@@ -215,22 +222,22 @@ def _calls(event: Event, rounds: Sequence[Round], tools: Sequence[ToolUse]) -> I
         )
 
 
-def _usage(made: Round) -> Attributes:
+def _usage(call: Round) -> Attributes:
     attributes: Attributes = {
         "gen_ai.operation.name": "chat",
-        "gen_ai.provider.name": provider_name(made.provider, made.model),
-        "gen_ai.request.model": made.model,
-        "gen_ai.usage.input_tokens": made.input_tokens,
-        "gen_ai.usage.output_tokens": made.output_tokens,
-        "gen_ai.usage.cache_read.input_tokens": made.cached_tokens,
-        "gen_ai.usage.cache_creation.input_tokens": made.cache_write_tokens,
-        "gen_ai.usage.cache_write.input_tokens": made.cache_write_tokens,  # the newer name
-        "crewlet.model": made.provider_key,
+        "gen_ai.provider.name": provider_name(call.provider, call.model),
+        "gen_ai.request.model": call.model,
+        "gen_ai.usage.input_tokens": call.input_tokens,
+        "gen_ai.usage.output_tokens": call.output_tokens,
+        "gen_ai.usage.cache_read.input_tokens": call.cached_tokens,
+        "gen_ai.usage.cache_creation.input_tokens": call.cache_write_tokens,
+        "gen_ai.usage.cache_write.input_tokens": call.cache_write_tokens,  # the newer name
+        "crewlet.model": call.provider_key,
     }
-    if made.stop_reason:
-        attributes["gen_ai.response.finish_reasons"] = (made.stop_reason,)
-    if made.cost_usd is not None:
-        attributes["crewlet.cost_usd"] = made.cost_usd
+    if call.stop_reason:
+        attributes["gen_ai.response.finish_reasons"] = (call.stop_reason,)
+    if call.cost_usd is not None:
+        attributes["crewlet.cost_usd"] = call.cost_usd
     return attributes
 
 
@@ -254,7 +261,7 @@ def _messaging(operation: str, topic: str) -> Attributes:
 
 
 def _template(topic: str) -> str:
-    """The topic without its seat, so that the number of span names does not grow with seats."""
+    """Return the topic with `{handle}` for its seat, so that all seats share one span name."""
     if topics.handle_of(topic) is None:
         return topic
     root, namespace, _, box = topic.split(".")
@@ -262,6 +269,7 @@ def _template(topic: str) -> str:
 
 
 def _messages(role: str, text: str, **more: str) -> str:
+    """Return the text as the JSON of a `gen_ai.*.messages` attribute, or '' if it is empty."""
     parts = [{"type": "text", "content": text[:MAX_CONTENT].encode(errors="replace").decode()}]
     return msgspec.json.encode([{"role": role, "parts": parts, **more}]).decode() if text else ""
 

@@ -1,4 +1,9 @@
-"""Hands the spans of a node's events and turns to a tracer provider, under the events' ids."""
+"""Exports the events and turns of a node as OpenTelemetry spans.
+
+Each event already carries a trace id, a span id and its parent's span id. The exported span must
+have those ids, or the spans of different nodes would not form one tree. The SDK takes ids only from
+an id generator, so `EventIds` replaces the generator of crewlet's tracer.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +32,9 @@ REMEMBERED: Final = 4096
 
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _IDS: Final = re.compile(r"[0-9a-f]{32}-[0-9a-f]{16}-([0-9a-f]{16})?")
+"""A valid trace id, span id and optional parent span id, joined by dashes."""
 _wanted: Final[ContextVar[Trace | None]] = ContextVar("crewlet_span_ids", default=None)
+"""The ids that `EventIds` returns. It is set only while `Tracing._write` starts a span."""
 
 log = structlog.get_logger(__name__)
 
@@ -51,7 +58,10 @@ class EventIds:
 
 
 class Tracing:
-    """Writes each span when it has ended. `content`: turns carry their input and answer."""
+    """Writes each span when it has ended.
+
+    With `content`, the span of a turn includes the turn's input and answer.
+    """
 
     def __init__(self, provider: otel.TracerProvider, clock: Clock, *, content: bool) -> None:
         self.tracer = provider.get_tracer(SCOPE)
@@ -78,14 +88,14 @@ class Tracing:
         return bool(result.decision.is_sampled())
 
     def on_publish(self, topic: str, event: Event) -> None:
-        """The publish listener."""
+        """Write the spans of an event that this node publishes, once for each event."""
         span_id = event.trace.span_id
         if span_id in self._written:
             return
         # The span of a webhook request, or of the embedding program, is exported by its owner.
-        open_id = otel.format_span_id(otel.get_current_span().get_span_context().span_id)
+        current_span_id = otel.format_span_id(otel.get_current_span().get_span_context().span_id)
         for span in event_spans(topic, event, self._clock.now()):
-            if span.trace.span_id != open_id:
+            if span.trace.span_id != current_span_id:
                 self._write(span)
             self._written[span_id] = None
         if len(self._written) > REMEMBERED:
@@ -124,6 +134,7 @@ class Tracing:
             log.exception("span_not_written", turn=attempt.turn.turn_id)
 
     def _end_of(self, attempt: Attempt, result: Settlement | BaseException) -> TurnEnd:
+        """Describe how the attempt ended. A cancelled attempt counts as deferred, not as failed."""
         at = self._clock.now()
         spend = attempt.context.state.spend()
         if isinstance(result, asyncio.CancelledError):
@@ -143,6 +154,10 @@ class Tracing:
         )
 
     def _write(self, span: Span) -> None:
+        """Start and end the span at once, with its own ids and times.
+
+        A span with invalid ids is dropped, and so is a root span that is not sampled.
+        """
         trace = span.trace
         if not _is_valid(trace) or not (trace.sampled or trace.parent_span_id):
             return
@@ -169,16 +184,20 @@ class Tracing:
 
 
 def _is_valid(trace: Trace) -> bool:
-    """Other publishers may send events with any text as their ids."""
+    """Whether the ids have OpenTelemetry's form. Other publishers may send any text as ids."""
     return _IDS.fullmatch(f"{trace.trace_id}-{trace.span_id}-{trace.parent_span_id}") is not None
 
 
 def _reference(trace: Trace) -> otel.Span:
+    """Return a span that records nothing and only carries the ids, for a parent or a link."""
     flags = otel.TraceFlags(int(trace.sampled))
     ids = int(trace.trace_id, 16), int(trace.span_id, 16)
     return otel.NonRecordingSpan(otel.SpanContext(*ids, is_remote=False, trace_flags=flags))
 
 
 def _nanoseconds(moment: datetime) -> int:
-    """Clamped to OTLP's range: a handler may report any time, and a bad one fails the batch."""
+    """Return the Unix time in nanoseconds, clamped to the range that OTLP allows.
+
+    A handler may report any time, and one time out of range would fail the whole batch.
+    """
     return min(max(0, (moment - _EPOCH) // timedelta(microseconds=1) * 1000), 2**63 - 1)

@@ -38,6 +38,7 @@ _WITHOUT_ESCAPE: Final = re.compile(
 """Markup for which Jira has no escape. An invisible character after it makes it plain text."""
 
 _PART: Final = re.compile(rf"{_URL}|\\.|[^\W_]+?(?=https?://)|[^\W_]+|.", re.DOTALL)
+"""A unit of escaped text that is styled as a whole: a URL, an escape, a word or a character."""
 _LIKE_A_BLOCK: Final = re.compile(r"(?:[\s#*-]|h[1-6]\.|bq\.)+")
 """Text that would start a list or a heading inside a style, which Jira parses like a line."""
 
@@ -48,6 +49,7 @@ A very long line may be cut anywhere, also inside that macro, so such code is es
 """
 
 _BOUNDARY: Final = re.compile(r"""[ \t\n.,:;?()"'/\\]?""")
+"""A character beside which Jira reads a plain mark. The empty text is the line's edge."""
 
 
 class _Piece(NamedTuple):
@@ -81,6 +83,7 @@ def line_of(spans: Iterator[Token], *, bold: bool) -> str:
 
 
 def _pieces(spans: Iterator[Token], bold: bool) -> Iterator[_Piece]:
+    """Yield the markup of each token, with the marks of the styles that are open around it."""
     styles: list[str] = []
     for span in spans:
         marks = tuple(filter(None, dict.fromkeys(styles)))
@@ -112,6 +115,7 @@ def _within(marks: tuple[str, ...], text: str) -> _Piece:
 
 
 def link(address: str, label: str) -> str:
+    """Return the markup of a link, or plain text if `address` does not match `ADDRESS`."""
     if not ADDRESS.match(address):
         return escaped(f"{label} ({address})")
     target = address.replace("!", "%21")
@@ -141,16 +145,17 @@ def _styled(run: _Piece, before: str, after: str) -> str:
 
     Beside a letter of any script, Jira reads a mark only in braces: `un{*}bold{*}`.
     """
-    start = None if _CODE in run.marks else _LIKE_A_BLOCK.match(run.text)
-    rest = run.text[start.end() if start else 0 :].lstrip()
+    # White space at either end, and a start that looks like a list, stay outside the marks.
+    block_like = None if _CODE in run.marks else _LIKE_A_BLOCK.match(run.text)
+    rest = run.text[block_like.end() if block_like else 0 :].lstrip()
     if not run.marks or not rest:
         return run.text
     left = run.text.removesuffix(rest)
     text = rest.rstrip()
     right = rest.removeprefix(text)
     neighbours = (left[-1:] or before, right[:1] or after)
-    is_apart = all(map(_BOUNDARY.fullmatch, neighbours))
+    has_boundaries = all(map(_BOUNDARY.fullmatch, neighbours))
     for mark in reversed(run.marks):
         end = "}}" if mark == _CODE else mark
-        text = f"{mark}{text}{end}" if is_apart else f"{{{mark}}}{text}{{{end}}}"
+        text = f"{mark}{text}{end}" if has_boundaries else f"{{{mark}}}{text}{{{end}}}"
     return f"{left}{text}{right}"

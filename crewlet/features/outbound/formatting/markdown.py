@@ -26,15 +26,24 @@ MAX_DEPTH: Final = 40
 CODE_BLOCKS: Final = ("fence", "code_block")
 
 _EVERYONE: Final = re.compile(r"(?<![A-Za-z0-9])@(?=(?:all|channel|here)(?![A-Za-z0-9]))", re.I)
+"""The `@` of `@all`, `@channel` or `@here`."""
 _QUICK_ACTION: Final = re.compile(r"^[ \t]*/(?=\w+(?:\s|$))", re.MULTILINE)
+"""The start of a line such as `/merge`, up to its slash. GitLab runs such a line."""
 _GITLAB_BLOCK: Final = re.compile(r"^[ \t]*(?:>>>[ \t]*$|\$\$)|\A(?:---|\+\+\+|;;;)", re.MULTILINE)
+"""The start of a block that only GitLab knows: a `>>>` quote, math, or front matter."""
 _BARE_ADDRESS: Final = re.compile(r"(?:(?<=http)|(?<=https))://[^\s<>`\[\]\\]*[^\W_]")
+"""The rest of a URL after `http` or `https`, up to its last letter or digit."""
 _PARAGRAPH: Final = re.compile(r"(\n*)(.+(?:\n.+)*)")
+"""The line breaks before a paragraph, and the paragraph."""
 ZERO_WIDTH_SPACE: Final = "\u200b"
 
 
 @cache
 def parser(*, html: bool, metered: bool = False) -> MarkdownIt:
+    """Return the Markdown parser. With `html`, it reads HTML tags as markup and not as text.
+
+    With `metered`, it raises TooCostlyError when a text takes too much work.
+    """
     options = {"html": html, "maxNesting": MAX_DEPTH, "inline_definitions": True}
     markdown = MarkdownIt("commonmark", options).enable(["table", "strikethrough"])
     markdown.inline.ruler.after("text", "address", _address)
@@ -59,11 +68,15 @@ def fenced_if_costly(text: str) -> str:
 
 
 def _fence_for(body: str) -> str:
+    """Return a code fence that is longer than any run of backticks in `body`."""
     return "`" * max([3, *(len(run) + 1 for run in re.findall("`+", body))])
 
 
 def _address(state: StateInline, silent: bool) -> bool:
-    """Take a bare address as text, as GitHub does, so that `/__init__.py` is not made bold."""
+    """A parser rule: take a bare URL as text, as GitHub does.
+
+    Otherwise the `__init__` in a URL that ends in `/__init__.py` would become bold.
+    """
     if (found := _BARE_ADDRESS.match(state.src, state.pos, state.posMax)) is None:
         return False
     if not silent:
@@ -88,7 +101,7 @@ def html_comment(state: StateInline, silent: bool) -> bool:
 
 
 def structure(text: str, *, html: bool) -> list[Token]:
-    """The tokens of the blocks, without the costly parsing of what is inside them."""
+    """Return the tokens of the blocks, without the costly parsing of what is inside them."""
     tokens: list[Token] = []
     markdown = parser(html=html)
     markdown.block.parse(text, markdown, {}, tokens)
@@ -117,6 +130,7 @@ def _paragraphs(lines: Sequence[str]) -> Iterator[Block]:
 
 
 def _table(lines: Sequence[str], gap: str) -> Block:
+    """Return a table. If it is split over several posts, each part repeats the header."""
     return Block("\n".join(lines), gap, f"{lines[0]}\n{lines[1]}\n", "\n".join(lines[2:]))
 
 
@@ -128,16 +142,22 @@ def _code(token: Token, lines: Sequence[str], gap: str) -> Block:
     body = token.content.removesuffix("\n")
     source = "\n".join(lines)
     fence = token.markup or _fence_for(body)
-    inside = body.count("\n") + 1 if token.content else 0
-    if token.type == "fence" and not token.level and len(lines) < inside + 2:
+    body_lines = body.count("\n") + 1 if token.content else 0
+    # A closed fence has two lines more than its body.
+    if token.type == "fence" and not token.level and len(lines) < body_lines + 2:
         source += f"\n{fence}"
     return Block(source, gap, f"{fence}{token.info}\n", body, f"\n{fence}")
 
 
 def without_calls(text: str, *, html: bool) -> str:
-    """Break `@all`, `@channel` and `@here`, except in code and in a link's address."""
+    """Make `@all`, `@channel` and `@here` notify nobody, by an invisible character after the `@`.
+
+    They are left alone in code and in a link's address.
+    """
     literal = _literal(text, _EVERYONE, inline=True, html=html)
-    return _EVERYONE.sub(lambda at: "@" if at.end() in literal else f"@{ZERO_WIDTH_SPACE}", text)
+    return _EVERYONE.sub(
+        lambda match: "@" if match.end() in literal else f"@{ZERO_WIDTH_SPACE}", text
+    )
 
 
 def without_quick_actions(text: str) -> str:
@@ -146,10 +166,12 @@ def without_quick_actions(text: str) -> str:
     if literal:
         # GitLab has blocks of its own, such as `>>>`. Inside them it ignores a fence that our
         # parser sees. So if the text has one, every such line is escaped.
-        own = {found.end() for found in _GITLAB_BLOCK.finditer(text)}
-        if own - _literal(text, _GITLAB_BLOCK, inline=False, html=True):
+        gitlab_blocks = {found.end() for found in _GITLAB_BLOCK.finditer(text)}
+        if gitlab_blocks - _literal(text, _GITLAB_BLOCK, inline=False, html=True):
             literal = set()
-    return _QUICK_ACTION.sub(lambda at: at[0] if at.end() in literal else f"{at[0][:-1]}\\/", text)
+    return _QUICK_ACTION.sub(
+        lambda match: match[0] if match.end() in literal else f"{match[0][:-1]}\\/", text
+    )
 
 
 def _literal(text: str, pattern: re.Pattern[str], *, inline: bool, html: bool) -> set[int]:

@@ -1,4 +1,8 @@
-"""Describes a company for the Team page and its forms. It shows no command or URL. No I/O."""
+"""Describes a company for the dashboard's Team page and its forms. No I/O.
+
+The description has no command or URL of the company file. A *level* is a part of that file with
+settings of its own: the company, a unit or a role.
+"""
 
 from __future__ import annotations
 
@@ -82,6 +86,7 @@ class Chart(Struct, frozen=True, kw_only=True):
 def chart_of(
     company: Company, revision: int, saved: Literal["file", "download"], env: Variables
 ) -> Chart:
+    """Describe the company. The forms show the values as they are typed in its file."""
     levels = list(levels_of(data_of(company.source_text), env)) if company.source_text else []
     roles = {one.handle: one for one in levels if one.kind == "role"}
     forms = {one.path: _form(one) for one in levels if one.kind != "role"}
@@ -102,6 +107,7 @@ def chart_of(
 def _teams(
     units: tuple[Unit, ...], outer: tuple[str, ...], forms: dict[tuple[str, ...], Form]
 ) -> Iterator[Team]:
+    """Yield the units and all units inside them. `outer` is the path of their parent."""
     for unit in units:
         path = (*outer, unit.name)
         form = forms.get(path, Form())
@@ -110,6 +116,7 @@ def _teams(
 
 
 def _form(level: Level) -> Form:
+    """Return a level's form. A key is locked if forms may edit it, but not its present value."""
     own = values_of(level)
     values = {key: one for key, one in own.items() if is_editable(level.kind, key, one)}
     return Form(values=values, locked=sorted((own.keys() - values) & set(EDITABLE[level.kind])))
@@ -144,6 +151,10 @@ def _models(company: Company, seat: Seat) -> list[str]:
 
 
 def _servers(seat: Seat, stated: dict[str, Any]) -> list[Server]:
+    """Return the seat's tool servers, and those that its role has switched off with `none`.
+
+    `stated` is the `tools` mapping of the seat's own role in the file.
+    """
     on = [
         Server(
             name=one.name,

@@ -27,10 +27,13 @@ WIDTH: Final = 100
 
 _BREAK: Final = re.compile(r"\r\n|\r|\n")
 _DASH: Final = re.compile(r"(?:\s|#[^\r\n]*|&\S+)*+-")
+"""Everything up to a list item's dash: white space, comments and anchors."""
 _COMMA: Final = re.compile(r"(?:\s|#[^\r\n]*)*+,")
+"""Everything up to the comma after a member of `[...]` or `{...}`."""
 _COLON: Final = re.compile(r"\s*:")
 _SPACES: Final = re.compile(r"[ \t]*")
 _HEADER: Final = re.compile(r"(?:&\S+\s+)?([|>][-+0-9]*)")
+"""The start of a block string, such as `|`, `>-` or `&anchor |2`."""
 
 Plan = list[tuple[int | None, Data]]
 """The members of a wanted list or mapping, each with the index of the old member that it replaces.
@@ -60,7 +63,8 @@ def rewritten(text: str, wanted: Data) -> str:
 class _Pass:
     """Collects edits of one text, and applies them at once.
 
-    An edit is a start, an end, and the new text for that range.
+    An edit is a start, an end, and the new text for that range. `blocks` allows long strings to be
+    written as `|` blocks. A `Span` is the place of one YAML value in the text.
     """
 
     def __init__(self, text: str, *, blocks: bool) -> None:
@@ -71,33 +75,41 @@ class _Pass:
         is_json = self._root.flow and all(key.style == '"' for key in self._root.keys)
         self._quote = '"' if is_json else ""
         self._edits: list[tuple[int, int, str]] = []
+        # The removed list items by their data, each with the position of its dash.
         self._removed: dict[str, tuple[int, Span]] = {}
+        # For each new list item: the index of the edit that is reserved for it, its data, its
+        # column, and whether a blank line goes before it.
         self._new_items: list[tuple[int, Data, int, bool]] = []
 
     def result(self, wanted: Data) -> str:
+        """Return the text with each value that differs from `wanted` edited."""
         self._change(self._root, wanted, None, 0, flow=False)
         self._write_new_items()
         return self._joined()
 
     def aliases_written_out(self, wanted: Data) -> str:
+        """Return the text with each alias that no longer reads as wanted replaced by its value."""
+
         def visit(span: Span, data: Data, flow: bool) -> None:
             if span.data == data:
                 return
             if span.kind == "alias":
                 self._edit(span.start, span.end, writing.inline(data, flow=flow))
             elif span.kind != "text" and type(span.data) is type(data):
-                inner = [data.get(key.data) for key in span.keys] if span.keys else data
-                for one, its in zip(span.values, inner, strict=False):
-                    visit(one, its, span.flow)
+                wanted_members = [data.get(key.data) for key in span.keys] if span.keys else data
+                for member, wanted_member in zip(span.values, wanted_members, strict=False):
+                    visit(member, wanted_member, span.flow)
 
         visit(self._root, wanted, False)
         return self._joined()
 
     def _edit(self, start: int, end: int, new: str = "") -> int:
+        """Add an edit, and return its index. Without `new`, it deletes the range."""
         self._edits.append((start, end, new))
         return len(self._edits) - 1
 
     def _joined(self) -> str:
+        """Return the text with all edits applied."""
         parts = []
         done = 0
         for start, end, new in sorted(self._edits, key=lambda edit: edit[:2]):
@@ -136,6 +148,7 @@ class _Pass:
         is_block = span.kind in ("table", "items") and not span.flow
         is_empty = span.kind != "alias" and span.data in (None, [], {})
         if key and colon and is_empty and not flow and isinstance(wanted, dict | list):
+            # An empty value becomes a block. Write it under the dummy key `k`, and drop that key.
             first, *rest = writing.entry_lines("k", wanted, blocks=self._blocks)
             self._edit(colon.end(), span.end, first.removeprefix("k:"))
             self._add_lines(span.end, writing.indented(rest, column))
@@ -148,32 +161,39 @@ class _Pass:
         """Replace a string, keeping its quotes or its block style where that is possible."""
         as_block = self._blocks and writing.fits_block(wanted)
         lines = wanted.split("\n")
-        inner = column + writing.STEP
+        indent = column + writing.STEP
         header = _HEADER.match(self._text, span.start) if span.style in ("|", ">") else None
         if header is None:
             if as_block and len(lines) > 1:
                 self._edit(span.start, span.end, "|")
-                self._add_lines(span.end, writing.indented(lines, inner))
+                self._add_lines(span.end, writing.indented(lines, indent))
             else:
                 self._edit(span.start, span.end, writing.inline(wanted, quote=span.style))
             return
-        body = line_end(self._text, header.end())
+        header_line_end = line_end(self._text, header.end())
         mark = header[1].rstrip("0123456789")
-        if old := re.compile(r"[\r\n]( +)\S").search(self._text, body, span.end):
-            inner = len(old[1])
+        if old_indent := re.compile(r"[\r\n]( +)\S").search(self._text, header_line_end, span.end):
+            indent = len(old_indent[1])
+        # A folded block (`>`) stays one only if the words are separated by single spaces.
         if mark[0] == ">" and wanted.split() == wanted.split(" "):
-            wrap = textwrap.TextWrapper(max(WIDTH - inner, 1), break_long_words=False)
+            wrap = textwrap.TextWrapper(max(WIDTH - indent, 1), break_long_words=False)
             wrap.break_on_hyphens = False
             lines = wrap.wrap(wanted)
         else:
             mark = mark.replace(">", "|")
         self._edit(span.start, header.end(), mark if as_block else writing.inline(wanted))
-        self._edit(body, span.end, self._below(writing.indented(lines, inner)) * as_block)
+        self._edit(
+            header_line_end,
+            span.end,
+            self._below(writing.indented(lines, indent)) if as_block else "",
+        )
 
     def _below(self, lines: Sequence[str]) -> str:
+        """Return the lines as a text to insert at the end of a line."""
         return "".join(self._break + line for line in lines)
 
     def _add_lines(self, after: int, lines: Sequence[str]) -> int:
+        """Insert lines below the line of the position `after`, and return the edit's index."""
         at = line_end(self._text, after)
         return self._edit(at, at, self._below(lines))
 
@@ -209,6 +229,7 @@ class _Pass:
                 self._remove_lines(starts[old], value, starts[old + 1] if old + 1 in kept else None)
 
     def _dashes(self, span: Span) -> Iterator[int]:
+        """Yield the position of each item's dash in a block list."""
         at = span.start
         for item in span.values:
             if (dash := _DASH.match(self._text, at)) is None:
@@ -217,12 +238,18 @@ class _Pass:
             at = item.end
 
     def _has_gap(self, end: int, start: int) -> bool:
+        """Whether there is a blank line between the two positions."""
         return any(not line.strip() for line in _BREAK.split(self._text[end:start])[1:-1])
 
     def _break_before(self, start: int) -> int:
+        """Return the position of the line break before the line that begins at `start`."""
         return max(0, start - (2 if self._text.endswith("\r\n", 0, start) else 1))
 
     def _remove_lines(self, start: int, value: Span, following: int | None) -> None:
+        """Remove the member of a block that begins at `start` and ends with `value`.
+
+        `following` is the start of the next member, or None if there is none or it is removed too.
+        """
         self._remember(start, value)
         first = line_start(self._text, start)
         last = line_end(self._text, value.end)
@@ -245,6 +272,10 @@ class _Pass:
                 self._remember(dash, item)
 
     def _write_new_items(self) -> None:
+        """Fill in the edits that were reserved for new list items.
+
+        This runs last, when all removals are known, so that a moved item keeps its text.
+        """
         for edit, data, column, spaced in self._new_items:
             lines = self._moved(data) or writing.item_lines(data, blocks=self._blocks)
             at = self._edits[edit][0]
@@ -255,7 +286,11 @@ class _Pass:
             )
 
     def _moved(self, data: Data) -> list[str]:
-        """Return the lines of an item that was removed elsewhere, with the comments above it."""
+        """Return the lines of an equal item that was removed elsewhere, or [] if there is none.
+
+        The comments above that item move with it: they are returned too, and deleted in the old
+        place.
+        """
         if not self._blocks or (found := self._removed.pop(_key(data), None)) is None:
             return []
         dash, item = found
@@ -296,8 +331,13 @@ class _Pass:
             self._remove_member(starts[old], span.values[old].end, span.values[kept[-1]].end)
 
     def _remove_member(self, start: int, end: int, last_kept: int) -> None:
-        own = _COMMA.match(self._text, end)
-        if comma := own or _COMMA.match(self._text, last_kept):
+        """Remove a member of `[...]` or `{...}`, and one comma.
+
+        That is the comma after the member. If it has none, it is the comma after the last member
+        that stays, which ends at `last_kept`. A line that has nothing else is removed whole.
+        """
+        own_comma = _COMMA.match(self._text, end)
+        if comma := own_comma or _COMMA.match(self._text, last_kept):
             spaces = _SPACES.match(self._text, comma.end())
             assert spaces is not None
             has_comment = self._text.startswith("#", spaces.end())
@@ -311,6 +351,7 @@ class _Pass:
 
 
 def _key(data: Data) -> str:
+    """Return a hashable form of the data, by which equal list items are found."""
     return json.dumps(data, sort_keys=True)
 
 

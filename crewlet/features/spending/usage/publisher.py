@@ -1,7 +1,12 @@
-"""Publishes the days of this node's event store that have changed.
+"""Publishes this node's usage to a log that the fleet shares, one record for each day and seat.
 
-The log itself says how far that has come. So the first start, a restart and a log that was
-restored or deleted all take the same way.
+The usage is counted from the node's event store, which has one *file* for each UTC day. A file is
+identified by its day's number since 1970, and its *head* is its last row. A company's day follows
+its own time zone, so it may span several files.
+
+The log also has a `Progress` record for each node, with the heads that were published. Only files
+that have grown since are read. The node keeps no other state, so a first start, a restart, and a
+log that was restored or deleted need no code of their own.
 """
 
 from __future__ import annotations
@@ -28,11 +33,16 @@ OPEN_DAYS: Final = 3
 """The counts of this many days stay in memory, so that only new events are read."""
 
 PURGED_AFTER: Final = timedelta(days=KEEP_DAYS + 2)
-"""A record is written on its day or later, in some time zone. Readers go by its own date."""
+"""The age at which the log drops a record.
+
+The two extra days allow for time zones. Readers go by the date in a record, not by its age.
+"""
 
 
 @dataclass
 class _Seat:
+    """The count of one seat and day. `seq` and `body` are those of its last record in the log."""
+
     count: SeatCount
     subject: str
     seq: int
@@ -42,6 +52,8 @@ class _Seat:
 
 @dataclass
 class _Day:
+    """The counts of one day so far. `cursors` has the last row that was counted in each file."""
+
     cursors: dict[int, Cursor] = field(default_factory=dict)
     seats: dict[str, _Seat] = field(default_factory=dict)
 
@@ -58,12 +70,16 @@ class UsagePublisher:
         self._lock = asyncio.Lock()
         self._days: dict[date, _Day] = {}
         self._progress: bytes | None = None
-        """The progress for which `_days` is right. None while a publication is unfinished."""
+        """The `Progress` record that `_days` matches. None while a publication is unfinished."""
         self._written = -1
         self._purged_on = 0
 
     async def publish(self) -> None:
-        """Raises the errors of the log and of the event store. Cancelling it loses nothing."""
+        """Publish the usage of each day that has new events.
+
+        Raises the errors of the log and of the event store. If it fails or is cancelled, the next
+        call makes up for it.
+        """
         async with self._lock:
             await self._store.flush()
             written = self._store.health().written
@@ -78,16 +94,19 @@ class UsagePublisher:
             self._written = written
 
     async def _publish(self, entry: LogEntry | None) -> bytes:
-        """Return the new progress, or nothing if no file has changed."""
+        """Publish the changed days, and then the new progress. `entry` is the old progress.
+
+        Return the body of the new progress, or b"" if no file has changed.
+        """
         now = self._log.clock.now()
         today = micros(now) // DAY
-        done = _decoded(entry, Progress) or Progress(node=self._node_id, at=now)
+        published = _decoded(entry, Progress) or Progress(node=self._node_id, at=now)
         heads = await self._store.heads()
         heads = {file: head for file, head in heads.items() if -2 <= today - file <= KEEP_DAYS}
-        changed = [file for file, head in heads.items() if done.cursors.get(file) != head]
+        changed = [file for file, head in heads.items() if published.cursors.get(file) != head]
         if not changed:
             return b""
-        calendar = Calendar(self._zone(), done.starts)
+        calendar = Calendar(self._zone(), published.starts)
         for day in sorted({day for file in changed for day in calendar.days_in(file)}):
             await self._publish_day(day, calendar, heads)
             for old in sorted(self._days)[:-OPEN_DAYS]:
@@ -105,6 +124,7 @@ class UsagePublisher:
     async def _publish_day(
         self, day: date, calendar: Calendar, heads: Mapping[int, Cursor]
     ) -> None:
+        """Count the day's new events, and write the record of each seat whose count has changed."""
         files = [file for file in calendar.files_of(day) if file in heads]
         while not await self._count(day, calendar.span(day), files):
             del self._days[day]
@@ -116,7 +136,11 @@ class UsagePublisher:
             calendar.fix(day)
 
     async def _count(self, day: date, span: range, files: list[int]) -> bool:
-        """Count the new events. Return False if a file is no longer the one that was counted."""
+        """Add the day's new events to its counts.
+
+        Return False if a file was replaced since it was last read. The day must then be counted
+        anew.
+        """
         counted = self._days.setdefault(day, _Day())
         for file in files:
             if file not in counted.cursors:
@@ -148,6 +172,7 @@ class UsagePublisher:
         return last
 
     async def _seat(self, day: date, seat: str) -> _Seat:
+        """Begin the count of a seat's day, given the record that the log already has for it."""
         subject = self._log.subject(self._node_id, day.isoformat(), seat)
         entry = await self._log.get(subject)
         count = SeatCount(day, seat, _decoded(entry, SeatDay[Entries]))
@@ -155,6 +180,7 @@ class UsagePublisher:
 
 
 def _decoded[T](entry: LogEntry | None, kind: type[T]) -> T | None:
+    """Decode a record of the log. Return None if it is missing or unreadable."""
     try:
         return None if entry is None else msgspec.json.decode(entry.body, type=kind)
     except msgspec.MsgspecError, UnicodeError, RecursionError:

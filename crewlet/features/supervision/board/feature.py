@@ -1,4 +1,7 @@
-"""Adds to a node the hooks that skip or stop a model's work on a closed or reassigned item.
+"""Adds the hooks that skip or stop a model's work on an item that was closed or reassigned.
+
+The *board* is the tracker's current state. For example, if a person closes ENG-7 while an agent
+works on it, the agent's turn is stopped, and messages about ENG-7 may be skipped.
 
 The other modules of this folder need the tracker, and are imported on first use.
 """
@@ -57,6 +60,7 @@ def _governs(company: Company, handle: str, runs_model: bool = True) -> bool:
 
 
 async def _watch(host: Host, call: Call, turn: Turn) -> Outcome | Stopped:
+    """Run the turn. If a model works on a tracker item or its pull request, watch that item."""
     item = turn.work_item
     context = node_context(turn)
     if item is None or context is None:
@@ -75,26 +79,31 @@ async def _watch(host: Host, call: Call, turn: Turn) -> Outcome | Stopped:
 async def _item_of_branch(turn: Turn) -> str:
     """The key of the item for which the seat made the branch of this pull request, or ''."""
     handle = turn.seat.handle
-    names = [one.metadata.get(fact) for one in turn.events for fact in ("head", "branch")]
+    branch_names = [one.metadata.get(fact) for one in turn.events for fact in ("head", "branch")]
     # A plain comment names no branch, so also look for the checkouts of this pull request.
     if (agents := agents_of(turn)) and agents.workspaces:
         records = (await asyncio.to_thread(agents.workspaces.records, handle)).values()
-        names += [
+        branch_names += [
             one.origin.branch for one in records if conversation_in(turn) in one.pull_requests
         ]
         # Prefer the checkout's record to the branch's name, which may have a suffix or be a former
         # assignee's.
         for one in records:
-            if one.origin.branch in names and one.conversation.startswith(f"{TRACKER}:"):
+            if one.origin.branch in branch_names and one.conversation.startswith(f"{TRACKER}:"):
                 return one.conversation.removeprefix(f"{TRACKER}:")
-    for name in map(str, names):
-        found = re.search(rf"/(?:{TRACKER}-)?({ITEM_NAME})(?:-\w{{10}})?$", name)
-        if found and name in branches_of(handle, f"{TRACKER}:{found[1].upper()}"):
+    for branch in map(str, branch_names):
+        # The name ends with the item's key, perhaps after `tracker-` and before a suffix.
+        found = re.search(rf"/(?:{TRACKER}-)?({ITEM_NAME})(?:-\w{{10}})?$", branch)
+        if found and branch in branches_of(handle, f"{TRACKER}:{found[1].upper()}"):
             return found[1].upper()
     return ""
 
 
 async def _skip_needless(host: Host, work: PendingTurn) -> Defer | None:
+    """Before a turn, skip the messages that a change of their item has made needless.
+
+    If the item cannot be read, return a `Defer`, so that the messages wait.
+    """
     # An adopted turn is never skipped: its agent program still runs, and only the turn can end it.
     if work.adopted_turn or not _governs(host.company(), work.seat.handle, work.runs_model):
         return None
@@ -122,9 +131,10 @@ async def _sweep_requests(host: Host) -> None:
 
 
 async def _sweep(host: Host, run: Run) -> None:
+    """Withdraw the run's request if its item was closed or reassigned, on the seat's own node."""
     if run.request is None or host.fleet.owner_of(run.handle) != host.node_id:
         return
-    # The lander ends the requests for a merge.
+    # A request for a merge is ended by the lander, the task that merges finished work.
     if run.request.tool == MERGE or not _governs(host.company(), run.handle):
         return
     from crewlet.features.supervision.board.board import Board

@@ -87,6 +87,10 @@ async def setup(host: Host) -> Parts:
 
 
 async def _prepare(host: Host, turn: Turn) -> Turn:
+    """If a schedule sent the turn's task, note that the turn has begun.
+
+    A seat with a model is also told which due times were skipped.
+    """
     if not events.is_task(turn.events[0]):
         return turn
     await note_turn(host.store, turn)
@@ -132,6 +136,7 @@ async def run_now(host: Host, args: RunNow, caller: Caller) -> Rows:
 
 
 def _named(entries: Sequence[Schedule], args: RunNow) -> Schedule:
+    """Return the one schedule with that name and scope. Raises Refused for none, or several."""
     named = [one for one in entries if one.name == args.name]
     found = [one for one in named if args.scope in ("", one.scope, f"{one.scope_type} {one.scope}")]
     if len(found) > 1:
@@ -148,7 +153,7 @@ def _named(entries: Sequence[Schedule], args: RunNow) -> Schedule:
 def _row(
     host: Host, entry: Schedule, known: EntryState | None, results: LastResults
 ) -> ScheduleRow:
-    coming = next_fire(entry, host.clock.now())
+    upcoming = next_fire(entry, host.clock.now())
     return ScheduleRow(
         scope=f"{entry.scope_type} {entry.scope}",
         name=entry.name,
@@ -156,7 +161,7 @@ def _row(
         zone=entry.zone,
         target="" if entry.scope_type == "role" else entry.target,
         targets=entry.targets,
-        next="" if coming is None else coming.label,
+        next="" if upcoming is None else upcoming.label,
         last="" if known is None else known.last,
         outcome="" if known is None else known.outcome,
         since="" if known is None else known.since.isoformat(timespec="seconds"),

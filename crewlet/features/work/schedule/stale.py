@@ -1,7 +1,10 @@
-"""Decides which schedule a waiting task belongs to, and whether another one replaces it. No I/O.
+"""Decides whether a scheduled task that waits in an inbox has become stale. No I/O.
 
-The schedule may have been edited since it sent the task. An edit changes its id and a renaming
-changes its name, so neither is enough to find it.
+A seat that was busy or paused may find several tasks of one schedule in its inbox. `guard.py` uses
+these rules to skip a task if a later one of the same day waits behind it.
+
+The schedule may have been edited since it sent the task. An edit changes the ids of its tasks and a
+renaming changes its name, so neither alone is enough to find it.
 """
 
 from __future__ import annotations
@@ -22,10 +25,11 @@ from crewlet.turns.outages.rules import Outage
 
 
 class WaitingFire(Struct, frozen=True):
-    """A waiting task for the due time `at`.
+    """A task that a schedule sent for the due time `at`, and that still waits in an inbox.
 
-    `schedules` has today's schedules that may be the one that sent it. It is empty if that schedule
-    was removed. `is_exact` says that the task's id proves which one sent it, at a regular time.
+    `schedules` has the current schedules that may have sent it. It is empty if the sender was
+    removed. `is_exact` says that the task's id is the one that `schedules[0]` gives to its task for
+    that due time, so the sender is certain.
     """
 
     event: Event
@@ -42,15 +46,15 @@ def waiting_fire(event: Event, active: Sequence[ActiveEntry]) -> WaitingFire:
     """
     task = event.read(ScheduledTask)
     at = time_of(task.label)
-    own = [one for one in active if _is_for(one.entry, task)]
-    for one in own:
+    candidates = [one for one in active if _is_for(one.entry, task)]
+    for one in candidates:
         if task_of_fire(one.entry, task.label, task.handle).id == event.id:
             return WaitingFire(event, task, at, (one.entry,), is_exact=True)
-    # A schedule that is unchanged since before the task existed beside the task's own, so it cannot
-    # be an edit of it.
-    changed = [one.entry for one in own if one.since >= at]
+    # A schedule that has not changed since before the task was due existed side by side with the
+    # task's schedule. So it cannot be an edited form of that schedule.
+    changed = [one.entry for one in candidates if one.since >= at]
     edited = (
-        [one.entry for one in own if (one.entry.scope, one.entry.name) == _name_of(task)]
+        [one.entry for one in candidates if (one.entry.scope, one.entry.name) == _name_of(task)]
         or [one for one in changed if one.name == task.schedule or one.text == task.text]
         or [one for one in changed if _is_due_at(one, at)]
     )
@@ -58,7 +62,7 @@ def waiting_fire(event: Event, active: Sequence[ActiveEntry]) -> WaitingFire:
 
 
 def follows(later: WaitingFire, fire: WaitingFire) -> bool:
-    """Whether `later` is a later time of the same schedule."""
+    """Whether `later` comes from the same schedule as `fire`, for a later due time."""
     if later.at <= fire.at or later.schedules != fire.schedules:
         return False
     return later.is_exact or _name_of(later.task) == _name_of(fire.task)
@@ -73,12 +77,14 @@ def is_same_day(later: WaitingFire, fire: WaitingFire) -> bool:
 def pass_start(
     later: WaitingFire, first_skip: datetime | None, now: datetime, outage: Outage | None
 ) -> datetime | None:
-    """Decide whether a task may be skipped because `later` waits. Return None if it must run.
+    """Return when the current series of skips began, or None if the task must not be skipped.
 
-    Otherwise return when this series of skips began. A series covers only the tasks that were
-    already waiting at that time. `first_skip` is its start so far, or None for a new series. If the
-    seat's provider has been down since before then, the queue has not moved, and the series begins
-    again now.
+    The task would be skipped because `later` waits behind it. A series may skip only to a task that
+    was already waiting when the series began. Otherwise a schedule that keeps sending new tasks
+    could have every task skipped.
+
+    `first_skip` is the start of the series so far, or None for a new series. If the seat's `outage`
+    began before then, its inbox could not move, so the series begins again `now`.
     """
     if first_skip is None or (outage is not None and outage.since <= first_skip):
         return now
@@ -86,6 +92,7 @@ def pass_start(
 
 
 def _is_for(entry: Schedule, task: ScheduledTask) -> bool:
+    """Whether the schedule has the task's scope, or sends its tasks to the task's seat."""
     return entry.scope == task.scope or task.handle in entry.targets
 
 

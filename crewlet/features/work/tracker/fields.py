@@ -1,4 +1,8 @@
-"""The limits of the tracker's fields, and the checks of what callers send. All raise ValueError."""
+"""Checks the values that callers send for the fields of the tracker's items.
+
+Each function returns its value in the form that is stored, or raises ValueError with a message for
+the caller. A parameter `name` is what that message calls the field.
+"""
 
 from __future__ import annotations
 
@@ -21,6 +25,7 @@ _NOT_TEXT: Final = re.compile(r"[\x00\ud800-\udfff]")
 
 
 def key(value: str) -> str:
+    """Return an item's key, such as `ENG-7`, in upper case."""
     if _KEY.fullmatch(value.strip()) is None:
         raise ValueError(f"{value[:80]!r} is not the key of an item; one looks like ENG-7")
     return value.strip().upper()
@@ -33,6 +38,7 @@ def project(value: str) -> str:
 
 
 def text(name: str, value: str) -> str:
+    """Return a text of any number of lines, unchanged."""
     if _NOT_TEXT.search(value):
         raise ValueError(f"{name} is not text: it has a NUL or an unpaired surrogate")
     if (size := len(value.encode())) > MAX_TEXT_BYTES:
@@ -44,6 +50,7 @@ def text(name: str, value: str) -> str:
 
 
 def line(name: str, value: str, limit: int) -> str:
+    """Return one stripped line that is not empty and has at most `limit` characters."""
     value = value.strip()
     if not value:
         raise ValueError(f"{name} must not be empty")
@@ -73,10 +80,12 @@ def option(value: str) -> str:
 
 
 def handle(value: str) -> str:
+    """Return a seat's handle without a leading `@`."""
     return line("a handle", value.strip().removeprefix("@"), 200)
 
 
 def day(value: str) -> str:
+    """Return a date in the form `2027-03-31`."""
     try:
         if _DATE.fullmatch(value):
             return date.fromisoformat(value).isoformat()

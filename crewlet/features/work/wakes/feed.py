@@ -1,8 +1,11 @@
 """Announces each change of the tracker or the pages to the router, in the order of their log.
 
-The router wakes the seats that it concerns. A delivery's id derives from its record's position, and
-so does the id of each notification. So if another node publishes a record again after a crash, it
-starts no second turn.
+Each record of the log becomes a *delivery*, like a webhook's, and the router wakes the seats that
+it concerns. One node runs the feed, and stores how far it has come in a *cursor*. A delivery's id
+derives from its record's position, and so does the id of each notification. So if another node
+publishes a record again after a crash, it starts no second turn.
+
+A record is *retained* if this node cannot apply it, as when a later release wrote it.
 """
 
 from __future__ import annotations
@@ -40,7 +43,10 @@ if TYPE_CHECKING:
     from crewlet.storage.statelog.schema import StoredWakes
 
 Amend: TypeAlias = "Callable[[Delivery, StoredWakes, Tables], Delivery]"
-"""Completes a delivery from the log's rows. The stored wakes must be equal in all releases."""
+"""Adds details to a delivery from the tables of the copy.
+
+They cannot be stored with the record's wakes, which must be equal in all releases.
+"""
 
 Listener: TypeAlias = Callable[[Delivery], Awaitable[None]]
 """Gets each delivery at least once, also one for no seat. If it raises, the feed tries again."""
@@ -68,7 +74,9 @@ class NotApplied(CrewletError):
 class WakeFeed:
     """The feed of the source `name`. `published` is called with each delivery that it has sent.
 
-    It reads `replica`, which is None while the node runs no copy, when `changed` is set."""
+    Its owner sets `replica` to the node's copy of the log, or None while there is none. It sets the
+    event `changed` when that copy has new records.
+    """
 
     def __init__(
         self,
@@ -93,7 +101,7 @@ class WakeFeed:
         self._reported: Position | None = None
 
     def chore(self, lease: SeatLease) -> Chore:
-        """Publish after each commit, until a later holder has the cursor."""
+        """Return the chore that publishes new records, until another node takes the cursor over."""
 
         async def publish() -> None:
             cursor = Cursor(self._store, self.name, lease.fence.revision, lease.fence.resource)
@@ -108,6 +116,10 @@ class WakeFeed:
         return self.replica is None or not (await self.replica.wakes(self._through, 1)).rows
 
     async def _follow(self, lease: SeatLease, cursor: Cursor) -> None:
+        """Publish batches as records arrive, while this node has a copy.
+
+        The cursor is saved at once after a delivery, and otherwise within SAVE_S.
+        """
         while self.replica is None:
             self.changed.clear()
             await self.changed.wait()
@@ -128,7 +140,11 @@ class WakeFeed:
                     await self.changed.wait()
 
     async def _publish_batch(self, replica: Replica, lease: SeatLease) -> tuple[bool, float | None]:
-        """Return whether anything was sent, and when to look again if no commit comes."""
+        """Publish the deliveries of the next records, up to the first retained one.
+
+        Return whether anything was sent, and the seconds after which to look again. None means to
+        wait for the next record.
+        """
         if not replica.health().following:
             # A restored broker has an older cursor and ledger, so seats would hear wakes twice.
             return False, AGAIN_S
@@ -144,8 +160,8 @@ class WakeFeed:
                 await listener(delivery)
             if concerns_a_seat(self.name, delivery, self._company()):
                 await self._publish(delivery, moment(row.at_us))
-                if isinstance(keeping := self._published(delivery), Awaitable):
-                    await keeping
+                if isinstance(result := self._published(delivery), Awaitable):
+                    await result
                 sent = True
             self._through = row.position.mark
         if len(ready) == BATCH:

@@ -1,4 +1,8 @@
-"""Pure rules that turn the facts about a seat into the reasons why it is not working."""
+"""The rules of `crewlet why`, which explains why a seat is not working. No I/O.
+
+Each rule looks at the `Facts` about one seat and yields reasons. `RULES` has them in order of
+importance. In the text of a reason, "it" is the seat.
+"""
 
 from __future__ import annotations
 
@@ -37,6 +41,7 @@ LONG_S: Final = 10.0
 """A reflection that has run or waited this long is worth a reason."""
 
 _REQUESTS: Final = {"approval": "approval", "question": "question", "loop": "loop_guard"}
+"""The code of the reason for each kind of request that waits for a person."""
 
 
 class Reflecting(Struct, frozen=True, kw_only=True):
@@ -53,12 +58,21 @@ class Reflecting(Struct, frozen=True, kw_only=True):
 class Facts(Struct, frozen=True, kw_only=True):
     """What this node knows about the seat.
 
-    `barred`: why each node may not run it, if none may. `box`: its inbox, None if the seat is not
-    on this node. `draining`: this node starts no turns. `mail` and `oldest` are None if the broker
-    does not answer or has no such mailbox. `oldest_in_hand`: the oldest message is in flight on
-    this node. `asked`: its open questions, with their age in seconds. `waker`: the agent that woke
-    it most often recently. `dead` counts its dead letters, and `dead_shared` those
-    of shared mailboxes. `paced_by` is the result of `Pace.waits`."""
+    `node` is this node, and `owner` the node that holds the seat's lease, if any. If no node may
+    run the seat, `barred` says why for each. `draining` says that this node starts no turns.
+    `behind` describes why it runs an older revision, or is empty. `running` counts its turns, and
+    `full` says that it has no slot for another.
+
+    `box` is the state of the seat's inbox on this node, or None if the seat is not here. `mail` is
+    the broker's view of that inbox, and `oldest` its oldest message. Both are None if the broker
+    does not answer or has no such mailbox. `in_hand` counts the messages that are in flight on this
+    node, and `oldest_in_hand` says that the oldest is among them.
+
+    `asked` has the seat's open questions to other agents, and `questions` those to people. `waker`
+    is the agent that woke it most often recently. `dead` counts its dead letters, and `dead_shared`
+    those of shared mailboxes. `paced_by` is the result of `Pace.waits`. `of_features` has the code
+    and text of each reason that a feature adds.
+    """
 
     handle: str
     node: str
@@ -114,9 +128,13 @@ Rule: TypeAlias = Callable[[Facts], Iterator[Reason]]
 
 def reasons(facts: Facts) -> list[Reason]:
     """Return all reasons, the most important first: fixing a later one alone does not help."""
-    found = [reason for rule in RULES for reason in rule(facts)]
-    besides = [*_reflection(facts), *_unreflected(facts)]  # they hold no turn up
-    return [*(found or [_idle(facts)]), *besides, *(Reason(*one) for one in facts.of_features)]
+    main = [reason for rule in RULES for reason in rule(facts)]
+    of_reflections = [*_reflection(facts), *_unreflected(facts)]  # they hold no turn up
+    return [
+        *(main or [_idle(facts)]),
+        *of_reflections,
+        *(Reason(*one) for one in facts.of_features),
+    ]
 
 
 def _node(facts: Facts) -> Iterator[Reason]:
@@ -146,12 +164,13 @@ def _revision(facts: Facts) -> Iterator[Reason]:
 
 
 def _owner(facts: Facts) -> Iterator[Reason]:
+    """Yield a reason if the seat has no owner, a silent one, or has not yet started here."""
     if facts.owner is None and facts.barred:
-        none = "; ".join(facts.barred[:KNOWN])
+        why_not = "; ".join(facts.barred[:KNOWN])
         hint = (
             "`crewlet node undrain`, `crewlet node label`, or its `placement` in the company file"
         )
-        yield Reason("unplaceable", f"no node may work it ({none}): {hint}")
+        yield Reason("unplaceable", f"no node may work it ({why_not}): {hint}")
     elif facts.owner is None:
         yield Reason("no_owner", "no node works it now; `crewlet node ls` lists the nodes")
     elif facts.owner != facts.node:  # the owner would have answered this call itself
@@ -163,8 +182,10 @@ def _owner(facts: Facts) -> Iterator[Reason]:
                 "the seat over when its session has ended (`crewlet node ls`)",
             )
     elif facts.box is None:
-        made = "its mailboxes exist and its holds are known"
-        yield Reason("not_here", f"{facts.node} has its lease, and starts it by itself once {made}")
+        condition = "its mailboxes exist and its holds are known"
+        yield Reason(
+            "not_here", f"{facts.node} has its lease, and starts it by itself once {condition}"
+        )
 
 
 def _attachment(facts: Facts) -> Iterator[Reason]:
@@ -176,17 +197,19 @@ def _attachment(facts: Facts) -> Iterator[Reason]:
 
 
 def _turn(facts: Facts) -> Iterator[Reason]:
+    """Yield a reason for each turn that is overdue."""
     for turn in (one for one in facts.turns if one.overdue):
         since = f"{turn.started_at:%Y-%m-%d %H:%M:%S} UTC"
         text = f"turn {turn.turn_id} started at {since} and does not end: {turn.overdue}"
         hint = (
             f"`crewlet drain --on {facts.node}` stops the process, and its messages are redelivered"
         )
-        first = f"unless it was paused (`crewlet seat pause {facts.handle}`)"
-        yield Reason("stuck", f"{text}; should it never end, {hint} {first}")
+        exception = f"unless it was paused (`crewlet seat pause {facts.handle}`)"
+        yield Reason("stuck", f"{text}; should it never end, {hint} {exception}")
 
 
 def _holds(facts: Facts) -> Iterator[Reason]:
+    """Yield a reason for each thing that keeps the seat's inbox from handing out messages."""
     box = facts.box
     if box is None:
         return
@@ -201,6 +224,7 @@ def _holds(facts: Facts) -> Iterator[Reason]:
 
 
 def _releasing(facts: Facts) -> Reason:
+    """Explain why this node is giving the seat up: it drains, or the seat moves."""
     if facts.draining:
         hint = f"`crewlet node undrain {facts.node}`"
         return Reason("draining", f"{facts.node} is draining and starts no turns: {hint}")
@@ -267,6 +291,7 @@ def _pace(facts: Facts) -> Iterator[Reason]:
 
 
 def _slot(facts: Facts) -> Iterator[Reason]:
+    """Explain why no turn runs although the inbox has handed messages to the seat."""
     if facts.box is None or not facts.box.running or facts.turn is not None or facts.paced_by:
         return
     if facts.full:
@@ -277,6 +302,10 @@ def _slot(facts: Facts) -> Iterator[Reason]:
 
 
 def _retries(facts: Facts) -> Iterator[Reason]:
+    """Yield a reason for messages that the broker counts as in flight, but this node lacks.
+
+    They were handed out before and wait to be delivered again.
+    """
     box = facts.box
     resting = box is not None and not box.running and facts.turn is None
     if facts.mail is not None and resting:  # otherwise a turn may have them by now
@@ -310,6 +339,7 @@ def _last_failure(facts: Facts) -> str:
 
 
 def _loop(facts: Facts) -> Iterator[Reason]:
+    """Yield a reason if the seat and another agent keep waking each other."""
     waker = facts.waker
     if waker is not None and waker.loops:
         yield Reason(
@@ -320,6 +350,7 @@ def _loop(facts: Facts) -> Iterator[Reason]:
 
 
 def _people(facts: Facts) -> Iterator[Reason]:
+    """Yield a reason for each approval or answer that the seat awaits from a person."""
     for run in facts.runs:
         request = run.request
         question = run.question
@@ -328,12 +359,12 @@ def _people(facts: Facts) -> Iterator[Reason]:
         kind = "question" if request is None else request.kind
         since = f"since {question.at:%Y-%m-%d %H:%M:%S} UTC"
         what = "to approve" if kind == "approval" else "to answer:"
-        untold = (
+        notice_failure = (
             f"; not notified: {request.notice_error}" if request and request.notice_error else ""
         )
         action = request and action_of(request.tool, request.arguments)
         text = f"it waits {since} for {waits_for(run)} {what} {action or question.text}"
-        yield Reason(_REQUESTS[kind], f"{text} (`{command_of(kind, run.run_id)}`){untold}")
+        yield Reason(_REQUESTS[kind], f"{text} (`{command_of(kind, run.run_id)}`){notice_failure}")
     for row in facts.questions:
         text = f"it waits on {row.id} for {' or '.join(row.people)} to answer: {row.text}"
         yield Reason("question", f"{text} (`{command_of('question', row.id)}`)")
@@ -350,6 +381,7 @@ def _mail(facts: Facts) -> Iterator[Reason]:
 
 
 def _asked(facts: Facts) -> Iterator[Reason]:
+    """Yield a reason for each question to another agent that is not answered yet."""
     for one in facts.asked:
         yield Reason(
             "asked",
@@ -375,6 +407,7 @@ def _dead(facts: Facts) -> Iterator[Reason]:
 
 
 def _reflection(facts: Facts) -> Iterator[Reason]:
+    """Yield a reason for a reflection that runs long, or that keeps the seat from leaving."""
     reflecting = facts.reflecting
     running = reflecting.running
     is_leaving = facts.box is not None and facts.box.paused
@@ -392,11 +425,12 @@ def _reflection(facts: Facts) -> Iterator[Reason]:
 
 
 def _unreflected(facts: Facts) -> Iterator[Reason]:
+    """Yield a reason if finished turns have waited long for reflection, or the last one failed."""
     reflecting = facts.reflecting
-    is_alone = reflecting.turns == 1 and reflecting.running is not None
+    only_running_one = reflecting.turns == 1 and reflecting.running is not None
     if not reflecting.turns:
         return
-    if not reflecting.failure and (is_alone or reflecting.oldest_s < LONG_S):
+    if not reflecting.failure and (only_running_one or reflecting.oldest_s < LONG_S):
         return
     age = f"the oldest is {reflecting.oldest_s:.0f} s old"
     parts = [f"it has {counted(reflecting.turns, 'finished turn')} to reflect on, {age}"]
@@ -431,6 +465,7 @@ RULES: Final[tuple[Rule, ...]] = (
 
 
 def _idle(facts: Facts) -> Reason:
+    """Return the reason for a seat to which no rule applies."""
     text = f"nothing holds {facts.handle} up: it is idle, and no message waits"
     if runs := [run for run in facts.runs if not (run.holds_seat or run.over)]:
         command = f"crewlet run ls {facts.handle}"

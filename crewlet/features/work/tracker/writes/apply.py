@@ -1,4 +1,8 @@
-"""Applies one record of the tracker to the rows. It reads only rows in the record's scope."""
+"""Applies one record of the tracker's log to the tables of a node's copy.
+
+Every data node applies the same records in the same order, and so gets the same rows. Only rows in
+the record's *scope*, the part of the tracker that the record says it touches, are read.
+"""
 
 # ruff: noqa: S608 - statements are built from constants; all values are bound
 
@@ -29,6 +33,7 @@ from crewlet.storage.statelog.domain import Applied, Stored, Tables
 
 
 def apply(tables: Tables, stored: Stored) -> Applied:
+    """Change the tables by one record. Return the writer's answer, and whom the change wakes."""
     kind = stored.record.kind
     body = stored.record.body
     if kind == ITEM:
@@ -43,18 +48,23 @@ def apply(tables: Tables, stored: Stored) -> Applied:
 
 
 def result_of(item: Item) -> dict[str, Any]:
-    """What a write answers. It has no text of users, because the ledger outlives a purge."""
+    """Return the answer to a write of the item.
+
+    It has no text by users, such as the title, because answers stay stored after a purge.
+    """
     assignee = item.assignee or None
     return {"key": item.key, "version": item.version, "state": item.state, "assignee": assignee}
 
 
 def _item(tables: Tables, stored: Stored, record: ItemRecord) -> Applied:
+    """Create or edit an item, and add the comment that may come with the edit."""
     if record.create:
         item = Item(record.item, opened=packed(stored.position), opened_us=stored.at_us)
         item.opened_by = name_of(stored.record.by)
     else:
         item = by_id(tables, record.item)
-        check_version(item, record.if_match)  # again: a change of labels does not race
+        # The writer has checked this too, but a change of labels may have come in between.
+        check_version(item, record.if_match)
     change = Change(item, stored, created=record.create, mentions=record.mentions)
     edit(tables, change, record)
     if change.fields:
@@ -76,6 +86,7 @@ def _comment(tables: Tables, stored: Stored, record: CommentRecord) -> Applied:
 
 
 def _finish(tables: Tables, change: Change) -> Applied:
+    """Write the change to the item and its history, and return the answer and the wakes."""
     change.touch(tables)
     change.write_history(tables)
     result = result_of(change.item) | ({"comment": change.number} if change.number else {})
@@ -83,6 +94,7 @@ def _finish(tables: Tables, change: Change) -> Applied:
 
 
 def _turn(tables: Tables, stored: Stored, record: TurnRecord) -> Applied:
+    """Add the tokens, time and cost of a turn to the item. Attempts of one turn add up."""
     item = by_id(tables, record.item)
     spent = (record.seat, record.outcome, record.tokens, record.seconds, record.cost_usd)
     values = (item.id, record.turn, *spent, stored.at_us)
@@ -96,6 +108,10 @@ def _turn(tables: Tables, stored: Stored, record: TurnRecord) -> Applied:
 
 
 def _purge(tables: Tables, stored: Stored, record: PurgeRecord) -> Applied:
+    """Delete an item with its texts, links, history and costs.
+
+    Only its keys remain, and one row of history that says that it was purged.
+    """
     item = by_id(tables, record.item)
     check_version(item, record.if_match)
     change = Change(item, stored, fields={"purged": ("", item.key)})

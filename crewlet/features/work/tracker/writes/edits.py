@@ -1,4 +1,8 @@
-"""Applies the fields of an `item` record to the rows."""
+"""Applies the fields of an `item` record of the tracker's log to the item's rows.
+
+A field that is None in the record stays as it is. `change.note` collects the old and new value of
+each field, for the item's history and for the seats that are woken.
+"""
 
 from __future__ import annotations
 
@@ -50,6 +54,7 @@ def edit(tables: Tables, change: Change, record: ItemRecord) -> None:
     if record.body is not None:
         change.note("body", body_of(tables, item), record.body)
         tables.execute("REPLACE INTO body VALUES (?, ?)", (item.id, record.body))
+    # Mark the item's text as changed, for the search index.
     if not change.fields.keys().isdisjoint(("title", "body", "key")):
         values = (item.id, stamp(change.stored.position))
         tables.execute("REPLACE INTO searched VALUES (?, ?)", values)
@@ -78,6 +83,7 @@ def _give_key(tables: Tables, change: Change, project: str) -> None:
 
 
 def _set_state(tables: Tables, change: Change, state: str) -> None:
+    """Set the state. Closing the item may unblock others, which `change.unblocked` lists."""
     item = change.item
     is_open = state in OPEN_STATES
     change.note("state", item.state, state)
@@ -98,6 +104,7 @@ def _set_parent(tables: Tables, change: Change, parent_id: str) -> None:
 
 
 def _edit_blockers(tables: Tables, change: Change, wanted: SetEdit) -> None:
+    """Add and remove the items that block this one. Set `change.freed` if it can now go on."""
     item = change.item
     was_blocked = is_blocked(tables, item)
     before = {blocker.id: blocker for blocker in blockers_of(tables, item)}
@@ -111,12 +118,13 @@ def _edit_blockers(tables: Tables, change: Change, wanted: SetEdit) -> None:
     for blocker in added:
         check_blocker(tables, item, blocker)
         tables.execute("INSERT INTO link VALUES (?, ?, ?)", (item.id, blocker.id, blocker.open))
-    left, joined = (", ".join(one.key for one in group) for group in (removed, added))
-    change.note("blocked_by", left, joined)
+    removed_keys, added_keys = (", ".join(one.key for one in group) for group in (removed, added))
+    change.note("blocked_by", removed_keys, added_keys)
     change.freed = was_blocked and bool(item.open) and not is_blocked(tables, item)
 
 
 def _edit_tags(tables: Tables, change: Change, kind: str, wanted: SetEdit) -> None:
+    """Add and remove the values of one of the item's sets, such as its labels or followers."""
     item = change.item
     before = tags_of(tables, item, kind)
     after = wanted.applied_to(before)
@@ -132,6 +140,7 @@ def _edit_tags(tables: Tables, change: Change, kind: str, wanted: SetEdit) -> No
 
 
 def _check_count(change: Change, name: str, before: int, after: int) -> None:
+    """Raise Rejected if a set grows beyond MAX_ENTRIES. One that is already larger may stay so."""
     if after > max(before, MAX_ENTRIES):
         message = f"{name} would have {after} entries, and the limit is {MAX_ENTRIES}"
         raise Rejected("too_many", message)
