@@ -25,9 +25,12 @@ LOCAL: Final = {
     "price": "{input: 0, output: 0}  # set it if this server passes requests to a paid model",
     "request_timeout_s": "900        # a CPU takes minutes to read a prompt",
 }
+"""Further keys for a model on a local server without an API key, as YAML with comments."""
 
 
 class Template(Struct, frozen=True):
+    """The texts for one kind of company. `worker` and `goal` are the worker's name and goal."""
+
     project: str
     mission: str
     worker: str
@@ -61,7 +64,11 @@ TEMPLATES: Final = {
 
 
 class Team(Struct, frozen=True, kw_only=True):
-    """The choices. `handler` is `agent` or a program; `key` is the variable of an agent's key."""
+    """The user's choices, from which `text` makes the company file.
+
+    `handler` is `agent` or the name of a program. `key` is the environment variable that holds the
+    API key of the model.
+    """
 
     name: str
     template: Template
@@ -103,6 +110,10 @@ class Team(Struct, frozen=True, kw_only=True):
         return WorkspaceSpec(repo=self.repo, network=network, push=(OWN_BRANCHES,))
 
     def text(self) -> str:
+        """Return the company file.
+
+        It is built by hand, because a YAML library writes no comments.
+        """
         lines = [
             f"name: {scalar(self.name)}",
             f"mission: {scalar(self.mission)}",
@@ -164,6 +175,7 @@ class Team(Struct, frozen=True, kw_only=True):
             yield f"handler: {_table({'program': self.handler} | model | url)}"
 
     def _handles(self) -> list[str]:
+        """Return the handles of the workers, then the lead's, and then the person's."""
         # The person comes last, so that an agent's handle never depends on who runs `init`.
         return handles_for([*self.workers, "Lead", self.login or self.person])
 
@@ -209,18 +221,20 @@ def _is_local(url: str) -> bool:
 
 
 def _named(name: str, handle: str) -> dict[str, str]:
+    """Return a role's `name` key, and a `handle` key unless the handle follows from the name."""
     is_derived = name.isascii() and name.lower() == handle
     return {"name": _inline(name)} | ({} if is_derived else {"handle": _inline(handle)})
 
 
 def _inline(text: str) -> str:
-    """Within braces, a colon needs quotes."""
+    """Return a text as a YAML value for use inside `{ }` or `[ ]`, where a colon needs quotes."""
     if re.fullmatch(r"[\w./][\w./-]*", text) and text.startswith((".", "/")):
         return text
     return f'"{text}"' if ":" in text and scalar(text) == text else scalar(text)
 
 
 def _block(keys: dict[str, str]) -> Iterator[str]:
+    """Yield the lines of one entry of `roles`, with a key on each line."""
     for number, (key, value) in enumerate(keys.items()):
         yield f"  {' ' if number else '-'} {key}: {value}"
 
@@ -230,4 +244,5 @@ def _list(texts: Iterable[str]) -> str:
 
 
 def _table(keys: dict[str, str]) -> str:
+    """Return `{key: value, ...}`. The values must already be YAML."""
     return f"{{{', '.join(f'{key}: {value}' for key, value in keys.items())}}}"

@@ -29,16 +29,26 @@ _QUOTED: Final = re.compile(
     "[\u201c\u201d\u201e][^\u201c\u201d]*[\u201c\u201d]?"
     "|[\u2018\u201a].*[\u2018\u2019]|\u00ab[^\u00bb]*\u00bb"
 )
+"""A text in typographic quotes."""
+
 _BULLET: Final = "[\u2022\u2013\u2014\u2212*] "
 _PLAIN_DASH: Final = "a list entry starts with a plain '-' and a space"
 _KEY: Final = r"[A-Za-z_][\w-]{0,62}"
 _LEAD: Final = re.compile(r" *(?:- +)*")
+"""The indentation of a line and its list dashes."""
+
 _ENTRY: Final = re.compile(rf"{_KEY}: +")
 _TIGHT_KEY: Final = re.compile(r"[a-z_]{1,62}:[^\s/]")
+"""A key without a space after its colon, as in `name:Ann`. A URL does not match."""
+
 _BLOCK_HEADER: Final = re.compile(r"[:-] +[>|][0-9+-]{0,2} *(?: #.*)?$")
+"""The end of a line that begins a block of text, such as `goal: |`."""
+
 _ODD_SPACE: Final = re.compile(rf" *(?:- +)*(?:-|{_KEY}(?:: *)?)?([{_ODD}])")
 _HIDDEN_COMMENT: Final = re.compile(rf"[{_ODD}]#")
 _BRACKETED: Final = re.compile(r"[]}]|\[[^][,:\n]{1,80}]|\{+[^{},:\n]{1,80}}")
+"""Brackets that were probably meant as text, such as `[draft]` or `{topic}`."""
+
 _THOUSANDS: Final = re.compile(r"[1-9][0-9]{0,2}\.[0-9]{3}")
 _LINE_BREAK: Final = re.compile("\r\n|[\r\n\x85\u2028\u2029]")
 
@@ -65,14 +75,19 @@ def explain(text: str, problem: str, at: Mark, context: Mark) -> tuple[Mark, str
 
 
 def _cause(lines: dict[int, str], problem: str, at: Mark, context: Mark) -> tuple[Mark, str]:
+    """Return the position and description of the likeliest mistake.
+
+    `lines` has the file's lines by number, up to the one where the parser gave up. `problem` is
+    PyYAML's message, whose wording tells the cases apart.
+    """
     line = lines.get(at.line, "")
     before = max((number for number in lines if number < at.line), default=0)
-    keyless = "could not find expected ':'" in problem
+    lacks_colon = "could not find expected ':'" in problem
     suspects = (before, at.line) if "mapping values" in problem else (at.line,)
-    for number in (context.line,) if keyless else suspects:
+    for number in (context.line,) if lacks_colon else suspects:
         if found := _bad_start(number, lines.get(number, "")):
             return found
-    if keyless:
+    if lacks_colon:
         return context, (
             "this line has no `key: `; add the ':', or indent the line further if it continues "
             "the text above"
@@ -91,6 +106,7 @@ def _cause(lines: dict[int, str], problem: str, at: Mark, context: Mark) -> tupl
 
 
 def _bad_start(number: int, line: str) -> tuple[Mark, str] | None:
+    """Return the mistake with which a line starts (see `_START_OF_LINE`), or None."""
     start = _content(line)
     for pattern, message in _START_OF_LINE:
         if re.match(pattern, line[start:]):
@@ -99,6 +115,7 @@ def _bad_start(number: int, line: str) -> tuple[Mark, str] | None:
 
 
 def _in_brackets(line: str, at: Mark, context: Mark) -> tuple[Mark, str]:
+    """Explain an error inside `{ }` or `[ ]`, whose opening bracket is at `context`."""
     if line[: at.column].endswith("${"):
         return Mark(at.line, at.column - 1), (
             'a value with a variable needs quotes inside { } or [ ]: write "${NAME}"'
@@ -112,6 +129,7 @@ def _in_brackets(line: str, at: Mark, context: Mark) -> tuple[Mark, str]:
 
 
 def _misaligned(lines: dict[int, str], at: Mark) -> str:
+    """Describe a line whose indentation fits no block, and name the nearest column that does."""
     indent = at.column - 1
     if lines[at.line].lstrip().startswith("- "):
         kind = "list entries"
@@ -125,7 +143,10 @@ def _misaligned(lines: dict[int, str], at: Mark) -> str:
 
 
 def _runs_on(above: str, before: int, line: str, number: int) -> tuple[Mark, str]:
-    """Explain a key that the parser read as the continuation of the text above it."""
+    """Explain a key that the parser read as the continuation of the text above it.
+
+    `above` is that text's line and `before` its number. `line` and `number` are the key's.
+    """
     start = _content(above)
     if re.fullmatch(_KEY, above[start:].rstrip()):
         return Mark(before, len(above.rstrip()) + 1), "a ':' is missing after this key"
@@ -152,6 +173,7 @@ def _open_quote(lines: dict[int, str], at: Mark) -> tuple[Mark, str] | None:
 
 
 def _bad_value(line: str, problem: str, at: Mark) -> tuple[Mark, str]:
+    """Explain a value that needs quotes or has the wrong ones. Otherwise keep PyYAML's message."""
     start = _value_start(line)
     first = line[start : start + 1]
     mark = Mark(at.line, start + 1)
@@ -285,5 +307,6 @@ def _content(line: str) -> int:
 
 
 def _value_start(line: str) -> int:
+    """Return the index after the line's `key: `, or after its list dashes if it has no key."""
     entry = _ENTRY.match(line, _content(line))
     return entry.end() if entry else _content(line)

@@ -38,6 +38,8 @@ MAX_DEPTH: Final = 50
 
 _TAGGED: Final = (yaml.ScalarEvent, CollectionStartEvent)
 _TIGHT_COMMENT: Final = re.compile(r"[ \t]+#\w")
+"""A comment without a space after its `#`, which may have been meant as text: `issue #7`."""
+
 _TAB: Final = re.compile(r"((?<![^\r\n]) *\t[ \t]*(?=[^\s#]))|\t")
 """A tab. The group has the white space of a line that a tab indents."""
 
@@ -57,7 +59,7 @@ class Text(Struct, frozen=True):
 
 
 class Items(Struct, frozen=True):
-    """A list. It has `advice` if it looks like a text in brackets."""
+    """A list. If it looks like a text in brackets, `advice` is a hint to add to an error."""
 
     items: tuple[Node, ...]
     mark: Mark
@@ -65,7 +67,7 @@ class Items(Struct, frozen=True):
 
 
 class Table(Struct, frozen=True):
-    """A mapping with unique text keys, in file order. It has `advice` as a list has."""
+    """A mapping with unique text keys, in file order. For `advice`, see `Items`."""
 
     entries: tuple[tuple[Text, Node], ...]
     mark: Mark
@@ -118,6 +120,7 @@ def parse_yaml(source: str, report: Report, *, may_be_empty: bool = False) -> Ta
         try:
             return _Builder(text, source, report).document(may_be_empty)
         except yaml.MarkedYAMLError:
+            # PyYAML refuses some tabs that YAML allows, so try once more without them.
             if (text := _tabs_as_spaces(source)) == source:
                 raise
         return _Builder(text, source, report).document(may_be_empty)
@@ -231,6 +234,7 @@ class _Builder:
         self._aliased = 0
 
     def document(self, may_be_empty: bool) -> Table:
+        """Return the file's top-level mapping. Raises _Refused, or an error of PyYAML."""
         top: Node | None = None
         for event in self._events:
             if isinstance(event, yaml.DocumentStartEvent):
@@ -270,6 +274,7 @@ class _Builder:
             return Text(event.value, False, _position(event), block=event.style in ">|")
         text = event.value
         end = _span(event)[1]
+        # If tabs were replaced for the parser, take the value with its tabs from the source.
         typed = self._source[end - len(text) : end] if self._had_tabs else ""
         text = typed if typed and typed.replace("\t", " ") == text else text
         cut = _TIGHT_COMMENT.match(self._source, end) is not None
@@ -282,6 +287,7 @@ class _Builder:
         return advice and f"; {advice}"
 
     def _remember(self, event: yaml.Event, made: _Sized) -> None:
+        """Store the node under its anchor (`&name`), if it has one, for later aliases."""
         if isinstance(event, NodeEvent) and event.anchor:
             self._anchors[event.anchor] = made
 
@@ -322,6 +328,7 @@ class _Builder:
         return _text(event)
 
     def _alias(self, event: yaml.AliasEvent, depth: int) -> _Sized:
+        """Return the node that `*name` refers to, unless it makes the tree too large or deep."""
         name = event.anchor or ""
         target = self._anchors.get(name)
         if target is None:

@@ -44,6 +44,7 @@ class Board:
         return items_after(self.actions())
 
     def files(self) -> dict[str, str]:
+        """Return the repository's files by path, with all merged pull requests applied."""
         merged = (item["files"] for item in self.items() if item["state"] == "merged")
         return FILES | {path: text for files in merged for path, text in files.items()}
 
@@ -54,6 +55,7 @@ class Board:
             fcntl.flock(file, fcntl.LOCK_EX)
             file.seek(0)
             content = file.read()
+            # Replay the board with the new action, only to raise Refused if it is not allowed.
             items_after([*_parsed(content), line])
             file.truncate(content.rfind(b"\n") + 1)  # a killed writer may have left half a line
             file.write(json.dumps(line).encode() + b"\n")
@@ -101,6 +103,7 @@ def _apply(items: dict[int, Json], action: Json) -> None:
 
 
 def _apply_to_pull(items: dict[int, Json], pull: Json, action: Json) -> None:
+    """Apply a push, a review or a merge. A push voids the review, and a merge closes the issue."""
     if pull["state"] != "open":
         raise Refused(f"#{pull['number']} is already merged")
     if action["action"] == "push":

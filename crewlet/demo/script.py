@@ -35,7 +35,11 @@ class Seen(Struct, frozen=True):
 
 
 def next_step(messages: Sequence[Json], offered: Sequence[str]) -> Step:
-    """Return the answer to a chat request that offers these tools."""
+    """Return the tool call or reply that answers a chat request. `offered` names its tools.
+
+    A turn on a tracker item follows work_script.py. Any other turn first reads the board, and then
+    follows the rule for its seat in `_ROLES`.
+    """
     handle = _found(r"\(handle ([^)]+)\)", messages[0]["content"])
     # A user message directly after a result is a hint of the loop, which the script ignores.
     pairs = pairwise(messages)
@@ -63,11 +67,12 @@ def next_step(messages: Sequence[Json], offered: Sequence[str]) -> Step:
 
 
 def _triage(seen: Seen) -> Step:
+    """Ask writer about the docs, label and assign the issue, and thank its author at the end."""
     issue = seen.issue
     number = seen.issue["number"]
-    said = [one for one in issue["comments"] if one["by"] == "octo-triage"]
+    own_comments = [one for one in issue["comments"] if one["by"] == "octo-triage"]
     if issue["state"] == "closed":
-        if len(said) < 2:
+        if len(own_comments) < 2:
             return _board("add_comment", number=number, text="@visitor this is fixed. Thank you!")
         return reply(f"#{number} is closed, and its author knows.")
     if not issue["labels"]:
@@ -75,7 +80,7 @@ def _triage(seen: Seen) -> Step:
             brief = "Do our docs promise that the site works on phones?"
             return Step("a2a_ask", {"handle": "writer", "brief": brief})
         return _board("add_label", number=number, label="bug")
-    if not said:
+    if not own_comments:
         return _board("add_comment", number=number, text="Thanks! Phones are supported: a bug.")
     if not issue["assignee"]:
         return _board("assign", number=number, login="octo-dev")
@@ -86,12 +91,14 @@ def _triage(seen: Seen) -> Step:
 
 
 def _writer(seen: Seen) -> Step:
+    """Answer triage's question with a quotation from the docs."""
     if not seen.content:
         return _board("get_file", path="docs/devices.md")
     return reply(f'Yes. docs/devices.md says "{seen.content}"')
 
 
 def _dev(seen: Seen) -> Step:
+    """Open a pull request with the fix, and add a test when the review asks for one."""
     pull = seen.pull
     if not seen.issue["assignee"]:
         return reply(f"#{seen.issue['number']} is not assigned to me.")
@@ -110,7 +117,7 @@ def _dev(seen: Seen) -> Step:
 
 
 def _after_merge(mail: str, issue: Json, pull: Json) -> str:
-    """The merge, the closed issue and the last comment each wake dev."""
+    """Return dev's reply to one of three wakes: the merge, the closed issue or a comment."""
     if _found(r"^Conversation \S+#(\d+)$", mail) == str(pull["number"]):
         return "My fix is in."
     if _found(r"^event_type: (issue_comment)", mail):
@@ -119,6 +126,7 @@ def _after_merge(mail: str, issue: Json, pull: Json) -> str:
 
 
 def _qa(seen: Seen) -> Step:
+    """Review the pull request, approve it once it has a test, and merge it when told to."""
     if (pull := seen.pull) is None:
         return reply("There is nothing to review.")
     number = pull["number"]
@@ -144,6 +152,7 @@ _ROLES: Final[dict[str, Callable[[Seen], Step]]] = {
 
 
 def _is_for_script(handle: str, mail: str, items: Sequence[Json]) -> bool:
+    """Whether the mail belongs to the demo's story, and is not something that a user made up."""
     if _has(mail, types.TASK_ASSIGNED):
         return handle == "qa" and "merge" in _text_of(mail).lower()
     if _has(mail, types.A2A_REQUEST):
@@ -156,6 +165,7 @@ def _is_for_script(handle: str, mail: str, items: Sequence[Json]) -> bool:
 
 
 def _off_script(mail: str, items: Sequence[Json]) -> str:
+    """Return the reply to mail for which the script has no rule."""
     text = textwrap.shorten(_text_of(mail), 40, placeholder="...")
     board = "; ".join(map(_state, items)) or "The board is empty"
     return f'My model is scripted and has no rule for "{text}". {board}.'
@@ -186,6 +196,7 @@ def _result_in(message: Json) -> Json | None:
 
 
 def _has(mail: str, event_type: str) -> bool:
+    """Whether the mail contains an event of this type."""
     return bool(_found(rf"^## ({TITLES.get(event_type, event_type)})\b", mail))
 
 
@@ -195,6 +206,7 @@ def _text_of(mail: str) -> str:
 
 
 def _found(pattern: str, text: str) -> str:
+    """Return the first group of the pattern's first match, or ''."""
     match = re.search(pattern, text, re.MULTILINE)
     return match[1] if match else ""
 

@@ -1,6 +1,8 @@
 """Tells people that a question or a change waits for them.
 
-It posts in the conversation or in a direct chat, and sends to the company file's `notify`.
+There are up to four ways: a post in the conversation, a direct chat, and the command and the URL of
+the company file's `notify`. The methods that send return one entry for each way that they tried:
+its error, or '' if it worked.
 """
 
 from __future__ import annotations
@@ -34,7 +36,11 @@ log = structlog.get_logger(__name__)
 
 
 class NotifyHook:
-    """Sends to `notify`. `folder` is that of the company file, and `dashboard` a public address."""
+    """Sends to the command and the URL of `notify`.
+
+    `folder` is the company file's folder, in which the command runs. `dashboard` is the dashboard's
+    public address, if it has one.
+    """
 
     def __init__(
         self,
@@ -51,9 +57,10 @@ class NotifyHook:
     async def report(
         self, kind: str, handle: str, text: str, more: Mapping[str, object] | None = None
     ) -> list[str]:
-        """Give `notify` a text for the seat's approvers, or with '' for all humans.
+        """Send a text for the approvers of the seat `handle`, or for all humans if `handle` is ''.
 
-        `more` has further fields. Return the errors of its ways."""
+        `more` has further fields for the payload.
+        """
         company = self._company()
         people = self._reached(company.approvers_of(handle))
         payload = {"kind": kind, "handle": handle, "to": list(map(_person, people)), "text": text}
@@ -62,7 +69,11 @@ class NotifyHook:
     async def question(
         self, handle: str, key: str, people: Sequence[str], text: str, reminder: int = 0
     ) -> list[str]:
-        """Send a question on an item, in the form that scripts know from a run's question."""
+        """Send a question that the seat `handle` asks on the item `key`.
+
+        The payload has the fields of a run's question, so that one script can handle both. If none
+        of `people` can be reached, an agent's question goes to its approvers.
+        """
         company = self._company()
         to = self._reached(people)
         if not to and is_agent(company, handle):
@@ -82,6 +93,7 @@ class NotifyHook:
         return await self._notify(company, payload)
 
     def _reached(self, handles: Sequence[str]) -> list[Seat]:
+        """Return the seats of these handles, except disabled and unknown ones."""
         return list(filter(None, map(self._company().seat, self._disabled.without(handles))))
 
     async def _notify(self, company: Company, payload: dict[str, Any]) -> list[str]:
@@ -98,6 +110,7 @@ class NotifyHook:
         return errors
 
     async def _run_command(self, company: Company, payload: dict[str, Any]) -> str:
+        """Run the command with the payload on its standard input. Return why it failed, or ''."""
         folder = self._folder
         child = ChildProcess(0, Lines(lambda line: None))
         environment = child_environment("all", secrets=company.secrets())
@@ -131,7 +144,7 @@ class Notifier(NotifyHook):
         self._poster = poster
 
     async def send(self, run: Run, request: Request) -> list[str]:
-        """Try each way that is set up, and return its error or ''."""
+        """Tell the people in `run.of` of a run's request. Return each way's error or ''."""
         assert run.question is not None
         company = self._company()
         key = f"{run.question.id} {request.notices}"
@@ -146,9 +159,12 @@ class Notifier(NotifyHook):
         return results + await self._notify(company, payload)
 
     async def _may_show(self, run: Run, request: Request) -> bool:
-        """Whether the readers of the run's conversation may see what the seat asks.
+        """Whether everyone who reads the run's conversation may see the request.
 
-        A call's arguments are for approvers. A question or a merge is like an answer."""
+        They may in crewlet's own conversations, and in a direct chat with an approver. Elsewhere,
+        such as in a Slack channel, a tool call's arguments are never shown. A question or a merge
+        request is shown there if the seat also posts its answers there.
+        """
         conversation = run.origin.conversation_identity
         is_at_vendor = not is_native(conversation.partition(":")[0])
         if request.kind == "loop" or not is_at_vendor:
@@ -161,19 +177,24 @@ class Notifier(NotifyHook):
         return can_post and await self._poster.is_direct(run.handle, people, conversation)
 
     async def _point_to(self, run: Run, request: Request, key: str) -> list[Receipt]:
+        """Post in the conversation that an approval is waiting, without the details."""
         if request.kind != "approval":
             return []
         text = wording.pointer(run, request, self._dashboard)
         return await self._in_conversation(run, text, key, run.of)
 
     async def _namesake(self, run: Run, request: Request) -> str:
+        """For an approval on an item, return the person whose login equals the agent's handle.
+
+        That person's comment cannot approve, and the notice says so. Return '' if there is none.
+        """
         is_on_item = run.origin.conversation_identity.startswith(f"{TRACKER}:")
         if self._namesake_of is None or request.kind != "approval" or not is_on_item:
             return ""
         return await self._namesake_of(run.handle)
 
     async def tell(self, person: str, change: Change, delivery: Delivery) -> list[str]:
-        """Tell a person of a change in the tracker or the pages. Return the errors of the ways."""
+        """Tell a person of a change in the tracker or the pages. Return each way's error or ''."""
         company = self._company()
         sender = delivery.sender
         text = change.text
@@ -205,7 +226,10 @@ class Notifier(NotifyHook):
     async def still_open(
         self, run: Run, request: Request, person: str, event_id: str, *, is_namesake: bool = False
     ) -> None:
-        """Tell a person that their message was no answer. A guest's `person` is empty."""
+        """Tell a person that their message did not answer the request, which still waits.
+
+        `person` is '' if the writer is a guest. For `is_namesake`, see `_namesake`.
+        """
         words = partial(
             wording.only_by_command if is_namesake else wording.still_open, run, request
         )

@@ -1,4 +1,9 @@
-"""Applies one record of the log to the tables of artifacts."""
+"""Applies one record of the log to the tables of artifacts.
+
+A *content* is the bytes of a file, named by their SHA-256 and stored in blobs, its *pieces*. An
+upload first stages its contents, and then adds a version whose files name them. A content that no
+file names is collected after a grace period. So is a *stray*, a blob that belongs to no content.
+"""
 
 from __future__ import annotations
 
@@ -15,6 +20,7 @@ from crewlet.storage.statelog.corpus import stamp
 from crewlet.storage.statelog.domain import Applied, Rejected, Stored, Tables
 
 COLLECTED_AT_ONCE: Final = 500
+"""The most strays, and the most contents, that one record collects."""
 
 
 def apply(tables: Tables, stored: Stored) -> Applied:
@@ -25,11 +31,12 @@ def apply(tables: Tables, stored: Stored) -> Applied:
 
 
 def _stage(tables: Tables, record: records.Stage, stored: Stored) -> Applied:
+    """Register uploaded contents, so that a version can name them within the grace period."""
     for content in record.contents:
         for id in content.pieces:
             # The collector may be deleting an old blob that the log does not know.
-            old = names.blob_time_us(id) < stored.at_us - names.GRACE_US // 2
-            if old and not rows.is_piece(tables, id):
+            is_old = names.blob_time_us(id) < stored.at_us - names.GRACE_US // 2
+            if is_old and not rows.is_piece(tables, id):
                 why = "the upload is more than 12 hours old; check the node's clock and repeat it"
                 raise Rejected("upload_expired", why)
             tables.execute("INSERT OR IGNORE INTO piece VALUES (?, ?)", (id, content.sha256))
@@ -43,6 +50,7 @@ def _stage(tables: Tables, record: records.Stage, stored: Stored) -> Applied:
 
 
 def _version(tables: Tables, record: records.NewVersion, stored: Stored) -> Applied:
+    """Add a version, and drop those that are now older than the last KEPT_VERSIONS."""
     by = stored.record.by
     old = rows.find(tables, record.id) or Artifact(record.id, record.key, by.seat or by.name)
     size = 0
@@ -83,6 +91,7 @@ def _purge(tables: Tables, record: records.Purge, stored: Stored) -> Applied:
 
 
 def _drop_versions(tables: Tables, id: str, last: int, stored: Stored) -> None:
+    """Delete an artifact's versions up to the number `last`, and release their contents."""
     which = (id, last)
     named = tables.all(
         "SELECT DISTINCT sha256 FROM file WHERE artifact = ? AND version <= ?", which
@@ -101,6 +110,7 @@ def _release(tables: Tables, sha256: str, stored: Stored) -> None:
 
 
 def _share(tables: Tables, record: records.Share, stored: Stored) -> Applied:
+    """Add a link that shares the artifact. A record without a digest revokes all its links."""
     this = (rows.require(tables, record.id).id,)
     by = stored.record.by
     tables.execute("DELETE FROM share WHERE artifact = ? AND expires <= ?", (*this, stored.at_us))
@@ -117,7 +127,11 @@ def _share(tables: Tables, record: records.Share, stored: Stored) -> Applied:
 
 
 def _collect(tables: Tables, record: records.Collect, stored: Stored) -> Applied:
-    """The result lists the blobs to delete. No later record can name one of them."""
+    """Note new strays, and forget the strays and contents whose grace period has ended.
+
+    In the result, `freed` lists the blobs for the caller to delete: no later record can name one of
+    them. `more` says that another round may find more.
+    """
     for id in record.strays:
         if not rows.is_piece(tables, id):
             tables.execute("INSERT OR IGNORE INTO stray VALUES (?, ?)", (id, stored.at_us))
@@ -131,10 +145,10 @@ def _collect(tables: Tables, record: records.Collect, stored: Stored) -> Applied
         " LIMIT ?",
         due,
     )
-    for this in contents:
-        pieces = tables.all("SELECT id FROM piece WHERE sha256 = ? ORDER BY id", this)
-        tables.execute("DELETE FROM piece WHERE sha256 = ?", this)
-        tables.execute("DELETE FROM content WHERE sha256 = ?", this)
+    for content_key in contents:
+        pieces = tables.all("SELECT id FROM piece WHERE sha256 = ? ORDER BY id", content_key)
+        tables.execute("DELETE FROM piece WHERE sha256 = ?", content_key)
+        tables.execute("DELETE FROM content WHERE sha256 = ?", content_key)
         freed += [id for (id,) in pieces if not rows.is_piece(tables, id)]
     return Applied({"freed": freed, "more": COLLECTED_AT_ONCE in (len(strays), len(contents))})
 

@@ -18,9 +18,13 @@ MAX_WARNINGS: Final = 10
 _COMMENT: Final = re.compile(r"<!--.*?(?:-->|\Z)", re.S)
 _SCRIPT: Final = re.compile(r"(<script\b[^<>]*>)(.*?)(?:</script|\Z)", re.I | re.S)
 _HANDLER: Final = re.compile(r"""\son[a-z]{1,30}=("[^"]*"|'[^']*')""")
+"""An event handler in an attribute, such as `onclick="..."`. The group is its code."""
+
 _TAG: Final = re.compile(
     r"<(?:script|img|iframe|source|video|audio|link(?=[^<>]*stylesheet))\b[^<>]*>", re.I
 )
+"""A tag that makes the browser load a file."""
+
 _SOURCE: Final = re.compile(r"""\s(?:src|href)\s*=\s*("[^"]*"|'[^']*'|[^\s>]+)""", re.I)
 _FAR: Final = r"""((?:https?:|wss?:)?/[^\s"'`()]{1,500})"""
 """An address that is not relative: a URL, or a path that begins with a slash."""
@@ -41,6 +45,7 @@ _REFUSED: Final = {
         "which does nothing in the frame; show the content in the page"
     ),
 }
+"""Browser features that the frame blocks, each with the end of its warning."""
 
 
 def problems(path: str, data: bytes, files: Collection[str]) -> list[str]:
@@ -50,6 +55,7 @@ def problems(path: str, data: bytes, files: Collection[str]) -> list[str]:
 
 
 def _problems(path: str, text: str, files: Collection[str]) -> Iterator[str]:
+    """Yield each warning without the file's name. The same one may come several times."""
     code = text
     markup = ""
     if not path.lower().endswith("js"):

@@ -56,6 +56,7 @@ def apply(tables: Tables, stored: Stored) -> Applied:
 
 
 def _write(tables: Tables, record: DataWrite, stored: Stored) -> Applied:
+    """Run all operations of a record on its table. Raises Rejected if one of them fails."""
     store = _with_columns(tables, record)
     if record.if_match not in (None, store.version):
         why = f"{store.name} is at version {store.version}, not {record.if_match}: read it again"
@@ -127,6 +128,7 @@ class _Write:
             self._release(str(value))
 
     def _append(self, values: Mapping[str, Cell]) -> str:
+        """Add a row, and return its id: the next number that no row has as its id."""
         store = self._store
         while find_entry(self._tables, store.name, id := str(store.last + 1)) is not None:
             store.last += 1
@@ -146,12 +148,14 @@ class _Write:
         return Entry(store.name, store.last, id)
 
     def _check_claim(self, entry: Entry) -> None:
+        """Raise Rejected if another writer has a claim on the row that has not expired."""
         if entry.until > self._now_us and entry.holder != self.author:
             until = f"{moment(entry.until):%Y-%m-%dT%H:%M:%SZ}"
             why = f"{entry.holder} has claimed the row {entry.id!r} until {until}"
             raise Rejected("claimed", why, id=entry.id, by=entry.holder, until=until)
 
     def _set(self, entry: Entry, values: Mapping[str, Cell]) -> None:
+        """Write these cells of a row, within the size limits. Its other cells stay."""
         store = self._store
         cells = entry.cells()
         cells += [None] * (len(store.columns) - len(cells))
@@ -170,6 +174,10 @@ class _Write:
         entry.save(self._tables)
 
     def _add(self, id: str, column: str, amount: int) -> int:
+        """Add `amount` to an integer cell, and return the sum.
+
+        A missing row or cell counts as 0.
+        """
         get, kind = getter(self._store.columns, column)
         if kind != "integer":
             raise Rejected("bad_value", f"`add` needs an integer column, and {column!r} is {kind}")

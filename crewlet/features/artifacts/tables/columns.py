@@ -1,4 +1,7 @@
-"""The limits of stores, the types of their columns, and the values that each type takes. No I/O."""
+"""The limits of stores, the types of their columns, and the values that each type takes. No I/O.
+
+A *store* is one shared table, with typed columns and rows that each have an id.
+"""
 
 from __future__ import annotations
 
@@ -47,9 +50,11 @@ _WANTED: Final = {
     "boolean": "true or false",
     "date": "a date such as 2027-03-01",
 }
+"""What each type takes, in the words of an error message."""
 
 
 def store_name(text: str) -> str:
+    """Return the name in lower case. Raises Rejected if it is not valid for a store."""
     if _STORE.fullmatch(text.lower()) is None:
         rule = "use at most 64 letters, digits, '-' and '_', such as leads"
         raise Rejected("bad_store", f"{text[:80]!r} is not the name of a store: {rule}")
@@ -57,6 +62,7 @@ def store_name(text: str) -> str:
 
 
 def check_name(what: str, name: str) -> None:
+    """Raise Rejected unless `name` is valid as a column's name or a row's id. `what` says which."""
     if not 0 < len(name) <= MAX_NAME_CHARS or _CONTROL.search(name) or name != name.strip(" "):
         rule = f"use one line of 1 to {MAX_NAME_CHARS} characters without spaces at its ends"
         raise Rejected("invalid", f"{name[:80]!r} is not valid as {what}: {rule}")
@@ -78,6 +84,7 @@ def checked(column: str, kind: Kind, value: Cell) -> Cell:
 
 
 def _converted(kind: Kind, value: str | float) -> Cell:
+    """Return the value in the type `kind`, or None if it does not fit that type."""
     if kind == "text":
         return value if isinstance(value, str) and "\0" not in value else None
     if kind == "boolean":

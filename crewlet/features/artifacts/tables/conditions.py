@@ -19,8 +19,10 @@ from crewlet.features.artifacts.tables.columns import (
 from crewlet.storage.statelog.domain import Rejected
 
 Getter: TypeAlias = Callable[[str, Sequence[Cell]], Cell]
+"""Takes a row's id and its cells, and returns the value of one column."""
+
 Test: TypeAlias = Callable[[str, Sequence[Cell]], bool]
-"""Both take a row's id and its cells."""
+"""Takes a row's id and its cells, and returns whether the row matches."""
 
 _REST: Final = re.compile(r" *(==|!=|<=|>=|=|<|>|~) *(.*?) *", re.DOTALL)
 """What follows the column's name in a condition: the operator and the value."""
@@ -71,6 +73,7 @@ def matcher(columns: Columns, conditions: Sequence[str], *, searches: bool = Tru
 
 
 def _test(columns: Columns, condition: str, searches: bool) -> Test:
+    """Return the test for one condition. Raises Rejected. For `searches`, see `matcher`."""
     name, sign, text = _split(columns, condition.lstrip(" "))
     get, kind = getter(columns, name)
     if sign == "~":

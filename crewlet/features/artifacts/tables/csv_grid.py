@@ -18,17 +18,21 @@ from crewlet.storage.statelog.domain import Rejected
 DELIMITERS: Final = "\t;,|"
 BLANK: Final = " \t\r\n"
 SAMPLE: Final = 200
-"""The records by which the delimiter and the header are found."""
+"""How many records are examined to find the delimiter and the header."""
 
 _HINT: Final = re.compile(r'"?sep=(.)"?[,;\t]*(?:\r\n|\r|\n)', re.IGNORECASE)
+"""Excel's optional first line that names the delimiter, such as `sep=;`."""
 
 
 class Record(NamedTuple):
+    """One record of the file, which starts in the line `line` and may span several."""
+
     line: int
     cells: list[str]
 
     @property
     def filled(self) -> int:
+        """The number of cells that are not blank."""
         return sum(bool(cell.strip(BLANK)) for cell in self.cells)
 
 
@@ -46,7 +50,12 @@ def bad_file(line: int, why: str) -> Rejected:
 
 
 def read_grid(text: str, delimiter: str = "", header_line: int = 0) -> Grid:
-    """Blank rows are left out. Without `header_line`, titles above the header are recognised."""
+    """Split the text into header and rows. Raises Rejected.
+
+    Without `delimiter` or `header_line`, each is found from the text. Blank rows are left out. So
+    are repeats of the header, as in joined files, except in crewlet's own export.
+    """
+    # Some DOS programs end a file with Ctrl-Z.
     text = text.rstrip("\x1a")
     first = 1
     if hint := _HINT.match(text):
@@ -59,6 +68,7 @@ def read_grid(text: str, delimiter: str = "", header_line: int = 0) -> Grid:
     if at >= len(records):
         raise Rejected("bad_file", "the file has no header line")
     header = records[at]
+    # A header such as `a, b, c` shows that a space follows each delimiter.
     if len(header.cells) > 1 and all(cell.startswith(" ") for cell in header.cells[1:]):
         records = list(islice(_records(text, delimiter, first, spaced=True), MAX_ROWS + SAMPLE + 1))
         header = records[at]
@@ -71,6 +81,10 @@ def read_grid(text: str, delimiter: str = "", header_line: int = 0) -> Grid:
 
 
 def _records(text: str, delimiter: str, first: int, *, spaced: bool = False) -> Iterator[Record]:
+    """Yield the records that are not blank. `first` is the number of the text's first line.
+
+    With `spaced`, spaces after a delimiter are ignored.
+    """
     lines = io.StringIO(text, newline="")
     reader = csv.reader(lines, delimiter=delimiter, skipinitialspace=spaced)
     line = first
@@ -86,17 +100,18 @@ def _records(text: str, delimiter: str, first: int, *, spaced: bool = False) -> 
 
 
 def _check_closed(text: str, skipped: int, delimiter: str, spaced: bool) -> None:
-    """Raise csv.Error if the last record has swallowed the rest of the file."""
+    """Raise csv.Error if the record after `skipped` lines has a quote that is never closed."""
     lines = islice(io.StringIO(text, newline=""), skipped, None)
     list(csv.reader(lines, delimiter=delimiter, skipinitialspace=spaced, strict=True))
 
 
 def _is_export(text: str) -> bool:
+    """Whether the text starts as crewlet's own export does, so that nothing needs guessing."""
     return text.startswith(f"{ID},")
 
 
 def _delimiter_of(text: str) -> str:
-    """The one that gives the most records the same number of cells as their header."""
+    """Return the delimiter that gives the most records as many cells as their header."""
 
     def score(delimiter: str) -> tuple[float, int]:
         records: list[Record] = []
@@ -115,13 +130,17 @@ def _delimiter_of(text: str) -> str:
 
 
 def _header_at(records: list[Record]) -> int:
-    """A title starts in the first cell and fills at most half as many cells as the rows below."""
+    """Return the index of the header: the first record that is no title and no `# ` comment.
+
+    A title starts in the first cell, and fills at most half as many cells as a usual row.
+    """
     sample = records[:SAMPLE]
     usual = Counter(one.filled for one in sample if one.filled > 1).most_common(1)
     for at, record in enumerate(sample if usual else ()):
         is_title = record.filled * 2 <= usual[0][0] and record.cells[0].strip()
         if not is_title and not record.cells[0].startswith("# "):
             cells = [cell.strip() for cell in record.cells]
-            # A header may name years, but its first cell is a word.
+            # A header may name years, but its first cell is a word. If this one starts with a
+            # number or a date, it is data, and so the header was the very first record.
             return 0 if any_typed(cells[:1]) else at
     return 0

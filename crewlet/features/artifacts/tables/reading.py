@@ -27,17 +27,25 @@ ESCAPED: Final = re.compile(r"'*[=+\-@\t\r]")
 """A text that a spreadsheet could run as a formula. An export puts `'` before it."""
 
 TYPED_NAME: Final = re.compile(rf"(.+):({'|'.join(KINDS)})")
+"""A CSV heading that states its column's type, such as `price:number`."""
 
 NO_KEY: Final = "\0"
 """The value of `Options.key` that takes no ids from the file, not even from a column `id`."""
 
 _FENCED: Final = re.compile(r"```\w*(\r?\n.*\n)```", re.DOTALL)
+"""A whole file inside a Markdown code fence, as in a copy from a chat."""
+
 _COMMENTS: Final = r"(?:\s*(?:#|//)[^\n]*\n){0,20}\s*"
 _JSON: Final = re.compile(_COMMENTS + r'(?:\[\s*)?\{\s*["}]')
+"""The start of a JSON object or of an array of objects, after any comment lines."""
+
 _BEFORE_ARRAY: Final = re.compile(_COMMENTS + r"(?=\[)")
 _TOTAL: Final = re.compile(r"(grand )?(totals?|sum|summe|gesamt):?", re.IGNORECASE)
 _WHOLE: Final = re.compile(r"(-?\d+)(?:[.,]00?)?")
+"""A whole number, also if it is written as `1.0` or `1,00`."""
+
 _NOT_TEXT: Final = (b"PK\x03\x04", b"\xd0\xcf\x11\xe0", b"\x1f\x8b")
+"""The first bytes of a ZIP file (such as .xlsx), an old Excel file and a gzip file."""
 
 
 class Options(Struct, frozen=True, kw_only=True):
@@ -94,10 +102,10 @@ def read_sheet(data: bytes, options: Options) -> Sheet:
         plain.notes.append(f"{sheet.guessed_key!r} repeats values, so each row gets a new id")
         return plain
     _respell_whole_ids(sheet, ids)
-    lines: dict[str, int] = {}
+    line_of_id: dict[str, int] = {}
     for row in sheet.rows:
-        if row.id and lines.setdefault(row.id, row.line) != row.line:
-            why = f"line {lines[row.id]} also has the id {row.id!r}"
+        if row.id and line_of_id.setdefault(row.id, row.line) != row.line:
+            why = f"line {line_of_id[row.id]} also has the id {row.id!r}"
             raise bad_file(row.line, f"{why}; name a unique column with --key, or use --no-key")
         if row.id:
             _at(row.line, partial(limits.check_name, "a row's id", row.id))
@@ -193,6 +201,7 @@ def _check_width(count: int) -> None:
 
 
 def _read_json(text: str, options: Options, sheet: Sheet) -> None:
+    """Fill `sheet` from a JSON array of objects, or from one object on each line."""
     if before := _BEFORE_ARRAY.match(text):
         objects = list(enumerate(_json_array(text[before.end() :]), 1))
     else:
@@ -232,6 +241,7 @@ def _json_line(line: int, text: str) -> dict[str, Any]:
 
 
 def _json_kind(values: Sequence[object]) -> Kind:
+    """Return the column type that fits all of these JSON values."""
     present = [one for one in values if one is not None]
     types = set(map(type, present))
     if types == {bool}:
@@ -248,6 +258,7 @@ def _json_kind(values: Sequence[object]) -> Kind:
 
 
 def _read_csv(text: str, options: Options, sheet: Sheet) -> None:
+    """Fill `sheet` from CSV. A column's type is given, stated in its heading, or inferred."""
     grid = read_grid(text, options.delimiter, options.header_line)
     if grid.above:
         sheet.notes.append(f"the header is line {grid.header.line}; the lines above are left out")
@@ -256,6 +267,7 @@ def _read_csv(text: str, options: Options, sheet: Sheet) -> None:
     used = {at for _, cells in grid.rows for at, cell in enumerate(cells) if cell.strip(BLANK)}
     header = {at: one for at, one in enumerate(grid.header.cells) if one.strip(BLANK) or at in used}
     _check_width(len(header))
+    # Each entry is a match if the heading states a type, and the plain heading otherwise.
     stated = [TYPED_NAME.fullmatch(name) or name for name in map(_unescaped, header.values())]
     names, key = _names([one if isinstance(one, str) else one[1] for one in stated], options, sheet)
     kinds: dict[str, Any] = {n: s[2] for n, s in zip(names, stated, strict=True) if s != str(s)}
@@ -284,6 +296,7 @@ def _read_csv(text: str, options: Options, sheet: Sheet) -> None:
 
 
 def _unescaped(text: str) -> str:
+    """Remove the `'` that an export puts before a text that looks like a formula."""
     return text[1:] if text.startswith("'") and ESCAPED.match(text) else text
 
 
@@ -313,6 +326,10 @@ class Column:
         self.orders = [one for one in DAY_ORDERS if all(spelling.day(t, one) for t in texts)]
 
     def kind(self, mark: Mark | None = None) -> Kind:
+        """Return the type that fits all cells.
+
+        `mark` is the file's decimal mark, if it is known.
+        """
         if self.texts and all(spelling.truth(text) is not None for text in self.texts):
             return "boolean"
         if self.marks and not all(text.startswith("(") for text in self.texts):

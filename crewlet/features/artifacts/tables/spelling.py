@@ -18,6 +18,8 @@ MARKS: Final[tuple[Mark, ...]] = (".", ",")
 DAY_ORDERS: Final[tuple[DayOrder, ...]] = ("dmy", "mdy")
 
 _SPACERS: Final = " \u00a0\u202f'\u2019"
+"""Characters that separate thousands in some locale, besides the dot and the comma."""
+
 _NUMBERS: Final = {
     mark: re.compile(
         rf"(-?)(0|[1-9]\d{{0,30}}|"
@@ -33,6 +35,8 @@ _NUMBERS: Final = {
 """
 
 _PLAIN: Final = str.maketrans("\u2212－．，０１２３４５６７８９", "--.,0123456789")
+"""Turns the Unicode minus and full-width characters into ASCII."""
+
 _ACCOUNTING: Final = re.compile(r"\((.+)\)|(.+)-")
 """A negative number as accountants write it: `(12)` or `12-`."""
 
@@ -47,6 +51,8 @@ _MONTH: Final = {
 _NAMED: Final = re.compile(
     r"(?:(\d\d?)[ -]([a-z]{3,9})|([a-z]{3,9}) (\d\d?)),?[ -](\d{4})", re.ASCII | re.IGNORECASE
 )
+"""A date with the month's name: `3 Mar 2026` or `March 3, 2026`."""
+
 _MIDNIGHT: Final = r"(?:[ T]0?0:00(?::00)?)?"
 _YEAR_FIRST: Final = re.compile(rf"(\d{{4}})([-/.])(\d\d?)\2(\d\d?){_MIDNIGHT}", re.ASCII)
 _YEAR_LAST: Final = re.compile(rf"(\d\d?)([-/.])(\d\d?)\2(\d{{4}}){_MIDNIGHT}", re.ASCII)

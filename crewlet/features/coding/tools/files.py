@@ -32,11 +32,11 @@ KEEP_SECRET: Final = (
 
 
 class Refusal(Exception):
-    """The text tells the model what to do instead."""
+    """A tool call cannot be carried out. The text tells the model what to do instead."""
 
 
 class WideText(Refusal):
-    """The file is text, but no UTF-8 pattern matches in it."""
+    """The file is UTF-16 or UTF-32 text, in which a search for UTF-8 bytes finds nothing."""
 
 
 def inside(root: Path, name: str) -> Path:
@@ -60,7 +60,10 @@ def masked(text: str) -> tuple[str, str]:
 
 
 def read_chars(context_tokens: int) -> int:
-    """The size of a read. Above the usual one, it fills about a sixteenth of the context."""
+    """Return the most characters of one read, for a model with this context size.
+
+    At about four characters for a token, that is a sixteenth of the context, within the limits.
+    """
     return min(max(context_tokens // 4, MAX_CHARS), MAX_READ_CHARS)
 
 
@@ -121,6 +124,7 @@ def edit(root: Path, name: str, old: str, new: str) -> str:
         return create(root, name, new)
     source = source_of(root, name)
     spans = source.spans(old)
+    # The model reads a secret as HIDDEN. Writing that back would destroy the secret.
     names_secret = new.count(HIDDEN) > old.count(HIDDEN) or (HIDDEN in old and not spans)
     if names_secret and redacted_for_storage(source.text) != source.text:
         raise Refusal(KEEP_SECRET)
@@ -145,7 +149,11 @@ def edit(root: Path, name: str, old: str, new: str) -> str:
 
 
 def _changed_lines(source: SourceText, start: int, end: int, new: str) -> str:
-    """An edit inside a secret would reveal the rest of it, so such lines are not shown."""
+    """Return a short diff of the lines in which `new` replaces the text from `start` to `end`.
+
+    Lines with a secret are not shown. After an edit inside a secret, the rest of it would no longer
+    be recognised and masked.
+    """
     before = source.with_lf(source.text[:start]).rpartition("\n")[2]
     after = source.with_lf(source.text[end:]).partition("\n")[0]
     was = before + source.with_lf(source.text[start:end]) + after
@@ -164,7 +172,7 @@ def _encoding_note(source: SourceText) -> str:
 
 
 def source_of(root: Path, name: str) -> SourceText:
-    """Raises Refusal and OSError."""
+    """Read a text file of the checkout. Raises Refusal for any other file, and OSError."""
     path = inside(root, name)
     if not path.exists():
         folder = next(one for one in path.parents if one.is_dir()).relative_to(root)

@@ -76,6 +76,10 @@ class Workbench:
                 await self._setup.before(turn, name, spec)
 
     async def call(self, name: str, given: Mapping[str, Any], spec: WorkspaceSpec) -> ToolResult:
+        """Carry out the tool call `name` with the arguments `given`.
+
+        An error is a failed result.
+        """
         try:
             async with self._busy:
                 result = await self._call(name, given, spec)
@@ -168,6 +172,10 @@ class Workbench:
         return ToolResult(text, whole=True)
 
     def _edit(self, name: str, old: str, new: str) -> str:
+        """Edit or create a file.
+
+        Refuse new lines that the model has copied with a masked secret.
+        """
         if self._masked_lines & (lines_with_mask(new) - lines_with_mask(old)):
             raise Refusal(files.KEEP_SECRET)
         result = files.edit(self._root, name, old, new)
@@ -195,6 +203,10 @@ class Workbench:
         )
 
     async def _push(self, push: offer.Push, spec: WorkspaceSpec) -> str:
+        """Commit all changes and push the branch. Return the text for the model.
+
+        Raises Refusal if nothing was pushed, also if there was nothing new to push.
+        """
         branch = self._workspace.branch
         if not await allows_push(self._turn, spec, HEADS + branch):
             from crewlet.agents.gateway.turn_gateway import refusals_of  # it imports httpx2
@@ -211,6 +223,8 @@ class Workbench:
         )
         if self._shown_tree and self._shown_tree != await checkout.resolve("HEAD^{tree}"):
             raise Refusal("Committed, but not pushed: it is not what was approved. Push again.")
+        # If no person has approved this push, it changed no CI file when that was checked. A git
+        # hook may have changed one since.
         unasked = spec.forge and not self._shown_tree and await checkout.resolve("HEAD")
         if unasked and await self._changes_ci(spec, unasked, unasked):
             raise Refusal("Committed, but not pushed: a hook has changed CI. Push again.")
@@ -235,10 +249,10 @@ class Workbench:
         if found.head != before:
             return "\n".join([f"Pushed {found.head[:12]} to the branch {branch}.", changes, *notes])
         if found.files:
-            said = f"Nothing new to push: the branch already has {commit[:12]}."
+            why_not = f"Nothing new to push: the branch already has {commit[:12]}."
         else:
-            said = f"Nothing to push: the branch equals {base}. Create or edit a file first."
-        raise Refusal("\n".join([said, *notes]))
+            why_not = f"Nothing to push: the branch equals {base}. Create or edit a file first."
+        raise Refusal("\n".join([why_not, *notes]))
 
 
 def _has_limit(turn: Turn) -> bool:

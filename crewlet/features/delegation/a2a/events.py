@@ -1,6 +1,7 @@
-"""Builds the events of a channel: two inbox messages and the entries for the event log.
+"""Builds the events of a channel, which is one question from a seat to another and its reply.
 
-Ids derive from the channel id, so a repeated publish is a duplicate (docs/internals/adr/0006).
+`request` and `message` go to the two seats' inboxes. The others are entries for the event log. Ids
+derive from the channel id, so a repeated publish is a duplicate (docs/internals/adr/0006).
 """
 
 from __future__ import annotations
@@ -58,6 +59,7 @@ def answered(channel: Channel) -> Event:
 def _sent(
     channel: Channel, sender: str, recipient: str, text: str, number: int, at: datetime
 ) -> Event:
+    """Return the log event for a message. `number` is 1 for the question and 2 for the answer."""
     turn = channel if channel.reply is None else channel.reply
     body = A2AMessageSent(
         channel_id=channel.id,

@@ -1,4 +1,7 @@
-"""What questions between seats add to a node."""
+"""Lets one seat ask another a question (agent to agent, A2A), and adds the commands for that.
+
+A *channel* is the stored record of one question and its reply.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,10 @@
 """The singleton that finishes, expires and deletes channels for the whole fleet.
 
-It sweeps every 15 minutes and whenever a question or a reply becomes a dead letter. It also checks
-each answer that has not been delivered within 20 s.
+A channel is the record of one seat's question to another. A crash may leave it with an answer that
+was never delivered, or with none at all.
+
+The sweep runs every 15 minutes and whenever a question or a reply becomes a dead letter. It also
+checks each answer that has not been delivered within 20 s.
 """
 
 from __future__ import annotations
@@ -150,6 +153,7 @@ class ChannelMaintenance:
                 log.warning("channel_not_swept", channel=one.channel.id, error=format_error(error))
 
     async def _maintain(self, stored: StoredChannel, facts: Facts) -> None:
+        """Do what `maintenance_rules.due` decides for one channel."""
         channel = stored.channel
         match due(channel, facts, self._kept):
             case "deliver" | "announce":
@@ -170,7 +174,11 @@ class ChannelMaintenance:
         worked: Mapping[str, datetime],
         backlogs: Mapping[str, Backlog],
     ) -> Facts:
-        """Collect what `maintenance_rules.due` needs to know about one channel."""
+        """Collect what `maintenance_rules.due` needs to know about one channel.
+
+        The mappings are the results of `_dead`, `_worked` and `_backlogs`. The target may have
+        asked other seats in turn (an *inquiry*), so their replies and channels count too.
+        """
         channel = stored.channel
         now = self._clock.now()
         if channel.closed_at is not None:
@@ -179,18 +187,20 @@ class ChannelMaintenance:
         seat = self._company().seat(channel.target)
         request = request_id(channel.id)
         inquiries = await self._inquiries.of(channel.target, [request])
-        needed = [request, *(id for one in inquiries for id in one.due)]
-        active = [worked[id] for id in needed if id in worked]
+        needed_events = [request, *(id for one in inquiries for id in one.due)]
+        active_until = [worked[id] for id in needed_events if id in worked]
         for question in (each for one in inquiries for each in one.questions):
             if (asked := await self._channels.get(question.channel)) is not None:
-                active.append(asked.channel.closed_at or now)
+                active_until.append(asked.channel.closed_at or now)
         return Facts(
             now=now,
             completed=bool(proof) and await self._ledger.has(channel.target, proof),
-            dead=next((dead[id] for id in needed if id in dead), None),
+            dead=next((dead[id] for id in needed_events if id in dead), None),
             gone=seat is None or not seat.is_agent,
-            worked_until=max(active, default=None),
-            is_queued=backlogs.get(channel.target, Backlog(is_partial=True)).may_have(needed),
+            worked_until=max(active_until, default=None),
+            is_queued=backlogs.get(channel.target, Backlog(is_partial=True)).may_have(
+                needed_events
+            ),
         )
 
     async def _backlogs(self, stored: Sequence[StoredChannel]) -> dict[str, Backlog]:

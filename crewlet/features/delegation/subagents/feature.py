@@ -1,4 +1,8 @@
-"""The tool `delegate`, for seats with `agent: {subagents: N}`."""
+"""The tool `delegate`, for seats with `agent: {subagents: N}`.
+
+With it, a model has up to N subagents research tasks side by side, and gets a report from each.
+batch.py runs them.
+"""
 
 from __future__ import annotations
 
@@ -23,12 +27,13 @@ async def setup(host: Host) -> Parts:
 
 
 class Delegation:
-    """A `ToolSource`."""
+    """The `ToolSource` that offers `delegate` and carries out its calls."""
 
     def __init__(self, host: Host) -> None:
         self._host = host
 
     def _spec(self, turn: Turn) -> AgentSpec | None:
+        """Return the seat's `agent` settings, or None if it may have no subagents."""
         company = self._host.company()
         seat = company.seat(turn.seat.handle)
         handler = company.handler_of(seat) if seat else None

@@ -46,6 +46,7 @@ from crewlet.turns.context import root_of
 from crewlet.turns.contract.turn import Turn
 
 PRUNE_EVERY: Final = 20
+"""A seat's old episodes are pruned once in this many turns."""
 
 log = structlog.get_logger(__name__)
 
@@ -76,6 +77,7 @@ class Reflection:
             log.exception("reflection_failed", seat=handle, turn=turn.turn_id)
 
     async def _learn(self, turn: Turn, completed: TurnCompleted) -> None:
+        """Store the turn's episode. If it is new and has a signal, ask a model for a lesson."""
         host = self._host
         handle = turn.seat.handle
         record = await record_of(host, turn, completed)
@@ -191,11 +193,13 @@ class Reflection:
 def _episode(
     host: Host, turn: Turn, completed: TurnCompleted, record: Record, evidence: list[Evidence]
 ) -> Episode:
+    """Return the short record of a finished turn, with its texts cut and on one line."""
+
     def cut(text: str) -> str:
         return one_line(text[: 8 * MAX_CHARS])[:MAX_CHARS]
 
     calls = (f"{one.tool} {'failed' if one.failed else 'ok'}" for one in record.calls[-MAX_CALLS:])
-    said = " ".join(f"{event.subject} {event.body}" for event in turn.events)
+    messages = " ".join(f"{event.subject} {event.body}" for event in turn.events)
     is_resumed = bool(turn.events) and turn.events[0].type in RUN_EVENTS
     return Episode(
         turn_id=turn.turn_id,
@@ -203,7 +207,7 @@ def _episode(
         conversation=turn.conversation.conversation_identity,
         root=root_of(turn),
         outcome=completed.outcome,
-        input=cut(record.input if is_resumed else said),
+        input=cut(record.input if is_resumed else messages),
         answer=cut(completed.answer or ""),
         calls=tuple(calls),
         signals=tuple(one.signal for one in evidence),

@@ -1,4 +1,7 @@
-"""Finds the paragraphs `remember: TEXT` that people addressed to a seat. No I/O."""
+"""Finds the paragraphs `remember: TEXT` that people addressed to a seat. No I/O.
+
+Such a paragraph becomes one of the seat's lessons, for example `@dev remember: we use tabs`.
+"""
 
 from __future__ import annotations
 
@@ -30,15 +33,20 @@ _REMEMBER: Final = (
 """Matches `remember:`, also in bold or italics, with a French space or with a Chinese colon."""
 
 _NEXT_LINE: Final = rf"(?!{_REMEMBER}|{_MENTION}|{_SIGN_OFF})\S.*"
+"""A line that continues a paragraph: it starts no new one, and is no mention or sign-off."""
+
 _LINE: Final = re.compile(
     rf"^ {{0,3}}(?P<to>(?:(?:{_MENTION})[ ,:]{{1,4}}){{0,10}}){_REMEMBER}"
     # A list belongs to the paragraph before it, also after an empty line.
     rf"(?P<text>.*(?:\n[ \t]*+{_NEXT_LINE}|\n[ \r]*\n[ \t]*{_ITEM}.*)*+)",
     re.IGNORECASE | re.MULTILINE,
 )
+"""A whole `remember:` paragraph. `to` has the mentions before it, and `text` what follows."""
+
 _BLOCK: Final = re.compile(
     r"\s*+(?:```|~~~|>|bq\. |\{(?:code|noformat|quote)|<(?:pre|blockquote))|\s*\n(?: {4}|\t)"
 )
+"""The start of a code block or a quotation, in Markdown, Jira's markup or HTML."""
 
 WITHOUT_BLOCK: Final = "is kept without the code block or quotation below it"
 
@@ -58,6 +66,8 @@ class Paragraph(Struct, frozen=True):
 
 
 class Teaching(Struct, frozen=True):
+    """A paragraph that is meant for the seat. `by` is its author, and `event` its event's id."""
+
     text: str
     by: str
     event: str
@@ -155,5 +165,6 @@ def _is_for(handle: str, mentions: str, event: TurnEvent, company: Company) -> b
 
 
 def _names(seat: Seat) -> set[str]:
+    """Return the names by which a seat can be mentioned: its handle and its accounts."""
     accounts = (one.rpartition(":")[2] for one in structs.astuple(seat.contact))
     return {one.casefold().removesuffix("[bot]") for one in (seat.handle, *accounts) if one}

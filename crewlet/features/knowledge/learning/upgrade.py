@@ -23,6 +23,7 @@ from crewlet.features.knowledge.learning.lesson import (
 from crewlet.features.knowledge.learning.lessons import LESSONS
 
 _NOTE: Final = re.compile(r"[^._][^.]*\.notes\.")
+"""The start of a note's key in the store, `HANDLE.notes.`."""
 
 log = structlog.get_logger(__name__)
 
@@ -37,6 +38,7 @@ class Note(Struct, frozen=True, kw_only=True):
 
 
 def lesson_of_note(handle: str, entry: Entry) -> Lesson | None:
+    """Return a stored note as an active lesson, or None if it cannot be decoded."""
     try:
         note = msgspec.json.decode(entry.value, type=Note)
     except msgspec.MsgspecError as error:

@@ -34,6 +34,7 @@ def apply(tables: Tables, stored: Stored) -> Applied:
 
 
 def _page(tables: Tables, record: PageRecord, stored: Stored) -> Applied:
+    """Apply a change of one page: update its rows, add a revision, and wake its followers."""
     old = rows.by_id(tables, record.id) or Page(record.id)
     if old.version != record.version:
         raise Rejected("version_mismatch", f"page {record.id} is not at version {record.version}")
@@ -115,6 +116,10 @@ def _revise(
 
 
 def _readdress(tables: Tables, page: Page) -> None:
+    """End the page's old address (space and title), and add its new one unless it is trashed.
+
+    Old addresses are kept, so that a link still finds the page after a rename.
+    """
     tables.execute(
         "UPDATE address SET until = ? WHERE page = ? AND until IS NULL", (page.stamp, page.id)
     )
@@ -126,7 +131,11 @@ def _readdress(tables: Tables, page: Page) -> None:
 
 
 def _link(tables: Tables, page: Page, links: tuple[Link, ...]) -> None:
-    """Replace the page's links. One that stays keeps its space and time, and so its target."""
+    """Replace the page's links.
+
+    A link that the text already had keeps the space and the time at which it was first written.
+    Those decide which page its title means, so an edit does not redirect it.
+    """
     query = "SELECT named_space, canonical, space, since FROM link WHERE page = ?"
     known = {row[:2]: row[2:] for row in tables.all(query, (page.id,))}
     tables.execute("DELETE FROM link WHERE page = ?", (page.id,))
@@ -140,6 +149,10 @@ def _link(tables: Tables, page: Page, links: tuple[Link, ...]) -> None:
 
 
 def _follow(tables: Tables, record: PageRecord, author: str) -> None:
+    """Apply the record's changes of followers.
+
+    A new owner, and the author of a new text, start to follow unless they have unfollowed before.
+    """
     for handle in filter(None, (record.owner, "" if record.text is None else author)):
         tables.execute("INSERT OR IGNORE INTO follower VALUES (?, ?, 1)", (record.id, handle))
     for active, handles in ((1, record.follow), (0, record.unfollow)):
@@ -148,6 +161,7 @@ def _follow(tables: Tables, record: PageRecord, author: str) -> None:
 
 
 def _purge(tables: Tables, record: PurgeRecord) -> Applied:
+    """Delete all rows of a page, and have its records removed from the log."""
     tables.execute("DELETE FROM page WHERE id = ?", (record.id,))
     versions.purge(tables, record.id)
     for table in ("revision", "address", "link", "follower"):

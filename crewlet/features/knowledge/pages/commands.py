@@ -1,4 +1,9 @@
-"""Decides which record a write to pages appends."""
+"""Decides which record a write to pages appends.
+
+Each command has two functions. Its `_scope` function names the paths that the write depends on,
+such as a page or a title. The other checks the arguments against the tables, and returns the record
+as a `Draft`, or `Unchanged`, or raises Rejected.
+"""
 
 from __future__ import annotations
 
@@ -73,6 +78,7 @@ def _change_scope(tables: Tables, args: ChangePage) -> tuple[str, ...]:
 
 
 def _change(tables: Tables, args: ChangePage, deciding: Deciding) -> Draft | Unchanged:
+    """Return a record with only the fields that differ from the page. None means unchanged."""
     page = rows.require_current(tables, args.page)
     _check_version(page, args)
     space = page.space if args.space is None else names.space_key(args.space)
@@ -105,6 +111,7 @@ def _change(tables: Tables, args: ChangePage, deciding: Deciding) -> Draft | Unc
 
 
 def _check_version(page: Page, args: ChangePage) -> None:
+    """Refuse a stale `if_match`, and a new whole text without one: it could undo an unseen edit."""
     if args.if_match is None and args.body is not UNSET:
         raise Rejected(
             "version_needed",
@@ -127,6 +134,7 @@ def _title(text: str) -> Title:
 
 
 def preview(tables: Tables, args: ChangePage) -> PagePreview:
+    """Return the page as it would be after the change, without writing anything."""
     page = rows.require_current(tables, args.page)
     space = page.space if args.space is None else names.space_key(args.space)
     _, after = _texts(tables, page, args) or ("", rows.body(tables, page.id, page.text_version))
@@ -142,6 +150,7 @@ def preview(tables: Tables, args: ChangePage) -> PagePreview:
 
 
 def _new_text(tables: Tables, page: Page, args: ChangePage) -> Text | None:
+    """Return the record's edit of the text, or None if the text stays the same."""
     before, after = _texts(tables, page, args) or ("", "")
     return None if after == before else _text(tables, before, after)
 
@@ -164,6 +173,7 @@ def _texts(tables: Tables, page: Page, args: ChangePage) -> tuple[str, str] | No
 
 
 def _text(tables: Tables, before: str, after: str) -> Text:
+    """Describe an edit: the range that is replaced, the page's links, and the new mentions."""
     start, end, new = edits.difference(before, names.checked_body(after))
     links = markup.links(after, rows.spaces(tables))
     return Text(start, end, new, links, markup.new_mentions(before, after))
@@ -196,16 +206,20 @@ def _new_parent(tables: Tables, page: Page, space: str, args: ChangePage) -> str
 
 
 def _with_followers(tables: Tables, record: PageRecord, change: Followers | None) -> PageRecord:
+    """Return the record with the handles that start and stop following the page."""
     if change is None:
         return record
-    now = set(rows.followers(tables, record.id))
-    wanted = ((now if change.set is None else set(change.set)) | {*change.add}) - {*change.remove}
+    current = set(rows.followers(tables, record.id))
+    wanted = ((current if change.set is None else set(change.set)) | {*change.add}) - {
+        *change.remove
+    }
     # An author follows by writing, unless the same record says otherwise.
-    unfollow = (now - wanted) | ({*change.remove} if record.text is not None else set())
-    return replace(record, follow=tuple(sorted(wanted - now)), unfollow=tuple(sorted(unfollow)))
+    unfollow = (current - wanted) | ({*change.remove} if record.text is not None else set())
+    return replace(record, follow=tuple(sorted(wanted - current)), unfollow=tuple(sorted(unfollow)))
 
 
 def _draft(tables: Tables, page: Page, record: PageRecord) -> Draft:
+    """Check the page as the record would leave it, and return the record's draft."""
     review_by = page.review_by if record.review_by is None else record.review_by
     if review_by and not (page.owner if record.owner is None else record.owner):
         raise Rejected("owner_needed", "a page with a review date needs an owner to wake")
@@ -225,6 +239,7 @@ def _page_scope(tables: Tables, args: OfPage | MarkDue) -> tuple[str, ...]:
 
 
 def _mark_due(tables: Tables, args: MarkDue, deciding: Deciding) -> Draft | Unchanged:
+    """Mark a page's review as due, unless it is marked, trashed or has another date by now."""
     page = rows.require(tables, args.page)
     if page.trashed or page.review_sent or page.review_by != args.review_by.isoformat():
         return Unchanged(receipt(page))

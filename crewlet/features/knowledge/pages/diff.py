@@ -9,7 +9,10 @@ from difflib import Match, SequenceMatcher
 from typing import Final
 
 EXACT_BELOW: Final = 250_000
-"""difflib compares texts whose numbers of lines have a smaller product; it is cubic at worst."""
+"""difflib is used if the product of the two texts' line counts is below this.
+
+Its time is cubic at worst, so larger texts use `_ByUniqueLines`.
+"""
 
 _LINE: Final = re.compile(r"[^\n]*\n|[^\n]+")
 
@@ -27,6 +30,7 @@ class _ByUniqueLines(SequenceMatcher[str]):
         new = self._new
         blocks: list[Match] = []
         i = j = 0
+        # Between two anchors, match the equal lines at the start (`head`) and at the end (`tail`).
         for to_i, to_j in [*_anchors(old, new), (len(old), len(new))]:
             room = min(to_i - i, to_j - j)
             head = next((n for n in range(room) if old[i + n] != new[j + n]), room)
@@ -40,6 +44,7 @@ class _ByUniqueLines(SequenceMatcher[str]):
 
 
 def _extend(blocks: list[Match], block: Match) -> None:
+    """Append a block of matching lines, or join it to the last block if they touch."""
     last = blocks[-1] if blocks else None
     if last is not None and (last.a + last.size, last.b + last.size) == (block.a, block.b):
         blocks[-1] = Match(last.a, last.b, last.size + block.size)
@@ -48,10 +53,14 @@ def _extend(blocks: list[Match], block: Match) -> None:
 
 
 def _anchors(old: list[str], new: list[str]) -> list[tuple[int, int]]:
-    """Return the longest rising sequence of index pairs of lines that are unique in both."""
+    """Return pairs (index in `old`, index in `new`) of lines that occur once in each text.
+
+    The result is the longest sequence of such pairs in which both indexes rise.
+    """
     in_old = Counter(old)
     in_new = Counter(new)
     place = {line: j for j, line in enumerate(new) if in_new[line] == in_old[line] == 1}
+    # Patience sorting: `ends[n]` is the lowest last pair of any rising sequence of n + 1 pairs.
     ends: list[tuple[int, int]] = []
     previous: dict[tuple[int, int], tuple[int, int] | None] = {}
     for pair in ((i, place[line]) for i, line in enumerate(old) if line in place):
@@ -88,4 +97,5 @@ def unified(before: str, after: str, old_name: str, new_name: str) -> str:
 
 
 def _range(start: int, end: int) -> str:
+    """Return a hunk header's `line,count`. An empty range names the line before it."""
     return f"{start + (end > start)},{end - start}"

@@ -15,12 +15,16 @@ from crewlet.sources import mentions
 MAX_LINKS: Final = 1000
 
 _LINK: Final = re.compile(r"\[\[([^\[\]\n|]{1,300}+)(?:\|[^\[\]\n]{0,300}+)?\]\]")
+"""A wiki link, `[[Title]]` or `[[Title|label]]`."""
+
 _FILE_LINK: Final = re.compile(
     r"(?<![!\\])\[[^\[\]\n]{0,500}+\]"
     r'\(([^\s()#?:]{1,500}+)(?:#[^\s()]{0,300}+)?(?: "[^"]{0,200}+")?\)'
 )
+"""A Markdown link to a path, `[label](folder/Title.md)`. Images and URLs do not match."""
+
 _SECTION: Final = re.compile(r"(?<!\s)#\S.*")
-"""After a space, the sign belongs to a title such as `Issue #12`."""
+"""The `#Section` at the end of a link. A `#` after a space is part of a title: `Issue #12`."""
 _FENCE: Final = re.compile(r"\s*+(`{3,}+(?!.*`)|~{3,}+)(.*)")
 _CODE_SPAN: Final = re.compile(r"``[^`]++``|`[^`]++`")
 _HANDLE: Final = re.compile(r"(?<![\w@/])@([a-z0-9][a-z0-9_-]*+)(?![\w@/]|\.\w)", re.I | re.ASCII)
@@ -54,7 +58,8 @@ def _links_in(line: str, spaces: Collection[str]) -> Iterator[Link]:
 def _title_of_file(path: str) -> str:
     """Return the title that an import gives the Markdown file at a relative path, or "".
 
-    An index file stands for its folder, so its title is known only if the path names that."""
+    An index file gets the name of its folder: `api/index.md` gives `api`, and `index.md` gives "".
+    """
     *folders, name = unquote(path).split("/")
     stem, dot, suffix = name.rpartition(".")
     if path.startswith("/") or f"{dot}{suffix}".lower() not in names.SUFFIXES:

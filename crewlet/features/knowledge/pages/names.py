@@ -1,4 +1,8 @@
-"""Ids, titles and the scope paths of pages."""
+"""Ids, titles and the scope paths of pages.
+
+A scope path, such as `docs/title/setup`, names something in the log that a record changes or that a
+read depends on.
+"""
 
 from __future__ import annotations
 
@@ -19,13 +23,17 @@ INDEX_STEMS: Final = ("index", "_index", "readme")
 """A file with such a name is the page of its folder, if no file beside the folder is."""
 
 ALL_SPACES: Final = "_spaces"
-"""Each space's record has a path below this one, so that a read can meet an unknown space."""
+"""The scope path above each space's own record.
+
+A read depends on it to learn of spaces whose keys it does not know yet.
+"""
 
 _ID: Final = re.compile(r"[0-9a-f]{12}")
 _CONTROL: Final = re.compile("[\x00-\x1f\x7f-\x9f\u2028\u2029\ud800-\udfff]")
 
 
 def page_id(op_id: str) -> str:
+    """Derive a new page's id from its operation, so that a retry creates no second page."""
     return hashlib.sha256(op_id.encode()).hexdigest()[:12]
 
 

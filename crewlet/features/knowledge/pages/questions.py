@@ -76,6 +76,8 @@ def _of_spaces(tables: Tables, args: Arguments) -> tuple[str, ...]:
 
 
 def _list(tables: Tables, args: ListPages) -> PageList:
+    """Return up to `args.limit` pages that meet all filters, and the cursor for the next ones."""
+    # Each condition of SQL maps to the values for its placeholders.
     where: dict[str, tuple[Value, ...]] = {"trashed = ?": (int(args.trashed),)}
     if args.space:
         where["space = ?"] = (names.space_key(args.space),)
@@ -111,6 +113,7 @@ def _reference(tables: Tables, args: ListPages, page: str) -> str:
 
 
 def _listed(tables: Tables, args: ListPages, page: str) -> Page:
+    """Return the page that a filter of the list names. Raises Rejected."""
     return rows.require(tables, _reference(tables, args, page))
 
 
@@ -155,6 +158,7 @@ def _state(tables: Tables, args: OfSpace) -> str:
 
 
 def _revisions(tables: Tables, args: ListRevisions) -> PageRevisions:
+    """Return a page's revisions, newest first, and the `before` for older ones, if any."""
     page = rows.require(tables, args.page)
     revisions = [
         PageRevision(
@@ -179,6 +183,7 @@ def _revisions(tables: Tables, args: ListRevisions) -> PageRevisions:
 
 
 def _diff(tables: Tables, args: DiffPage) -> PageDiff:
+    """Compare two versions of a page's text. By default, show its latest edit."""
     page = rows.require(tables, args.page)
     new = args.new or page.version
     new_text = rows.text_version(tables, page, new)
@@ -219,6 +224,7 @@ def _search(tables: Tables, args: SearchPages, search: Search) -> PageHits:
 
 
 def _without_index(tables: Tables, args: SearchPages) -> PageHits:
+    """Return the empty answer to a search for which there is no index yet."""
     return PageHits([], "all", indexing=True)
 
 

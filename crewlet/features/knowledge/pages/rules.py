@@ -1,6 +1,8 @@
-"""The rules that span several pages. A writer checks them early; the applier's answer counts.
+"""The rules that span several pages: unique titles, and a tree without circles or orphans.
 
-A verdict is replicated state, so it quotes only columns that the record's scope covers.
+A writer checks them before it appends a record, to refuse early. Each node checks them again when
+it applies the record, and that result counts. A rejection must read the same on all nodes, so its
+message quotes only columns that the record's scope covers.
 """
 
 from __future__ import annotations
@@ -26,10 +28,12 @@ def placed(page: Page, record: PageRecord) -> Page:
 
 
 def _claims_title(old: Page, new: Page) -> bool:
+    """Whether the change takes or frees a title, as a rename, a move or a restore does."""
     return (old.space, old.title, old.trashed) != (new.space, new.title, new.trashed)
 
 
 def _changes_tree(old: Page, new: Page) -> bool:
+    """Whether the change affects which page is below which. `old.version` is 0 for a new page."""
     if not old.version:
         return bool(new.parent)
     return (old.space, old.parent, old.trashed) != (new.space, new.parent, new.trashed)
@@ -93,6 +97,10 @@ def _height(tables: Tables, page: Page) -> int:
 
 
 def _check_parent(tables: Tables, page: Page, height: int) -> None:
+    """Raise Rejected for a missing parent, a circle, or a tree that gets too deep.
+
+    `height` is the number of levels that the page takes with those below it.
+    """
     above = page.parent
     depth = height
     while above:

@@ -64,6 +64,8 @@ class _Written(Struct):
 
 
 class Drafts:
+    """Proposes drafts of skills, and stores the accepted ones as pages."""
+
     def __init__(self, host: Host, library: Library, editor: Editor) -> None:
         self._host = host
         self._library = library
@@ -155,7 +157,10 @@ class Drafts:
     async def _propose(
         self, handle: str, name: str, origin: Version, evidence: str, metadata: dict[str, str]
     ) -> Lesson:
-        """Ask the model for a skill from `evidence`, and store it as a proposal."""
+        """Ask the model for a skill from `evidence`, and store it as a proposal. Raises Refused.
+
+        `origin` is the proposal without its text. `metadata` goes into the skill's front matter.
+        """
         await self._check_room(handle, name, origin)
         auxiliary = self._host.use(Auxiliary)
         answer = await auxiliary.ask(handle, "draft", INSTRUCTIONS, evidence, max_tokens=MAX_TOKENS)
@@ -227,6 +232,7 @@ def _described(entries: Sequence[Entry], most: int) -> str:
 
 
 def _skill_in(answer: str, name: str, metadata: dict[str, str]) -> SkillFile:
+    """Build the skill from the JSON object in a model's answer, ignoring any text around it."""
     written = msgspec.json.decode(answer[answer.find("{") : answer.rfind("}") + 1], type=_Written)
     if not (body := _visible(written.text)):
         raise BadSkill("its text is empty")

@@ -26,6 +26,7 @@ _PUT_ASIDE: Final = re.compile(r"/\.[^/]++(?!/skills?/)")
 
 _PART: Final = r"[^./\\:\s][^/\\:]{0,99}"
 _PATH: Final = re.compile(rf"({_PART}/)*{_PART}\.(md|markdown)", re.I)
+"""A relative path of a Markdown file, with no part that is hidden or leads upwards."""
 
 
 class LocalSkill(Struct, frozen=True, kw_only=True):
@@ -66,14 +67,15 @@ def skills_in(root: Path, encoding: str = "utf-8") -> Iterator[LocalSkill]:
     found = {
         f"/{one.path.relative_to(root)}/".removeprefix("/./"): one for one in _walk(root, encoding)
     }
-    all_aside = all(map(_PUT_ASIDE.search, found))
-    first: dict[str, LocalSkill] = {}
+    are_all_hidden = all(map(_PUT_ASIDE.search, found))
+    first_by_name: dict[str, LocalSkill] = {}
+    # Visible skills come first, then those in places like `.claude/skills`, then hidden ones.
     for place in sorted(found, key=lambda one: (bool(_PUT_ASIDE.search(one)), "/." in one)):
         skill = found[place]
-        twin = first.setdefault(skill.name or place, skill)
+        twin = first_by_name.setdefault(skill.name or place, skill)
         if twin is not skill and twin.texts == skill.texts:
             continue
-        if _PUT_ASIDE.search(place) and not all_aside:
+        if _PUT_ASIDE.search(place) and not are_all_hidden:
             skill = structs.replace(skill, left_out=f"it is hidden; import {skill.path} by name")
         elif twin is not skill and "/." in place:
             skill = structs.replace(skill, left_out=f"{skill.path} differs from {twin.path}")
@@ -81,6 +83,10 @@ def skills_in(root: Path, encoding: str = "utf-8") -> Iterator[LocalSkill]:
 
 
 def _walk(root: Path, encoding: str) -> Iterator[LocalSkill]:
+    """Yield each skill below `root`, including broken ones.
+
+    A skill's own folder is not searched.
+    """
     for top, below, names in os.walk(root, followlinks=True):
         folder = Path(top)
         main = next((name for name in sorted(names) if name.lower() == SKILL_MD.lower()), None)
@@ -108,6 +114,7 @@ def _is_entered(folder: Path) -> bool:
 
 
 def _read(folder: Path, main: str, encoding: str) -> LocalSkill:
+    """Read the skill in `folder`, whose SKILL.md is spelled `main`. Raises BadSkill."""
     text = _text(folder, main, encoding)
     try:
         name = skill_file.parse(text).name

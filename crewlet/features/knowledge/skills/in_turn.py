@@ -56,6 +56,7 @@ def _asks_for(turn: Turn, name: str) -> bool:
 
 
 def _catalogue(files: Sequence[SkillFile]) -> Iterator[str]:
+    """Yield a line for each of the first MAX_LISTED skills, and one that counts the rest."""
     room = CATALOGUE_CHARS
     for one in files[:MAX_LISTED]:
         yield f"- {one.name}: {shortened(one.description, max(room, DESCRIPTION_CHARS))}"
@@ -124,6 +125,7 @@ class TurnSkills:
         return "\n\n".join(filter(None, parts))
 
     async def load(self, turn: Turn, arguments: Mapping[str, Any]) -> ToolResult:
+        """Carry out `skill_load`: return a skill's instructions, or one of its other files."""
         skills = await self._library.of_turn(turn)
         name = str(arguments.get("name") or "")[:80]
         if (skill := skills.get(name)) is None:
@@ -150,6 +152,7 @@ class TurnSkills:
         return ToolResult(text, whole=True)
 
     async def _reference(self, turn: Turn, skill: Skill, file: str) -> ToolResult:
+        """Return another file of a skill, which is a page. An unreviewed one is withheld."""
         if (id := skill.references.get(file)) is None:
             hint = nearest(file[:200], list(skill.references)) or "; it has only Markdown files"
             return ToolResult(f"{skill.name} has no file {file[:200]!r}{hint}", failed=True)

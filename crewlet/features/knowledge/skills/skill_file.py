@@ -69,10 +69,12 @@ class SkillFile(Struct, frozen=True):
 
     @property
     def tools(self) -> tuple[str, ...]:
+        """The patterns of the tools before whose calls this skill must be read."""
         return _words(self.metadata.get(TOOLS, ""))
 
     @property
     def seats(self) -> tuple[str, ...]:
+        """The handles to which the skill is limited. If empty, it is for all seats."""
         return tuple(one.removeprefix("@").lower() for one in _words(self.metadata.get(SEATS, "")))
 
     @property
@@ -104,14 +106,16 @@ def parse(text: str) -> SkillFile:
         _, entries, body = front_matter(_with_quotes(text))
     except BadFile as error:
         raise BadSkill(f"line {error.line}: {error}") from None
-    given = _mapping(entries)
-    nested = given.pop(_METADATA, None)
+    top_level = _mapping(entries)
+    nested = top_level.pop(_METADATA, None)
     if not isinstance(nested, yaml.MappingNode) and nested is not None and nested.value:
         raise BadSkill("`metadata` must have one `key: value` on each indented line")
-    own = _mapping(nested.value or []) if nested is not None else {}
-    _check_own_keys(given, own)
-    fields: dict[str, str] = {key: _text(key, given.pop(key)) for key in _STANDARD if key in given}
-    metadata = {key: _text(key, node) for key, node in (given | own).items()}
+    in_metadata = _mapping(nested.value or []) if nested is not None else {}
+    _check_own_keys(top_level, in_metadata)
+    fields: dict[str, str] = {
+        key: _text(key, top_level.pop(key)) for key in _STANDARD if key in top_level
+    }
+    metadata = {key: _text(key, node) for key, node in (top_level | in_metadata).items()}
     skill = SkillFile(fields, metadata, body)
     _check(skill)
     return skill
@@ -187,11 +191,11 @@ def _check_own_keys(top: Mapping[str, yaml.Node], metadata: Mapping[str, yaml.No
 
     If it were ignored, the skill would silently go to all seats, or apply to no tool.
     """
-    nested = [key for key in metadata if key not in (TOOLS, SEATS)]
+    other_keys = [key for key in metadata if key not in (TOOLS, SEATS)]
     for key, node in top.items():
         inner = node.value if isinstance(node, yaml.MappingNode) else ()
-        nested += [key, *(str(one.value) for one, _ in inner)]
-    for key in nested:
+        other_keys += [key, *(str(one.value) for one, _ in inner)]
+    for key in other_keys:
         if key.lower().startswith("crewlet"):
             known = f"`{TOOLS}` and `{SEATS}`, indented below `metadata:`"
             raise BadSkill(f"`{key[:80]}` is not understood; crewlet reads {known}")

@@ -73,6 +73,11 @@ class EndpointEmbedder:
         await self._connections.aclose()
 
     async def embed(self, texts: Sequence[str]) -> list[list[float]]:
+        """Return a vector for each text.
+
+        Raises TextRefused if fewer or other texts may succeed, and NotEmbedded for any other
+        failure.
+        """
         await self.prepare()
         size = sum(len(text.encode()) for text in texts)
         assert self._prices is not None
@@ -91,6 +96,7 @@ class EndpointEmbedder:
             if len(texts) > 1:
                 raise TextRefused(str(error)) from None
             raise NotEmbedded(f"{error}; raise the budget" if error.fix else str(error)) from None
+        # Unless an answer or a refusal says otherwise, assume that the request may be billed.
         ending = Ending(is_cut=True)
         try:
             response = await self._post(texts)
@@ -123,6 +129,7 @@ class EndpointEmbedder:
         raise (_NotBilled if found.kind in ("outage", "setup") else TextRefused)(_in_words(found))
 
     def _record(self, used: Round) -> None:
+        """Record what one request has cost, as an event of no seat and no turn."""
         if not used.tokens:
             return
         now = self._host.clock.now()

@@ -16,16 +16,23 @@ from crewlet.features.knowledge.vectors import local_model
 from crewlet.features.knowledge.vectors.embedder import NotEmbedded
 
 LOAD_S: Final = 600.0
-"""Includes the download of 24 MB."""
+"""The time limit for loading the model, which may include a download of 24 MB."""
 
 TEXT_S: Final = 60.0
+"""The time limit for embedding one text."""
 
 _INHERITED: Final = ("HF_", "XDG_CACHE_HOME", "PYTHONPATH", "LD_LIBRARY_PATH", "OMP_")
+"""The prefixes of the environment variables that the child process gets."""
+
 _ANSWER: Final = msgspec.json.Decoder(list[float] | str)
+"""One line from the child process: a vector, or the text of an error."""
 
 
 class LocalEmbedder:
-    """Texts take turns one by one, so a query waits for at most one window."""
+    """Sends each text to the child process as a JSON line, and reads its vector back.
+
+    The lock is taken for one text at a time, so that a search need not wait for a whole batch.
+    """
 
     model = f"{local_model.REPOSITORY}@{local_model.REVISION[:8]}"
 
@@ -46,6 +53,7 @@ class LocalEmbedder:
         await self._kill()
 
     async def _ask(self, text: str | None) -> list[float]:
+        """Return the vector of a text. With None, only start the child. Raises NotEmbedded."""
         async with self._lock:
             try:
                 child = self._child or await self._start()

@@ -27,6 +27,8 @@ PASS_DOCUMENTS: Final = 200
 """The most documents in one pass, so that new edits and purges need not wait for a backlog."""
 
 MAX_UNSTORED: Final = 2000
+"""The most vectors that are kept in memory while their writes keep failing."""
+
 CATCH_UP_S: Final = 30.0
 
 log = structlog.get_logger(__name__)
@@ -135,6 +137,7 @@ class Refill:
     def _encoded(
         self, domain: str, document: _Document, known: Mapping[bytes, Vector | None]
     ) -> bytes:
+        """Return the log record with a document's vectors. Refused windows are left out."""
         kept = [(one, vector) for one in document.windows if (vector := known[one.digest])]
         record = Record(
             domain=domain,
@@ -149,5 +152,6 @@ class Refill:
         return msgspec.msgpack.encode(record)
 
     async def _put(self, domain: str, id: str, body: bytes) -> None:
+        """Write a document's record. An empty `body` deletes its vectors."""
         subject = self._log.subject(domain, id)
         await self._log.put(subject, body, self._copy.seq_of(subject))

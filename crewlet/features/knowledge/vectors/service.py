@@ -1,4 +1,8 @@
-"""Connects a node's search indexes to the company's model, and runs the duty `worker:vectors`."""
+"""Connects a node's search indexes to the company's embedding model, for search by meaning.
+
+Every node embeds its own queries. One node holds the duty `worker:vectors`, and embeds the pages
+and items that have changed.
+"""
 
 from __future__ import annotations
 
@@ -34,19 +38,29 @@ if TYPE_CHECKING:  # a company without embeddings needs no numpy
 DUTY: Final = "vectors"
 
 LINGER_S: Final = 1.0
+"""The wait after a change, so that one round embeds a burst of changes."""
+
 LOOK_S: Final = 60.0
+"""The wait between two rounds if nothing changes."""
+
 RETRY_S: Final = 10.0
 
 HAND_OFF_S: Final = 120.0
 """A node whose model has not worked for this long gives the duty to another."""
 
 DISCARD_S: Final = 600.0
-"""Without embeddings no duty removes the vectors of purged pages. So the log is emptied after this
-time, in which a mistaken revision can be undone at no cost."""
+"""How long after embeddings are turned off the log of vectors is emptied.
+
+It must be emptied, because nothing would remove the vectors of purged pages any more. The delay
+lets a user undo a mistaken revision without paying for all vectors again.
+"""
 
 
 def is_latin(text: str) -> bool:
-    """The local model knows no other script, and finds all texts in such a script alike."""
+    """Whether at least 80% of the letters are Latin.
+
+    The local model knows no other script, and finds all texts in another script alike.
+    """
     letters = [char for char in text if char.isalpha()]
     latin = sum("LATIN" in unicodedata.name(char, "") for char in letters)
     return latin >= 0.8 * len(letters)
@@ -66,6 +80,8 @@ class Coverage(Struct, frozen=True, kw_only=True):
 
 
 class Vectors:
+    """The search by meaning on one node."""
+
     def __init__(self, host: Host, log: DerivedLog) -> None:
         self._host = host
         self._log = log
@@ -81,6 +97,7 @@ class Vectors:
         host.state_logs.add_companion(self._attach)
 
     async def follow(self, company: Company) -> None:
+        """Start, replace or stop the embedding model to match a revision of the company file."""
         host = self._host
         old = self._settings
         has_logs = host.state_logs.has_data and bool(company.spaces or company.projects)
@@ -104,6 +121,7 @@ class Vectors:
         await self._end_meaning()
 
     async def coverage(self) -> list[Coverage]:
+        """Return, for each searchable log, how many documents still lack vectors."""
         rows = []
         meaning = self._meaning
         for domain, indexer in self._indexers().items() if self._settings else ():
@@ -125,7 +143,10 @@ class Vectors:
         return rows
 
     async def run(self, lease: SeatLease) -> None:
-        """The duty. A holder that has lost its lease can at worst embed a window twice."""
+        """Embed changed documents for as long as this node holds the duty.
+
+        No fence is needed: a node that has lost the lease can at worst embed a text twice.
+        """
         self._worked_at = self._host.clock.monotonic()
         embed = partial(self._embed, lease, set[str]())
         chore = Chore("embedding", embed, self._every_s, wake=self._due, linger_s=LINGER_S)
@@ -138,6 +159,7 @@ class Vectors:
         return RETRY_S if self._no_refill.reason else LOOK_S
 
     async def _embed(self, lease: SeatLease, caught_up: set[str]) -> None:
+        """Run one round of the duty. Hand the duty to another node if the model stays unusable."""
         now = self._host.clock.monotonic()
         if self._meaning is not None and self._meaning.usable:
             self._worked_at = now
@@ -151,7 +173,11 @@ class Vectors:
                 await asyncio.sleep(LINGER_S / 10)
 
     async def _pass(self, lease: SeatLease, caught_up: set[str]) -> bool:
-        """Return whether work is left."""
+        """Remove outdated vectors and add some missing ones. Return whether work is left.
+
+        `caught_up` collects the logs whose local copy has been up to date since this node took the
+        duty. Only those are embedded.
+        """
         meaning = self._meaning
         host = self._host
         more = False
@@ -164,8 +190,8 @@ class Vectors:
         # A copy that is behind the last holder's would replace new vectors by old ones.
         copies = [one for one in host.state_logs.statuses() if not one.refusal]
         caught_up.update(one.domain for one in copies if one.lag == 0)
-        fit = caught_up.intersection(one.domain for one in copies)
-        indexers = {name: one for name, one in self._indexers().items() if name in fit}
+        ready_logs = caught_up.intersection(one.domain for one in copies)
+        indexers = {name: one for name, one in self._indexers().items() if name in ready_logs}
         for domain, indexer in indexers.items() if may_work() else ():
             await meaning.refill.remove(domain, indexer)
         for domain, indexer in indexers.items() if meaning.usable else ():
@@ -183,6 +209,7 @@ class Vectors:
             replica.add_listener(self._due.set)
 
     async def _similar(self, domain: str, text: str) -> Similarities | None:
+        """Return the documents similar to a query, or None if only its words can be searched."""
         if self._meaning is None or self._settings is None or not text.strip():
             return None
         if self._settings.model is None and not is_latin(text):
@@ -207,6 +234,7 @@ class Vectors:
         self._no_queries.ended()
 
     async def _discard(self) -> None:
+        """Empty the log of vectors after DISCARD_S."""
         await asyncio.sleep(DISCARD_S)
         if not self._host.vitals.behind() and self._host.settings.retention.mode == "normal":
             with suppress(LogError):  # most companies never had the log

@@ -12,13 +12,17 @@ from collections.abc import Iterator
 from typing import Final, NamedTuple
 
 SIZE: Final = 1000
-"""Characters. The local model reads 256 tokens, and longer windows ranked worse."""
+"""The size of a window in characters, give or take a sentence.
+
+The local model reads 256 tokens, and longer windows ranked worse.
+"""
 
 MAX_WINDOWS: Final = 200
 
 _PARAGRAPH: Final = re.compile(r"(?<=\n\n)(?=[^\n])|(?<=\n\r\n)")
 _SENTENCE: Final = re.compile(r"(?<=[.!?] )|(?<=[\n\u3002])")
 _PIECE: Final = re.compile(rf"(?s).{{1,{SIZE // 4}}}(?:\s|\Z)|.{{1,{SIZE // 4}}}")
+"""A part of an overlong sentence, which ends at white space if it can."""
 
 
 class Window(NamedTuple):
@@ -47,9 +51,12 @@ def _parts(body: str) -> Iterator[str]:
     """Join short paragraphs and cut long ones. The parts add up to the body."""
     part = ""
     for paragraph in _PARAGRAPH.split(body):
-        # After an edit, the cuts are the old ones again from the next such paragraph on.
+        # An anchor is a preferred place to cut: a heading, or about each fourth paragraph, chosen
+        # by its own text. So after an edit, the cuts soon fall in their old places again.
         is_anchor = paragraph.startswith("#") or zlib.crc32(paragraph.encode()) % 4 == 0
         too_long = len(part) + len(paragraph) > SIZE
+        # Cut before this paragraph if the part is long enough. Less is enough before an anchor, and
+        # still less if the paragraph would not fit.
         if len(part) >= (SIZE // 5 if too_long else SIZE // 2 if is_anchor else SIZE):
             yield part
             part = ""
@@ -61,11 +68,12 @@ def _parts(body: str) -> Iterator[str]:
 
 
 def _equal_parts(text: str) -> list[str]:
-    wanted = len(text) / -(-len(text) // SIZE)
+    """Cut a long text into parts of similar size, about SIZE at most, between sentences."""
+    part_chars = len(text) / -(-len(text) // SIZE)
     parts = [""]
     for sentence in _SENTENCE.split(text):
         for piece in _PIECE.findall(sentence) if len(sentence) > SIZE else (sentence,):
-            if parts[-1] and len(parts[-1]) + len(piece) / 2 > wanted:
+            if parts[-1] and len(parts[-1]) + len(piece) / 2 > part_chars:
                 parts.append("")
             parts[-1] += piece
     if len(parts) > 1 and len(parts[-1]) < SIZE / 5:

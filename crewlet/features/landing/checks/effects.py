@@ -53,11 +53,13 @@ log = structlog.get_logger(__name__)
 
 
 def items_of(host: Host, row: Landing) -> ItemWriter:
+    """Return a writer that changes items as the row's seat, in the name of its last turn."""
     turn_id = row.source.origin.turn_id or row.id  # a write without a turn counts as a person's
     return ItemWriter(host.state_logs, row.seat, turn_id, outsider=not row.source.is_trusted)
 
 
 async def carry_out(host: Host, row: Landing, effect: Effect, fence: Fence | None) -> None:
+    """Carry out one of the row's effects. If this raises, the effect is tried again later."""
     items = items_of(host, row)
     match effect:
         case Ask():
@@ -98,10 +100,12 @@ async def carry_out(host: Host, row: Landing, effect: Effect, fence: Fence | Non
 
 
 def _op_id(row: Landing, *parts: str) -> str:
+    """Return an id that is the same each time this write of this state of the row is repeated."""
     return derived_op_id(row.changed_at, row.id, *parts, step=CHECK)
 
 
 async def _post(host: Host, row: Landing, text: str) -> None:
+    """Post in the conversation that the work came from. Raises StoreUnavailable to be retried."""
     origin = row.source.origin
     poster = host.use(Poster)
     conversation = origin.conversation_identity
@@ -116,6 +120,7 @@ async def _post(host: Host, row: Landing, text: str) -> None:
 
 
 async def _record(host: Host, row: Landing, found: Finding) -> None:
+    """Record a verdict as the event `work_checked`, and update the inbox for work without items."""
     if found.verdict == "merged":
         await LandingStore(host.store).add_merge(row)
     origin = row.source.origin
@@ -141,7 +146,7 @@ async def _record(host: Host, row: Landing, found: Finding) -> None:
 async def _update_inbox(store: UnfinishedStore, row: Landing, found: Finding, trace: Trace) -> None:
     """List a failed check in people's inbox, or take it off once the branch is mended.
 
-    This is for work without an item, on which a person could otherwise be asked.
+    This is only for work without an item. Work on an item asks a person there instead.
     """
     origin = row.source.origin
     is_reverted = found.verdict == "unchanged" and not row.work.files

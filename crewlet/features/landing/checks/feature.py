@@ -56,6 +56,7 @@ if TYPE_CHECKING:
     from crewlet.features.work.tracker.results import Detail
 
 AGAIN_S: Final = 2.0
+"""How long a seat's mail is deferred after an error in one of the hooks below."""
 
 
 def _has_any_workspace(company: Company, handle: str) -> bool:
@@ -63,11 +64,16 @@ def _has_any_workspace(company: Company, handle: str) -> bool:
 
 
 def _may_send_help_back(company: Company, handle: str) -> bool:
+    """Whether a person could send back work that a seat has done for a colleague's item."""
     return bool(company.projects) and any(spec.merges for spec in company.workspaces.values())
 
 
 def _what_merges(own: Sequence[Landing], key: str, merge: str, *, has_hint: bool) -> list[str]:
-    """Return the one sentence that is true of the conversation's work, if any."""
+    """Return the sentence that tells the agent when its work will be merged, or an empty list.
+
+    `own` has the landings of the turn's conversation, `key` is the turn's item or '', and `merge`
+    is the merge mode. `has_hint` says that `Checks._hint_for` already has a sentence for it.
+    """
     unmerged = [row for row in own if row.has_work]
     if merge == "off":
         return []
@@ -112,13 +118,18 @@ async def setup(host: Host) -> Parts:
 
 
 class Checks:
-    """The modules behind it need the tracker and the programs, and are imported on first use."""
+    """The hooks and callbacks of this feature.
+
+    Each first tests cheaply whether it applies, and only then imports the module that does the
+    work. Those modules load the tracker and the programs, which not every node needs.
+    """
 
     def __init__(self, host: Host) -> None:
         self._host = host
         self.keepers = Keepers(host)
 
     def needs_lander(self, handle: str) -> bool:
+        """Whether the seat has a repository, or still has a request to merge."""
         spec = self._host.company().workspaces.get(handle)
         return bool(spec and spec.repo) or any(map(merge_of, self._host.runs.of(handle)))
 
@@ -128,6 +139,7 @@ class Checks:
         await Lander(self.keepers.of(handle, lease.fence), lease).run()
 
     async def take_answer(self, run: Run) -> None:
+        """Apply a person's answer to a merge request at once, if the seat's keeper is here."""
         if merge_of(run) and (keeper := self.keepers.latest(run.handle)):
             from crewlet.features.landing.checks import answers
 
@@ -135,6 +147,7 @@ class Checks:
                 await answers.take(keeper, run)
 
     async def take_mail(self, work: PendingTurn) -> Defer | None:
+        """Before a turn, apply the answers to merge requests that are in the seat's mail."""
         handle = work.seat.handle
         # Only its turn can end the program of an adopted run.
         if handle not in self._host.company().workspaces or work.adopted_turn:
@@ -148,6 +161,7 @@ class Checks:
         return None
 
     async def take_comments(self, work: PendingTurn) -> Defer | None:
+        """Before a turn on an item, apply the people's comments in its mail to the landings."""
         if work.adopted_turn or not work.partition.key.startswith(f"{TRACKER}:"):
             return None
         if not any(spec.check for spec in self._host.company().workspaces.values()):
@@ -163,6 +177,7 @@ class Checks:
         return None
 
     async def hear_person(self, delivery: Delivery) -> None:
+        """Pass a person's change in the tracker to goals.py, if any workspace has a check."""
         has_checks = any(spec.check for spec in self._host.company().workspaces.values())
         if has_checks and delivery.role == OPERATOR and delivery.changes:
             from crewlet.features.landing.checks import goals
@@ -170,6 +185,7 @@ class Checks:
             await goals.answer(self._host, delivery)
 
     async def end_of_reply(self, handle: str, item: Detail) -> str:
+        """Return the text that the node appends to the seat's reply on an item, or ''."""
         if handle not in self._host.company().workspaces:
             return ""
         from crewlet.features.landing.checks import hints
@@ -177,11 +193,13 @@ class Checks:
         return await hints.end_of_reply(self._host, handle, item)
 
     async def has_other_claim(self, handle: str, item: Detail) -> bool:
+        """Whether another seat has called the item finished, with work that is not yet merged."""
         rows = await LandingStore(self._host.store).of_item(item.id)
         others = (row for row in rows if row.seat != handle and row.state not in ENDED)
         return any(item.key in row.claims for row in others)
 
     async def skip_reviews(self, work: PendingTurn) -> Defer | None:
+        """Before a reviewer's turn, skip the mail that needs no review."""
         if work.adopted_turn or not work.partition.key.startswith(f"{TRACKER}:"):
             return None
         company = self._host.company()
@@ -197,6 +215,7 @@ class Checks:
         return None
 
     def reasons(self, handle: str) -> list[tuple[str, str]]:
+        """Return a sentence for each of the seat's branches that waits outside a turn."""
         if (keeper := self.keepers.latest(handle)) is None:
             return []
         return [
@@ -206,6 +225,7 @@ class Checks:
         ]
 
     async def text(self, turn: Turn) -> Told:
+        """Return the part of the turn's briefing that explains checks and merges."""
         if state_of(turn).reviews:
             from crewlet.features.landing.checks.turn import reviewer
 
@@ -236,6 +256,7 @@ class Checks:
         return Told(" ".join(rules), "\n\n".join(filter(None, facts)))
 
     async def _hint_for(self, turn: Turn) -> list[str]:
+        """Return a sentence with the node's hint to people on this item, or an empty list."""
         rows = [row for row in self._keeper_of(turn).rows.values() if item_of(turn) in row.keys]
         if not rows or rows[0].passed is None:
             return []
@@ -249,6 +270,10 @@ class Checks:
         return []
 
     async def wrap(self, call: Call, turn: Turn) -> Outcome | Stopped:
+        """Run the turn's handler (`call`), and check the work that it pushes.
+
+        A reviewer's turn, and one for which `_spec_of` gives None, runs without a check.
+        """
         if (spec := spec_of(turn)) is not None:
             state_of(turn).owner_of = partial(self._owner_of, turn, spec.repo)
             try:
@@ -275,7 +300,11 @@ class Checks:
             return Unavailable(f"the work could not be checked ({error})")
 
     async def _continue_task(self, turn: Turn, spec: WorkspaceSpec) -> None:
-        """A model remembers its edits, so its checkout follows its log."""
+        """If the turn continues an earlier task, give it the checkout of that task.
+
+        The model's log of that task shows its edits, so it expects to find them in the files. A
+        turn that a colleague has asked for may also get the branch of earlier help.
+        """
         workspaces = self._host.workspaces()
         task = await continued_task(turn)
         if not workspaces or not has_checkout(self._host.company(), turn.seat.handle):
@@ -288,7 +317,10 @@ class Checks:
             await find_help_branch(self._keeper_of(turn), workspaces, turn, spec)
 
     def enter(self, turn: Turn) -> AbstractAsyncContextManager[None] | None:
-        """`coding` reads the branch of a model or a program. This does it for other handlers."""
+        """Return a context that reads the checkout's branch after the handler has run, or None.
+
+        A model or a program needs none, because the feature `coding` reads its branch.
+        """
         if (spec := self._spec_of(turn)) is None or can_mend(
             self._host.company(), turn.seat.handle
         ):
@@ -313,12 +345,16 @@ class Checks:
         return starting(self._keeper_of(turn), turn, spec)
 
     async def _owner_of(self, turn: Turn, repo: str, branch: str) -> str:
+        """Return the seat that owns a branch which was made for an item, or ''."""
         keeper = self._keeper_of(turn)
         row = await keeper.store.get((await keeper.blank_row(repo, branch, item_of(turn))).id)
         return row.seat if row is not None and row.made_for else ""
 
     def _spec_of(self, turn: Turn) -> WorkspaceSpec | None:
-        """None unless the turn has a checkout for its own work, and a check or an item."""
+        """Return the turn's workspace settings if this feature follows its work, or else None.
+
+        It does if the turn is no review, has a git checkout, and has a check or an item.
+        """
         spec = None if state_of(turn).reviews else spec_of(turn)
         if (
             spec is None

@@ -112,6 +112,7 @@ class Merger:
         return tips
 
     async def work_at(self, tips: Tips, unpushed: str = "") -> Work:
+        """Return what the branch has at `tips`. `unpushed` describes edits only in its checkout."""
         repository = await self.trials.repository()
         files = await changes_between(repository.clone.path, tips.base, tips.head)
         branch = Branch(
@@ -139,7 +140,11 @@ class Merger:
             return await self._land()
 
     async def check(self, tips: Tips, earlier: Finding | None) -> Finding:
-        """Return the verdict on the tips. An `earlier` pass is reused while it holds."""
+        """Return the verdict on the tips. An `earlier` pass is reused while it holds.
+
+        The branch may first be rewritten, so that it has only the seat's own work
+        (git/own_work.py).
+        """
         tips = self._at_head(tips)  # the node may have rebased the head since the fetch
         settings = settings_of(self.trials.spec)
         now = self._host.clock.now()
@@ -161,6 +166,7 @@ class Merger:
         return replace(found.adding(own.doubt), doubt=found.doubt or own.doubt)
 
     async def _run_check(self, tips: Tips, earlier: Finding | None) -> Finding:
+        """Have the `Judge` check the tips, and add the base, the settings and the time taken."""
         trials = self.trials
         settings = settings_of(trials.spec)
         now = self._host.clock.now()
@@ -253,11 +259,11 @@ class Merger:
                         return await self._conclude(await self._push(found, tips), apply)
             except GitFailed as error:
                 tips = await self.on_current_base()
-                if merged := await self._if_merged(
-                    tips
-                ):  # the push worked; only its reply was lost
+                # The push may have worked, and only its reply been lost.
+                if merged := await self._if_merged(tips):
                     await self.apply(inputs.Merged(merged, self._in_turn))
                     return merged
+                # The base has not moved, so the repository has refused for another reason.
                 if tips.base == found.base:
                     url = (await self.trials.repository()).url
                     refusal = refusal_of(error, url, tips.branch)
@@ -266,6 +272,7 @@ class Merger:
         return self.row.check or found
 
     async def _push(self, passed: Finding, tips: Tips) -> Finding:
+        """Push the tested merge to the base, and return the verdict `merged`. Raises GitFailed."""
         commit = await self._with_approval(passed) if self.row.approved_by else passed.tested
         base = self._keeper.bases[place_of(self._host, self.row.repo), tips.base_name]
         async with base.pushing:
@@ -300,6 +307,7 @@ class Merger:
         return row.check.merged(tips.base_name, await repository.merge_of(tips.base, row.head))
 
     async def on_current_base(self) -> Tips:
+        """Fetch again, and return the base's latest commit together with the row's head."""
         return self._at_head(await self.fetch(self.row.base))
 
     def _at_head(self, tips: Tips) -> Tips:

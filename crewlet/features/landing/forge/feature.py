@@ -61,6 +61,7 @@ def _has_forge(host: Host, handle: str) -> bool:
 
 
 async def _follow(forges: Forges, handle: str, lease: SeatLease) -> None:
+    """Follow the pull requests of a seat while this node holds the seat."""
     from crewlet.features.landing.forge.pulls.follower import Follower
 
     keepers = forges.host.find(Keepers)
@@ -69,6 +70,10 @@ async def _follow(forges: Forges, handle: str, lease: SeatLease) -> None:
 
 
 async def _poll_often(forges: Forges, alarm: Lasting, lease: SeatLease) -> None:
+    """Poll each repository in a loop, on one node. `alarm` is raised while a poll fails.
+
+    Several seats may share a repository, which is then polled once, as the first of them.
+    """
     clock = forges.host.clock
     sweep_at = clock.monotonic() + times.FIRST_SWEEP_S
     try:
@@ -88,7 +93,10 @@ async def _poll_often(forges: Forges, alarm: Lasting, lease: SeatLease) -> None:
 
 
 async def _poll(forges: Forges, seat: str, lease: SeatLease) -> str:
-    """Return why it failed, or ''."""
+    """Read the repository's new issues and comments, and post what is due.
+
+    Return an error or ''.
+    """
     from crewlet.features.landing.forge.hints import Hints
     from crewlet.features.landing.forge.intake.reading import Intake
     from crewlet.features.landing.forge.replies import post_replies
@@ -118,11 +126,13 @@ async def _sweep(forges: Forges) -> None:
 
 
 def _hear(forges: Forges, topic: str, event: Event) -> None:
+    """Count a forge's webhook as news, which brings the next poll forward."""
     if event.type == types.RAW_WEBHOOK and event.source in FORGES:
         forges.news += 1
 
 
 async def _guard(forges: Forges, work: PendingTurn) -> Defer | None:
+    """Before a turn, skip the forge's events that need none (guard.py). On an error, defer."""
     address = address_for(forges.host.company(), work.seat.handle)
     if address is None or work.adopted_turn:
         return None
@@ -137,6 +147,7 @@ async def _guard(forges: Forges, work: PendingTurn) -> Defer | None:
 
 
 async def _limit_tools(forges: Forges, call: Call, turn: Turn) -> Outcome | Stopped:
+    """Run a turn. If it is on an item, let `_limit_for` limit its tools for `insiders`."""
     item = turn.work_item
     if item is not None and item.backend == TRACKER and forges.is_used:
         state_of(turn).insiders_limit = partial(_limit_for, forges, item.id)
@@ -144,6 +155,11 @@ async def _limit_tools(forges: Forges, call: Call, turn: Turn) -> Outcome | Stop
 
 
 async def _limit_for(forges: Forges, key: str) -> tuple[str, ...]:
+    """Return the name prefixes to which the tools for `insiders` are limited, or () for none.
+
+    The limit applies if a stranger on the forge may have written the item `key` or a comment on it,
+    or if the item cannot be found.
+    """
     item = await read_item(forges.host.state_logs, key, stale=True)
     if item is None or item.opened_by.partition(":")[0] in FORGES:
         return GUESTS_TOOLS

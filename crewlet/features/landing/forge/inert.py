@@ -1,6 +1,7 @@
-"""Keeps an agent's Markdown readable, and takes from it all effects on a forge. No I/O.
+"""Makes an agent's Markdown safe to post on a forge, and keeps it readable. No I/O.
 
-A zero-width space breaks each mention, tag and image. Code stays exact, so that it can be copied,
+Posted as it is, the text could notify people, close issues, load images or command a bot. A
+zero-width space (BREAK) breaks each such construct. Code stays exact, so that it can be copied,
 unless a forge might disagree with our parser about where the code is.
 """
 
@@ -31,9 +32,15 @@ _ACTIVE: Final = re.compile(
     r"|^/(?=[a-z-]+(?:\s|$))",  # a command for a bot
     re.IGNORECASE | re.MULTILINE,
 )
+"""A character that starts something on which a forge acts. BREAK goes after it."""
+
 _IN_ADDRESS: Final = re.compile(r"https?://[\w./%-]+\Z")
 _DRAWING: Final = re.compile(r"(?i)(?<=```|~~~)[^\S\n]*(?=mermaid|geojson|topojson|stl|math)")
+"""The place before a fence's language that a forge would draw and not show as code."""
+
 _NUMBER: Final = re.compile(r"(?i)[#!](?=\S)|GH(?=\\?-)|/(?=issues|pull)")
+"""The start of a reference to an issue: `#7`, `!7`, `GH-7` or a URL's `/issues`."""
+
 _FOREIGN_BLOCK: Final = re.compile(r"^\s*(?:\\\[|:\s)", re.MULTILINE)
 """Mathematics or a definition, in which a forge may read a fence differently."""
 
@@ -42,6 +49,7 @@ _DISPUTED: Final = re.compile(
     r"|(?://|www\.|@|\]\()\S{0,999}\x00|\S{999}",  # an address may swallow the start of code
     re.IGNORECASE | re.MULTILINE,
 )
+"""Signs in a paragraph that a forge may find its inline code elsewhere. NUL stands for code."""
 
 
 def as_markdown(text: str) -> str:
@@ -50,18 +58,23 @@ def as_markdown(text: str) -> str:
     It must not start a post, where a forge may read front matter."""
     text = closing_nothing(text.replace(BREAK, "")).replace("<!-- crewlet:", "<!-- crewlet ")
     text = fenced_if_costly(_DRAWING.sub("text ", text.strip()))
+    # The parser gives no positions for inline code. So write each active character's offset behind
+    # it, parse that copy, and see which offsets end up inside code.
     numbered = _ACTIVE.sub(lambda found: f"{found[0]}{BREAK}{found.start()}{BREAK}", text)
     tokens = parser(html=False).parse(numbered)
     is_too_deep = any(token.level >= MAX_DEPTH - 1 for token in tokens)
     code = "" if is_too_deep or any(map(_is_foreign, tokens)) else "\n".join(_code(tokens))
-    exact = set(map(int, re.findall(rf"{BREAK}(\d+){BREAK}", code)))
-    text = _ACTIVE.sub(lambda found: found[0] if found.start() in exact else _broken(found), text)
+    offsets_in_code = set(map(int, re.findall(rf"{BREAK}(\d+){BREAK}", code)))
+    text = _ACTIVE.sub(
+        lambda found: found[0] if found.start() in offsets_in_code else _broken(found), text
+    )
     if is_too_deep or _closes(parser(html=False).parse(text)):
         text = _NUMBER.sub(rf"\g<0>{BREAK}", text)
     return _with_closed_fence(text)
 
 
 def _broken(found: re.Match[str]) -> str:
+    """Return the harmless form of an active character. In a URL, `@` is percent-encoded."""
     start = found.start()
     if found[0] == "@" and _IN_ADDRESS.search(found.string, max(0, start - 300), start):
         return "%40"
@@ -73,19 +86,25 @@ def _spans(tokens: Sequence[Token]) -> list[Token]:
 
 
 def _code(tokens: Sequence[Token]) -> Iterator[str]:
+    """Yield the contents of all code blocks, and of inline code unless any of it is disputed."""
     yield from (token.content for token in tokens if token.type == "fence")
     if not any(_is_disputed(token) for token in tokens if token.type == "inline"):
         yield from (span.content for span in _spans(tokens) if span.type == "code_inline")
 
 
 def _is_foreign(token: Token) -> bool:
+    """Whether a forge may parse this block differently, so that no code can be trusted as code."""
     if token.type == "inline":
         return bool(_FOREIGN_BLOCK.search(token.content))
     return token.type == "definition"
 
 
 def _is_disputed(token: Token) -> bool:
-    """Code that spans lines, or cells of a possible table, keeps its backticks in `prose`."""
+    """Whether a forge may disagree with our parser about the inline code of this paragraph.
+
+    Code that is certain is replaced by NUL in `prose`. Code that spans lines, or may span the cells
+    of a table, keeps its backticks, which `_DISPUTED` then finds.
+    """
     prose = token.content
     for span in _spans([token]):
         if span.type == "code_inline" and not ("|" in span.content and "\n" in prose):
@@ -103,6 +122,6 @@ def _closes(tokens: Sequence[Token]) -> bool:
 
 
 def _with_closed_fence(text: str) -> str:
-    """An open fence would take in what the node writes below it."""
+    """Close a code fence that the text leaves open, or it would swallow the node's next lines."""
     last = structure(f"{text}\n\nend", html=False)[-1]
     return f"{text}\n{last.markup}" if last.type == "fence" else text

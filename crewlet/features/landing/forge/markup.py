@@ -17,7 +17,11 @@ _CLOSING: Final = re.compile(
     r"((?:[\w.-]{1,100}/[\w.-]{1,100})?[#!]\d+|GH-\d+|https?://\S{1,300}/(?:issues|pulls?)/\d+)",
     re.IGNORECASE,
 )
+"""A phrase with which a forge closes or reopens an issue, such as `fixes #7`."""
+
 _DRAFT: Final = re.compile(r"^(?:\s*(?:(?:wip|draft):|\[(?:wip|draft)\]))+", re.IGNORECASE)
+"""A prefix of a title, such as `WIP:`, that marks a pull request as a draft."""
+
 _MENTION: Final = re.compile(r"(?P<code>`[^`]+`)|(?<!\w)@[\w/-]+")
 _COLOURS: Final = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]")
 _LOG_TIMES: Final = re.compile(r"^\ufeff?\d{4}-\d\d-\d\dT[\d:.]+Z ", re.MULTILINE)
@@ -29,13 +33,17 @@ def closed_by(text: str) -> list[str]:
 
 
 def as_title(text: str) -> str:
-    """Return a line that makes no draft, mentions no person and closes no issue."""
+    """Return the text as a title that marks no draft, mentions no person and closes no issue."""
     line = _DRAFT.sub("", closing_nothing(text)).strip()
     return _MENTION.sub(lambda found: found["code"] or f"`{found[0]}`", line)
 
 
 def closing_nothing(text: str, but: Collection[int] = ()) -> str:
-    """Code is changed too, because a squash may copy it into a commit's message."""
+    """Turn each `fixes #7` into `fixes issue #7`, which a forge does not act on.
+
+    The issue numbers in `but` stay as they are. Secrets and control characters are removed. Code
+    blocks are changed too, because a squash merge may copy them into a commit message.
+    """
     allowed = {f"#{number}" for number in but}
     return _CLOSING.sub(
         lambda found: found[0] if found[2] in allowed else f"{found[1]} issue {found[2]}",
@@ -44,18 +52,26 @@ def closing_nothing(text: str, but: Collection[int] = ()) -> str:
 
 
 def as_code(text: str) -> str:
-    """Return a block whose fence is longer than any in the text, and at most 80 characters."""
+    """Return the text as a code block that nothing in the text can end.
+
+    The fence is longer than any run of backticks in the text. Long runs are split by a space, so
+    that the fence needs at most 80 backticks.
+    """
     text = re.sub("`{79}(?=`)", r"\g<0> ", text)
     fence = "`" * max([3, *(len(run) + 1 for run in re.findall("`+", text))])
     return f"{fence}\n{text}\n{fence}"
 
 
 def printable(text: str) -> str:
+    """Remove lone surrogates, and control characters other than tabs and line feeds."""
     return re.sub("[\x00-\x08\x0b-\x1f\x7f-\x9f\ud800-\udfff]", "", text)
 
 
 def end_of_log(text: str, chars: int) -> str:
-    """GitHub's runner goes on to clean up after the last error, which tells nothing."""
+    """Return the last `chars` characters of a CI log, without colours, times and secrets.
+
+    The log is cut after its last error line, because GitHub's runner only cleans up after that.
+    """
     before, error, after = text.rpartition("##[error]")
     if error:
         text = before + after.partition("\n")[0]
@@ -63,6 +79,7 @@ def end_of_log(text: str, chars: int) -> str:
 
 
 def within(text: str, most_bytes: int) -> str:
+    """Cut the text to `most_bytes` of UTF-8. If it is cut, add a line that says by how much."""
     data = printable(text).encode()
     if len(data) <= most_bytes:
         return data.decode()

@@ -29,13 +29,25 @@ _LINK: Final = re.compile(
     rf"|(?<![!\\])\[(?P<label>{_LABEL})\]"
     rf"(?:\( *+(?P<target>{_TARGET}){_TITLE} *+\)|\[(?P<reference>[^\[\]\n]{{0,200}}+)\]|(?!:))"
 )
+"""A link in any form: `[[name|shown]]`, `[label](target)`, `[label][reference]` or `[label]`.
+
+Inline code matches too, without a group, so that links inside it are left alone.
+"""
+
 _DEFINITION: Final = re.compile(rf"^ {{0,3}}\[([^\[\]\n^]{{1,200}}+)\]: *+({_TARGET})", re.M)
+"""The definition of a reference, `[reference]: target`."""
+
 _URL: Final = re.compile(r"[A-Za-z][\w+.-]*:|//")
 _OTHER_FILE: Final = re.compile(r"\.(?!md$|markdown$)[a-z][a-z0-9]{1,5}$|\.3gp$", re.I)
+"""The suffix of a file that is not Markdown, such as an image. A link to it is not dead."""
 
 
 class FileLinks:
-    """`titles` has the canonical titles that the space has already."""
+    """Rewrites the links in the `files` of one import.
+
+    `titles` has the canonical titles of the pages that the space has already, and `spaces` the keys
+    of the company's spaces.
+    """
 
     def __init__(
         self, files: list[Local], titles: Collection[str], spaces: Collection[str]
@@ -55,7 +67,7 @@ class FileLinks:
                 self._by_alias.setdefault(names.canonical(alias), file)
 
     def linked(self, file: Local) -> Local:
-        """Return the file with its page's text, and with the links that lead nowhere."""
+        """Return the file with its links rewritten. Its `dead_links` are those to no page."""
         if not file.body or "[" not in file.body:
             return file
         defined = {names.canonical(key): to for key, to in _DEFINITION.findall(file.body)[::-1]}
@@ -71,6 +83,10 @@ class FileLinks:
     def _link(
         self, link: re.Match[str], file: Local, defined: dict[str, str], dead: dict[str, None]
     ) -> str:
+        """Return the text that replaces one link in `file`.
+
+        `defined` maps the file's references to their targets. A link to no page is added to `dead`.
+        """
         if is_wiki := link["name"] is not None:
             target = link["name"].removesuffix("\\").strip()
             label = link["shown"] or target
@@ -95,10 +111,15 @@ class FileLinks:
         return link[0]
 
     def _leads(self, text: str) -> list[tuple[str, str]]:
+        """Return the space and canonical title of each link that a page would find in `text`."""
         return [(link.space, link.canonical) for link in markup.links(text, self._spaces)]
 
     def _find(self, name: str, source: Local, *, is_wiki: bool) -> Local | None:
-        """Look beside the file, at the top, and then, as Obsidian does, in any folder."""
+        """Return the imported file that the link `name` in `source` means, or None.
+
+        Look beside `source`, then in the top folder, and then, as Obsidian does, in any folder and
+        among the files' aliases.
+        """
         here = posixpath.dirname(source.path)
         key = _key(name)
         found = self._by_path.get(_key(posixpath.join(here, name))) or self._by_path.get(key)
@@ -111,12 +132,16 @@ class FileLinks:
 
 
 def _key(path: str) -> str:
+    """Return the form in which paths are compared: canonical, and without a Markdown suffix."""
     stem, suffix = posixpath.splitext(path := posixpath.normpath(path).strip("/"))
     return names.canonical(stem if suffix.lower() in SUFFIXES else path)
 
 
 def _forms(title: str, section: str, label: str, *, in_table: bool) -> tuple[str, str]:
-    """Two ways to link to a title. The second is for one with brackets, a bar or a hash."""
+    """Return a wiki link and a Markdown link to a title.
+
+    The second is needed for a title that contains brackets, a bar or a hash.
+    """
     bar = "\\|" if in_table else "|"
     anchor = f"#{section}" if section else ""
     as_file = f"[{label}]({quote(title, safe='')}.md{quote(anchor, safe='#%')})"

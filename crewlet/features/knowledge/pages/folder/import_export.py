@@ -1,4 +1,8 @@
-"""Runs an import or an export. The constructor checks and plans, and `run` makes the changes."""
+"""Imports a folder of Markdown files as pages, or exports pages to a folder.
+
+The constructors of `Import` and `Export` check and plan, and `run` makes the changes. So a dry run
+only shows their `rows`.
+"""
 
 from __future__ import annotations
 
@@ -44,11 +48,18 @@ class Client(Protocol):
 
 
 def _row(action: str, file: str, id: str = "", note: str = "") -> Json:
+    """Return one row of the command's output.
+
+    `done` is set once the action has been carried out.
+    """
     return {"action": action, "file": file, "id": id or None, "note": note, "done": False}
 
 
 def _fetch(client: Client, folder: Path, space: str) -> tuple[dict[str, Remote], State, Json]:
-    """Return the pages of the space with its trash, the folder's state, and the company's names."""
+    """Return the space's pages by id, the folder's state, and the reply of `page.names`.
+
+    The pages include those in the trash. The reply lists the company's spaces, seats and roles.
+    """
     known = client.read("page.names", {})
     last = state.load(folder)
     space = names.space_key(space) or last.space or known["default_space"]
@@ -56,7 +67,8 @@ def _fetch(client: Client, folder: Path, space: str) -> tuple[dict[str, Remote],
         problem = f"there is no space {space[:64]!r}" if space else "the company has several spaces"
         raise FolderRefused(f"{problem}; name one with --space: {', '.join(known['spaces'])}")
     listed = [*_list(client, space, trashed=False), *_list(client, space, trashed=True)]
-    # One barrier after the lists covers the reads of all their pages.
+    # Take the log's position once, after the lists. Each page is then read at that position or
+    # later, without another wait for the log's end.
     position = Position(**client.read("page.names", {})["position"])
     level = {"read_level": "session", "min_position": str(position)}
     pages = {}
@@ -89,7 +101,10 @@ def _list(client: Client, space: str, *, trashed: bool) -> list[Json]:
 def _prepared(
     files: list[Local], pages: Mapping[str, Remote], last: State, known: Json
 ) -> list[Local]:
-    """Return the files with the titles, owners and texts that their pages get."""
+    """Return the files with the titles, owners and texts that their pages get.
+
+    An owner that names a role and no seat is replaced by that role's seat.
+    """
     files = with_unique_titles(files, last)
     titles = [names.canonical(page.content.title) for page in pages.values() if not page.trashed]
     links = FileLinks(files, titles, known["spaces"])
@@ -115,7 +130,7 @@ def _import_row(step: Step) -> Json:
 
 
 class Import:
-    """`rows` has one row for each file. Raises FolderRefused."""
+    """Plans an import when it is created, or raises FolderRefused. `rows` describes each file."""
 
     def __init__(
         self,
@@ -148,6 +163,8 @@ class Import:
         )
 
     def run(self) -> None:
+        """Write the pages, parents first. The folder's state is saved even if a write fails."""
+        # A new parent has no id in the plan. This maps its placeholder to the id that it gets.
         created: dict[str, str] = {}
         try:
             for done, (step, row) in enumerate(zip(self._steps, self.rows, strict=False)):
@@ -163,6 +180,7 @@ class Import:
             self._save()
 
     def _write(self, step: Step, content: Content) -> str:
+        """Create or update the step's page, note it in the folder's state, and return its id."""
         local = step.local
         page = step.remote
         args = {
@@ -210,7 +228,7 @@ class Import:
 
 
 class Export:
-    """`rows` has one row for each file. Raises FolderRefused."""
+    """Plans an export when it is created, or raises FolderRefused. `rows` describes each file."""
 
     def __init__(
         self, client: Client, folder: Path, *, space: str = "", force: bool = False
@@ -237,6 +255,7 @@ class Export:
             state.save(self._folder, self._state)
 
     def _remove(self, path: str) -> None:
+        """Delete a file, and the folders above it that become empty."""
         (self._folder / path).unlink(missing_ok=True)
         with suppress(OSError):
             for folder in Path(path).parents[:-1]:

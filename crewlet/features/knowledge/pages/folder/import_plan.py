@@ -39,10 +39,13 @@ class Step(Struct, frozen=True):
 
 
 def placeholder(place: str) -> str:
+    """Return what stands for the id of a page that this import has yet to create."""
     return f"new:{place}"
 
 
 class _Problem(Exception):
+    """One file cannot be imported. The message says why, and what to do."""
+
     pass
 
 
@@ -90,7 +93,11 @@ class ImportPlan:
             raise FolderRefused(*problems)
 
     def _identify(self, files: list[Local]) -> dict[str, str]:
-        """Find the id of each file's page: by the id in it, else by its path or its title."""
+        """Map each file's place to the id of its page, if it has one.
+
+        The id in the front matter counts first, then the place at the last import or export, and
+        then the title. No page is given to two files.
+        """
         by_place = {page.place: id for id, page in self._state.pages.items()}
         known = {*self._pages, *self._state.pages}
         ids = {one.place: id for one in files if (id := one.fields.get(ID, "")) in known}
@@ -108,14 +115,18 @@ class ImportPlan:
         return ids
 
     def _step(self, local: Local) -> Step:
+        """Decide what to do with one file. Raises _Problem."""
         id = self._ids.get(local.place, "")
         page = self._pages.get(id)
         synced = self._state.pages.get(id)
         content = self._content(local, page)
-        untouched = synced is not None and (synced.file, synced.path) == (local.digest, local.path)
+        is_file_unchanged = synced is not None and (synced.file, synced.path) == (
+            local.digest,
+            local.path,
+        )
         if id and (page is None or page.trashed):
             gone = "is in the trash" if page else "was purged or moved to another space"
-            if untouched:
+            if is_file_unchanged:
                 return Step("skip", local, content, page, f"the page {gone}")
             if not self._force:
                 raise _Problem(
@@ -128,7 +139,7 @@ class ImportPlan:
         if local.body is None or content == page.content:
             return Step("unchanged", local, page.content, page)
         if not self._force and (synced is None or synced.content != page.content.digest):
-            if untouched or (synced is not None and synced.content == content.digest):
+            if is_file_unchanged or (synced is not None and synced.content == content.digest):
                 note = f"the page is newer (version {page.version}); export to get it"
                 return Step("skip", local, content, page, note)
             raise _Problem(_conflict(local, page, synced))
@@ -175,6 +186,7 @@ class ImportPlan:
 
 
 def _conflict(local: Local, page: Remote, synced: Synced | None) -> str:
+    """Return the error for a file that would overwrite changes of its page."""
     if synced is None:
         return (
             f"{local.path}: the page {page.content.title!r} exists and differs, and this folder "

@@ -25,15 +25,23 @@ MAX_FRONT_MATTER_CHARS: Final = 64 * 1024
 _BLOCK: Final = re.compile(
     r"\A(\s*?^---[ \t]*\n)(.*?)(^(?:---|\.\.\.)[ \t\r]*(?:\n|\Z))", re.S | re.M
 )
+"""Front matter. The groups are its opening line, its YAML and its closing line."""
+
 _OPENING: Final = re.compile(r"\A\s*?^---[ \t]*\n\s*[\w-]+:(?:\s|$)", re.M)
+"""The start of front matter: a line `---` and then a key."""
+
 _OWN_KEY: Final = re.compile(
     r"""^[ \t{]*["']?(title|crewlet[ _-]id|owner|review[ _-]by)["']?[ \t]*:""", re.M | re.I
 )
+"""A line with one of KEYS. Front matter without one is not parsed, and so may be invalid."""
+
 _YAML_ERRORS: Final = (yaml.YAMLError, RecursionError, ValueError, OverflowError)
 _DATE: Final = re.compile(r"(\d{4})[-/.](\d\d?)[-/.](\d\d?)(?:[T ]00:00(?::00(?:\.0+)?)?Z?)?")
 
 
 class BadFile(Exception):
+    """A file cannot be imported, because of `problem` in `line`."""
+
     def __init__(self, line: int, problem: str) -> None:
         super().__init__(problem)
         self.line = line
@@ -76,8 +84,8 @@ def parse(text: str, ignore: Collection[str] = ()) -> PageFile:
     first_line = block[1].count("\n") + 1
     fields: dict[str, str] = {}
     lines: dict[str, int] = {}
-    rest = ""
-    at = 0
+    other_yaml = ""
+    copied_to = 0
     warnings = []
     for key, value in _entries(block[2], first_line):
         name = re.sub(r"[\s-]+", "_", str(key.value).strip().lower())
@@ -88,13 +96,14 @@ def parse(text: str, ignore: Collection[str] = ()) -> PageFile:
             raise BadFile(line, f"{name} is given twice, here and in line {lines[name]}")
         fields[name] = _value(name, value, line)
         lines[name] = line
-        rest += block[2][at : block[2].rfind("\n", 0, key.start_mark.index) + 1]
-        at = block[2].index("\n", value.end_mark.index - 1) + 1
+        # Keep the YAML before this key, and skip the lines of the key and its value.
+        other_yaml += block[2][copied_to : block[2].rfind("\n", 0, key.start_mark.index) + 1]
+        copied_to = block[2].index("\n", value.end_mark.index - 1) + 1
         is_plain = isinstance(value, yaml.ScalarNode) and value.style is None
-        if name == "title" and is_plain and "#" in block[2][value.end_mark.index : at]:
+        if name == "title" and is_plain and "#" in block[2][value.end_mark.index : copied_to]:
             warnings.append(f"line {line}: # starts a comment; put the title in double quotes")
-    rest += block[2][at:]
-    kept = block[1] + rest + block[3] if rest.strip() or not fields else ""
+    other_yaml += block[2][copied_to:]
+    kept = block[1] + other_yaml + block[3] if other_yaml.strip() or not fields else ""
     return PageFile(fields, lines, kept + text[block.end() :], tuple(warnings))
 
 
@@ -151,6 +160,7 @@ def _blame_odd_space(block: str, first_line: int) -> None:
 
 
 def _value(name: str, node: yaml.Node, line: int) -> str:
+    """Return the value of one of KEYS in its normal form, or '' for null. Raises BadFile."""
     if not isinstance(node, yaml.ScalarNode):
         raise BadFile(line, f"{name} must be one value; put it in double quotes")
     text = "" if node.tag.endswith(":null") else str(node.value).strip()

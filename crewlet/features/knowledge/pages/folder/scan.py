@@ -50,7 +50,7 @@ class Scan:
     `pages` then has the files, parents before their children. Their titles may repeat. `skipped`
     maps each other path to the reason, and `problems` has the errors.
 
-    `places` are the places that the last import or export had.
+    `places` has the `Local.place` of each page in the last import or export.
     """
 
     def __init__(
@@ -74,6 +74,7 @@ class Scan:
         return path.relative_to(self._root).as_posix()
 
     def _entries(self, folder: Path) -> tuple[list[Path], list[Path]]:
+        """Return the Markdown files and the subfolders of a folder. Hidden ones are ignored."""
         files = []
         folders = []
         try:
@@ -138,6 +139,7 @@ class Scan:
         return next(indexes, None) or next(namesakes, None)
 
     def _file(self, path: Path, place: Path, parent: str) -> Local:
+        """Read one file as the page at `place`. An error goes to `problems`, and is not raised."""
         relative = self._relative(path)
         data = b""
         parsed = page_file.PageFile({}, {}, "")
@@ -168,6 +170,7 @@ class Scan:
         )
 
     def _title(self, text: str, where: str) -> str:
+        """Return the checked title. For an invalid one, note the problem and return `where`."""
         try:
             return names.checked_title(text)
         except Rejected as error:
@@ -175,6 +178,7 @@ class Scan:
             return where
 
     def _check_unique(self) -> None:
+        """Note files that share an id or a place, and names that are not UTF-8."""
         first: dict[tuple[str, str], Local] = {}
         for page in self.pages:
             id = page.fields.get(page_file.ID, "")

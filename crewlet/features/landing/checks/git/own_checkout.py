@@ -1,8 +1,11 @@
 """Moves the branch that a person has checked out, so that their files end all old or all new.
 
-Git runs apart from the node, and finishes if the node dies. If git itself fails or is killed, a
+This is needed when the node merges into a repository on its own machine, in which a person has the
+base branch checked out.
+
+Git runs in a session of its own, and finishes if the node dies. If git itself fails or is killed, a
 journal in the git folder lets the node put back the files that git wrote, and no others. The
-journal is on the disk before git starts, and stays until git's files are.
+journal is flushed to the disk before git starts, and is deleted only after git's files are flushed.
 """
 
 from __future__ import annotations
@@ -44,13 +47,17 @@ from crewlet.agents.workspaces.tree import remove_tree
 from crewlet.common import disk
 
 JOURNAL: Final = "crewlet-landing"
-"""It has the `plan`, its `boot`, a hard link to each old file by number, and the new `index`."""
+"""The journal's folder inside the git folder.
+
+It has `plan` (the old commit, the new one and the branch), `boot` (the machine's boot id, to detect
+a power cut), the new `index`, and a hard link to each old file, named by its position in `_paths`.
+"""
 
 POLL_S: Final = 0.2
 
-# The script holds the index's lock itself, and signs it. So the person cannot commit or switch
-# meanwhile, and the node can tell this lock from theirs. A fast-forward without the comparison
-# would bring back commits that the person has just taken off.
+# The script takes git's `index.lock` itself, and writes `_SIGNATURE` into it. So the person cannot
+# commit or switch meanwhile, and the node can tell this lock from theirs. It then checks that HEAD
+# is still `old`: otherwise the fast-forward would restore commits that the person has just removed.
 _ADVANCE: Final = """
 journal=$1 old=$2 ref=$3 lock=$GIT_DIR/index.lock
 shift 3
@@ -79,7 +86,10 @@ log = structlog.get_logger(__name__)
 
 
 class OwnCheckout:
-    """A person's work tree, where their settings apply. `branch` is '' if it is on none."""
+    """A person's work tree, in which git runs with their settings.
+
+    `branch` is the branch that is checked out, or '' for a detached HEAD.
+    """
 
     def __init__(self, folder: Path, branch: str) -> None:
         self.branch = branch
@@ -102,7 +112,11 @@ class OwnCheckout:
                 await self._recover()
 
     async def _copy_from(self, source: Path, old: str, new: str) -> None:
-        """A fetch reads each of the person's branches several times, so it is the second choice."""
+        """Copy the objects of the commit `new` from the repository `source`.
+
+        Only what its parents lack is sent. A fetch is the fallback, because it is slow: it reads
+        each of the person's branches several times.
+        """
         try:
             beyond_parents = f"{new}^!\n".encode()
             pack = await run_git(source, "pack-objects", "--revs", "--stdout", stdin=beyond_parents)
@@ -127,7 +141,11 @@ class OwnCheckout:
 
     @asynccontextmanager
     async def _alone(self) -> AsyncIterator[int]:
-        """Wait for a merge that still runs, also for one that a dead node has started."""
+        """Lock the git folder, and yield the lock's file descriptor.
+
+        This waits for a merge that still runs, also for one that a dead node has started: the
+        script inherits the lock.
+        """
         lock = os.open(self._git_dir, os.O_RDONLY)
         try:
             for _ in range(int(TIMEOUT_S / POLL_S)):
@@ -141,7 +159,11 @@ class OwnCheckout:
             os.close(lock)
 
     def _write_journal(self, old: str, new: str, paths: list[str]) -> None:
-        """Git replaces a file and never writes into it. A link so keeps it, even on a full disk."""
+        """Record the plan, and keep each file in `paths` as a hard link.
+
+        Git replaces a file and never writes into it. So a link keeps the old content, and needs no
+        space on a full disk.
+        """
         self._journal.mkdir()
         for number, name in enumerate(paths):
             if self._state_of(path := self._folder / name):
@@ -160,6 +182,7 @@ class OwnCheckout:
         remove_tree(self._journal)
 
     def _merge(self, old: str, new: str, lock: int) -> None:
+        """Run the fast-forward in the script `_ADVANCE`. It blocks. Raises GitFailed."""
         settings = (f"branch.{self.branch}.mergeOptions=", "maintenance.auto=false")
         command = git_command((*settings, *flush_settings()))
         words = (str(self._journal), old, HEADS + self.branch, *command, *_MERGE, new)
@@ -173,14 +196,19 @@ class OwnCheckout:
             start_new_session=True,
         ) as process:
             try:
-                said = process.communicate(timeout=TIMEOUT_S)[0].decode(errors="replace")
+                output = process.communicate(timeout=TIMEOUT_S)[0].decode(errors="replace")
             except subprocess.TimeoutExpired:
                 os.killpg(process.pid, signal.SIGKILL)
-                said = f"it did not end within {TIMEOUT_S:.0f} s"
+                output = f"it did not end within {TIMEOUT_S:.0f} s"
         if process.returncode:
-            raise failure("merge", said.strip().splitlines() or ["git was killed"])
+            raise failure("merge", output.strip().splitlines() or ["git was killed"])
 
     async def _recover(self) -> None:
+        """Undo or complete the merge that the journal describes, and delete the journal.
+
+        If HEAD has not reached the new commit, the old files are put back. If it has, the new index
+        is installed. `was_cut` means that the machine has restarted since, as after a power cut.
+        """
         if plan := os.fsdecode(_content_of(self._journal / "plan")):
             old, new, branch = plan.split(" ")
             head = await self._git("rev-parse", "HEAD")
@@ -197,7 +225,11 @@ class OwnCheckout:
         await asyncio.to_thread(self._delete_journal)
 
     async def _unlock(self, old: str, new: str, branch: str, *, was_cut: bool) -> None:
-        """Remove the locks whose content shows that they are this merge's. A cut empties them."""
+        """Remove the lock files that this merge has left, and none of the person's.
+
+        They are recognised by their content. After a power cut (`was_cut`) that content may be
+        lost, so empty ones are removed too.
+        """
         ref = self._folder / await self._git("rev-parse", "--git-path", f"{HEADS}{branch}.lock")
         if _content_of(ref).strip() == new.encode():
             (self._git_dir / "HEAD.lock").unlink(missing_ok=True)
@@ -211,7 +243,10 @@ class OwnCheckout:
                 lock.unlink(missing_ok=True)
 
     async def _write_again(self, old: str, new: str) -> None:
-        """Complete the files that git had written only to memory. A person's edits stay."""
+        """After a power cut, check out again the files that are missing or only partly written.
+
+        A file that the person has edited or staged stays as it is.
+        """
         differing = await self._names("diff-files")
         staged = await self._names("diff-index", "--cached", new)
         for name in set(await self._paths(old, new)).intersection(differing).difference(staged):
@@ -222,7 +257,10 @@ class OwnCheckout:
                 await self._git("checkout-index", "--index", "--", name)
 
     async def _put_back(self, old: str, new: str) -> None:
-        """A file that the person has edited, staged or committed since stays as it is."""
+        """Restore the files that an unfinished merge has changed, from the journal.
+
+        A file that the person has edited, staged or committed since stays as it is.
+        """
         staged = set(await self._names("diff-index", "--cached", old))
         restored = {}
         for number, name in enumerate(await self._paths(old, new)):
@@ -255,7 +293,10 @@ class OwnCheckout:
         return False
 
     def _state_of(self, path: Path) -> tuple[int, ...]:
-        """Return the mode, size and time of a file or link. Nothing behind a link counts."""
+        """Return the mode, size and modification time of a file or a symbolic link.
+
+        Return () for anything else, and for a path that leads through a linked folder.
+        """
         top = self._journal if path.parent == self._journal else self._folder
         if path.parent.resolve() != top.resolve() / path.parent.relative_to(top):
             return ()
@@ -268,6 +309,7 @@ class OwnCheckout:
         return await self._names("diff-tree", "-r", old, new)
 
     async def _names(self, diff: str, *args: str) -> list[str]:
+        """Run the git command `diff`, such as `diff-files`, and return the paths that it lists."""
         listing = await self._git(diff, "-z", "--name-status", *args)
         return listing.split("\0")[1::2]
 
@@ -296,7 +338,11 @@ async def checkouts_of(url: str) -> list[OwnCheckout]:
 
 
 async def _main_tree(repo: Path, listed: Path) -> Path:
-    """Git derives its first entry from the git folder's path, also if the files are elsewhere."""
+    """Return the folder of the repository's main work tree.
+
+    `listed` is the first entry of `git worktree list`. Git derives that from the git folder's path,
+    which is wrong if the files are elsewhere.
+    """
     git_dir = common_dir(repo)
     if git_dir_of(repo).resolve() == git_dir:
         return repo
@@ -305,6 +351,7 @@ async def _main_tree(repo: Path, listed: Path) -> Path:
 
 
 def _take(lock: int) -> bool:
+    """Try to take the lock. Return False only if another process holds it."""
     try:
         fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except OSError as error:  # NFS cannot lock a folder, and must do with the index's lock
@@ -320,7 +367,10 @@ def _is_free(path: Path, top: Path) -> bool:
 
 
 def _restore(kept: Path, path: Path) -> None:
-    """The old file stays in the journal, so that a second recovery finds nothing to do."""
+    """Link the journal's file `kept` back to `path`, unless something else is there.
+
+    The file also stays in the journal, so that a second recovery finds nothing to do.
+    """
     with suppress(OSError):
         path.rmdir()
     with suppress(FileExistsError, NotADirectoryError):  # the person has put something there
@@ -342,6 +392,7 @@ def _is_newer(path: Path, other: Path) -> bool:
 
 
 def _content_of(path: Path) -> bytes:
+    """Return a file's bytes, a symbolic link's target, or nothing if the path does not exist."""
     with suppress(FileNotFoundError):
         return bytes(path.readlink()) if path.is_symlink() else path.read_bytes()
     return b""

@@ -16,10 +16,14 @@ _GUARDED: Final = re.compile(
     r"(?:(?!\b(?:else|elif|fi)\b).)*fi",
     re.DOTALL,
 )
+"""A check that runs only if a path exists: `if [ -f PATH ]; then ...; fi`, without `else`."""
+
 _MAKE: Final = re.compile(r"g?make(?: -\w+)*(?: -C (?P<folder>[\w./-]+))? (?P<goal>[\w./-]+)")
 _MADE_NOTHING: Final = re.compile(
     r"(?m)^g?make: (?:[`'](\S+)' is up to date|Nothing to be done for [`'](\S+)')\.$"
 )
+"""The line in which make reports that it ran nothing for a target."""
+
 _TESTS: Final = re.compile(r"test|check|spec")
 
 
@@ -28,9 +32,10 @@ def why_skipped(check: str, output: str, checkout: Path) -> str:
     guarded = _GUARDED.fullmatch(check.strip())
     if guarded and not os.path.lexists(checkout / guarded["path"]):
         return f"there is no {guarded['path']}"
-    for said in _MADE_NOTHING.finditer(output):
-        # In `make all test`, `setup` may have built `all`.
-        if _TESTS.search(goal := said[1] or said[2]) or said[0] == output.strip():
+    for report in _MADE_NOTHING.finditer(output):
+        # A target that is no test counts only if make printed nothing else. In `make all test`,
+        # `all` may be up to date only because the workspace's `setup` has built it.
+        if _TESTS.search(goal := report[1] or report[2]) or report[0] == output.strip():
             return up_to_date(goal)
     return ""
 
@@ -51,4 +56,5 @@ def make_questions(check: str, checkout: Path) -> dict[str, str]:
 
 
 def up_to_date(goal: str) -> str:
+    """Return the reason to give when make skips the target `goal`."""
     return f"make has nothing to do for {goal}, which needs a recipe and `.PHONY: {goal}`"

@@ -1,6 +1,8 @@
 """Finds the changes to files that the node reads, or runs outside the sandbox.
 
-Without a person's yes to those, an agent could write its own budget and rules.
+Examples are the company file and a `notify` script, if they are kept in the repository that the
+agent works on. A person must approve such a change, or an agent could write its own budget and
+rules.
 """
 
 from __future__ import annotations
@@ -40,8 +42,8 @@ async def changed_node_files(
 ) -> list[str]:
     """Return the changed paths that the node itself reads or runs.
 
-    The node may run from a checkout of this very repository, which gets the work with its next
-    pull.
+    `changes` maps each path to git's status letter. The node may run from a checkout of this very
+    repository, which gets the work with its next pull.
     """
     assert agents.workspaces is not None
     settings = (agents.company(), agents.settings, agents.private, agents.data)
@@ -61,13 +63,13 @@ class NodeFiles:
         self._folder = folder
         self._files = set(_OWN_CODE.values())
         self._import_roots: set[Path] = set()
-        left: list[Path] = []
+        to_visit: list[Path] = []
         for word in set(_words(tuple(settings))):
-            left += [word.absolute()] if isinstance(word, Path) else self._named_by(word)
-        while left:
-            if (file := Path(os.path.normpath(left.pop()))) not in self._files:
+            to_visit += [word.absolute()] if isinstance(word, Path) else self._named_by(word)
+        while to_visit:
+            if (file := Path(os.path.normpath(to_visit.pop()))) not in self._files:
                 self._files.add(file)
-                left += [Path(os.path.realpath(file)), *self._used_by(file)]
+                to_visit += [Path(os.path.realpath(file)), *self._used_by(file)]
 
     def among(self, changes: Mapping[str, str]) -> dict[Path, list[str]]:
         """Return the changed paths that are the node's, for each checkout that has some."""
@@ -103,6 +105,7 @@ class NodeFiles:
                 yield from modules
 
     def _used_by(self, file: Path) -> Iterator[Path]:
+        """Yield the files that a script names or imports. Other files yield nothing."""
         if not (source := _script(file)):
             return
         places = [file.parent, self._folder]
@@ -115,6 +118,7 @@ class NodeFiles:
 
 
 def _words(value: object, key: str = "") -> Iterator[str | Path]:
+    """Yield each path in the settings, and each text whose key matches `_NAMES_FILES`."""
     if isinstance(value, Struct):
         for name, inner in structs.asdict(value).items():
             yield from _words(inner, name)
@@ -144,7 +148,10 @@ def _modules(name: str, roots: Iterable[Path]) -> Iterator[Path]:
 
 
 def _editable_roots(module: str) -> list[Path]:
-    """Where this process finds a module outside its installation."""
+    """Return the folders outside Python's installation in which this process may find `module`.
+
+    A package that is installed as editable lives in such a folder, which may be a checkout.
+    """
     loaded = sys.modules.get(module.partition(".")[0])
     roots = [*map(Path, sys.path), *(Path(one).parent for one in getattr(loaded, "__path__", ()))]
     installed = (f"{sys.prefix}/lib", f"{sys.base_prefix}/lib")
@@ -162,7 +169,7 @@ def _script(file: Path) -> bytes:
 
 
 def _imports(source: bytes) -> Iterator[tuple[int, str]]:
-    """Each module that Python source imports, after the number of its leading dots."""
+    """Yield the number of leading dots and the name of each import in Python source."""
     try:
         with warnings.catch_warnings(action="ignore"):
             tree = ast.parse(source)

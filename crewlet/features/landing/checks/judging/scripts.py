@@ -1,6 +1,9 @@
 """Finds the files that commands run, also through a Makefile or `package.json`. No I/O.
 
 It reads words and runs nothing, so it misses a name that a script computes.
+
+For example, the check `make test` with the recipe `sh ci/run.sh` runs `ci/run.sh`. A change to that
+script changes what the check proves.
 """
 
 from __future__ import annotations
@@ -13,11 +16,17 @@ from itertools import pairwise
 from typing import Final
 
 _RECIPES: Final = re.compile(r"(?i)(^|/)((gnu)?makefile|justfile|package\.json|tox\.ini)$|\.mk$")
+"""The paths of files that define named commands (recipes), such as a Makefile."""
+
 _INTERPRETER: Final = re.compile(
     r"(.*/)?((ba|da|z)?sh|shell|source|python[\d.]*|node|tsx|ts-node|bun|ruby|perl|php|lua)"
 )
 _BEFORE_A_PROGRAM: Final = re.compile(r"\w+=.*|-.*|\d+\w?|\.|!|if|then|else|do|env|exec|time(out)?")
+"""Words that may come before a command's program, as in `CI=1 timeout 60 ./test.sh`."""
+
 _BEFORE_A_SCRIPT: Final = ("run", "include", "--require", "--import", "--config")
+"""Words that are followed by the name of a file to run or load."""
+
 _CONTINUED: Final = re.compile(r"\\\r?\n")
 _VARIABLE: Final = re.compile(r"\$[({](\w+)[)}]|\$(\w+)")
 _ASSIGNMENT: Final = re.compile(r"(?m)^(?:export )?(\w+) *[:?]*= *(.{0,200})$")
@@ -32,7 +41,11 @@ def has_commands(path: str) -> bool:
 
 
 def scripts_of(commands: str, files: Mapping[str, str]) -> set[str]:
-    """Return the paths that `commands` and the recipes in `files` run. They need not exist."""
+    """Return the paths that `commands` and the recipes in `files` run. They need not exist.
+
+    `files` maps paths to texts, for the files that `has_commands` selects. A shell script that is
+    found is searched in turn for the files that it runs.
+    """
     found = set(_paths(commands, ""))
     for path in filter(_RECIPES.search, files):
         found.update(_paths(_recipes(path, files[path], commands), posixpath.dirname(path)))
@@ -45,6 +58,10 @@ def scripts_of(commands: str, files: Mapping[str, str]) -> set[str]:
 
 
 def _recipes(path: str, text: str, commands: str) -> str:
+    """Return the text of a recipe file as plain commands, without `_STARTS_THE_PRODUCT`.
+
+    Such a recipe is dropped only if its name occurs once, which means that nothing calls it.
+    """
     if path.endswith(".json"):
         text = _as_makefile(text)
     words = re.findall(r"[\w-]+", re.sub(r"(?m)^\.PHONY.*", "", f"{text}\n{commands}"))
@@ -55,6 +72,7 @@ def _recipes(path: str, text: str, commands: str) -> str:
 
 
 def _as_makefile(package: str) -> str:
+    """Return the scripts of a `package.json` as Makefile recipes, or '' if it cannot be read."""
     try:
         scripts = json.loads(package)["scripts"].items()
     except ValueError, LookupError, TypeError, AttributeError, RecursionError:
@@ -63,6 +81,10 @@ def _as_makefile(package: str) -> str:
 
 
 def _paths(text: str, folder: str) -> Iterator[str]:
+    """Yield each path that the commands in `text` may run, if they start in `folder`.
+
+    After a `cd`, a name is yielded for each folder that the commands may be in.
+    """
     folders = {folder}
     for command in re.split(r"[;&|\n()`]", _expanded(_CONTINUED.sub(" ", text))):
         words = re.sub(r"(--[\w-]+)=", r"\1 ", re.sub("[\"']", "", command)).split()
@@ -75,7 +97,11 @@ def _paths(text: str, folder: str) -> Iterator[str]:
 
 
 def _expanded(text: str) -> str:
-    """An unknown `$(PYTHON)` becomes `python`, and an unknown `$ROOT/` the current folder."""
+    """Replace variables by the values that the same text assigns to them.
+
+    One that is named after an interpreter, such as `$(PYTHON)`, becomes `python`. An unknown one
+    before a slash, such as `$ROOT/`, becomes the current folder.
+    """
     values = dict(_ASSIGNMENT.findall(text))
 
     def value_of(variable: re.Match[str]) -> str:
@@ -89,7 +115,7 @@ def _expanded(text: str) -> str:
 
 
 def _names(words: list[str]) -> Iterator[str]:
-    """The program of one command, and what it is told to run."""
+    """Yield the program of one command, and the scripts or modules that it is told to run."""
     yield from [word for word in words if not _BEFORE_A_PROGRAM.fullmatch(word)][:1]
     awaits_script = False
     for before, word in pairwise(words):

@@ -41,22 +41,29 @@ _SKIP: Final = _any_of(
     r"^(skip|pending)($|[( ] *\")|^@(module)?tag :skip|\bmarkTest(Skipped|Incomplete)\(",
     r"\b(GTEST_SKIP|TEST_IGNORE\w*)\(|^TEST\w*\(.*\bDISABLED_",
 )
+"""Code that turns a test off, or turns the others off (`.only`), in common test frameworks."""
+
 _STRING: Final = re.compile(r"""(["'`])(?:\\.|(?!\1)[^\\])*\1""")
 _COMMENT: Final = re.compile(r"(#(?!\[)|//(?!go:)).*")
 _CONDITION: Final = re.compile(
     r"\b(if|unless)\b(?!\W*([Tt]rue|1)\b)|\b(elif|else|except|catch|rescue)\b|^case | \? "
 )
+"""A condition, such as `if` or `except`. `if True` is none."""
 
 
 class Weakening(Struct, frozen=True):
-    """`skips` has each new line that turns tests off on every machine."""
+    """What a change takes away from the tests.
+
+    `lost_lines` is how many more lines it removes than it adds, or 0. `skips` has each new line
+    that turns tests off on every machine, that is, without a condition.
+    """
 
     lost_lines: int
     skips: list[str]
 
 
 def weakening_of(patch: str) -> Weakening:
-    """`patch` is in git's format, with CONTEXT_LINES."""
+    """Find the lost lines and new skips in a git patch that has CONTEXT_LINES of context."""
     lost = 0
     skips = []
     hunk: list[str] | None = None
@@ -69,6 +76,7 @@ def weakening_of(patch: str) -> Weakening:
             lost += 1
         elif hunk is not None:
             code = _code(line)
+            # A formatter may have moved the call's first argument to the next line.
             if code.endswith("("):
                 code += _code(following).lstrip()
             if line.startswith("+"):
@@ -85,7 +93,7 @@ def _code(line: str) -> str:
 
 
 def _is_conditional(code: str, above: Sequence[str]) -> bool:
-    """Whether the line has a condition, or the block that it stands in."""
+    """Whether the line `code` has a condition, or the line that opens its block has one."""
     starts = (line for line in above if line.strip()[:1] not in ("", ")", "{"))
     outer = [line for line in starts if _indent(line) < _indent(code)]
     return any(_CONDITION.search(line.strip()) for line in [code, *outer[-1:]])

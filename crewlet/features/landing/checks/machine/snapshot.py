@@ -102,6 +102,7 @@ def _as_ruled(row: Landing, seen: Seen) -> Landing:
 
 
 def _offer(row: Landing, why: str) -> str:
+    """Return the text of a request to merge: why it is asked, who objects, and the URL."""
     pull = pull_of(row)
     objects = f"{who_objects(pull.objections, Audience(()))}." if pull.objections.by else ""
     return " ".join(filter(None, (why, objects, f"{pull.url} is ready.".strip())))
@@ -322,6 +323,7 @@ LINES: Final[tuple[Callable[[Landing, Seen], Landing | None], ...]] = (
 
 
 def facts_of(row: Landing, seen: Seen) -> Facts:
+    """Collect what reason.py needs to decide about a pull request."""
     assert row.check is not None
     pull = pull_of(row)
     return Facts(
@@ -342,10 +344,12 @@ def blocked_by(seen: Seen) -> str:
 
 
 def _place(row: Landing) -> str:
+    """Name the head and its pull request, for a message."""
     return f"{row.head[:7]} ({pull_of(row).url})"
 
 
 def _agents_objections(row: Landing, seen: Seen) -> str:
+    """Return the texts of the agents' reviews that request changes to this head, or ''."""
     of_agents = (one for one in seen.reviews if one.is_agents and one.commit == row.head)
     return "\n\n".join(f"{one.by}: {one.text}" for one in of_agents if not one.approves)
 

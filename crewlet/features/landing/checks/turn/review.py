@@ -99,10 +99,11 @@ class AnswerReview:
             return await self._accept(row.check)
         if not is_rerun and not self._is_due():
             return ""
+        # A rerun is the same turn again, as after a crash. Its work may have passed before.
         has_passed = is_rerun and row.state not in ("pushed", "failed")
         if not has_passed and (objection := await self._end_claims_after_loss()):
             return objection
-        told = self._note.found or (None if is_rerun else row.check)
+        last_shown = self._note.found or (None if is_rerun else row.check)
         if row.is_stopped:  # `automerge` may have come during the turn, and lets a claim count
             consent = await read_consent(self._host, row, exact=False)
             await self._merger.apply(inputs.Consented(consent))
@@ -117,7 +118,7 @@ class AnswerReview:
             found = earlier if earlier.verdict == "failed" else None
         found = found or await self._merger.attempt(tips, earlier)
         if found.verdict == "failed":
-            return await self._after_failure(found, told)
+            return await self._after_failure(found, last_shown)
         return await self._accept(found)
 
     def _is_due(self) -> bool:
@@ -147,6 +148,7 @@ class AnswerReview:
         return f"{sentences.NOT_POSTED} {loss} {CLAIM_AFTER_LOSS}"
 
     async def _answered(self, tips: Tips) -> inputs.Answered:
+        """Describe this answer for the merge rules: its items, its claim and its origin."""
         turn = self._turn
         log = self._log
         company = self._host.company()
@@ -202,10 +204,11 @@ class AnswerReview:
                 return "lapsed"
         if note.claims:
             return "kept" if note.is_answered else "new"
-        if not self._can_mend:  # code claims an item once, and other work by a new commit
+        if not self._can_mend:
+            # A handler without a model claims an item once, and other work with each new commit.
             is_new_task = not row.claims and row.check is None
             return "new" if row.claim or is_new_task else "kept"
-        # Outside an item, each further message is news.
+        # Outside an item, any further message may have changed the task, so the claim ends.
         return "lapsed" if row.is_claimed and not item_of(self._turn) else "kept"
 
     async def _needs_person(self, tips: Tips) -> str:
@@ -275,6 +278,7 @@ class AnswerReview:
         return await Holds(self._host, row.seat, exact=False).first(row) is None
 
     async def _remind(self, passed: Finding) -> str:
+        """Keep the pass in the note, and return the message that asks the agent to claim again."""
         self._note.reminded = True
         self._note.found = passed
         await self._stage_note()
@@ -291,8 +295,8 @@ class AnswerReview:
         """Return the verdict if it needs no run of the check."""
         row = self._row
         spec = self._merger.trials.spec
-        is_meant = bool(row.claims) or (spec.merges and row.is_offered)
-        if unpushed and is_meant and not (row.state == "approved" and row.approved_by):
+        is_put_forward = bool(row.claims) or (spec.merges and row.is_offered)
+        if unpushed and is_put_forward and not (row.state == "approved" and row.approved_by):
             text = f"{CHECK_FAILED}: the checkout has work that is not pushed ({unpushed})."
             return Finding(verdict="failed", head=row.head, text=text, reason="unpushed")
         if row.state == "merged" or not row.work.files or tips.head != row.head:

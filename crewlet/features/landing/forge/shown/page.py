@@ -28,18 +28,31 @@ _PART: Final = re.compile(
     |(?P<unclosed>.+)""",
     re.ASCII | re.DOTALL | re.IGNORECASE | re.VERBOSE,
 )
+"""The next part of HTML: text, a comment, a tag, a declaration, or an unclosed rest."""
+
 _ESCAPED_BY_GITHUB: Final = re.compile(
     r"(?ai)<(?=/?(?:title|textarea|style|xmp|iframe|noembed|noframes|script|plaintext)(?:\s|/?>))"
 )
+"""The `<` of a tag that GitHub shows as text."""
+
 _OPEN: Final = re.compile(r"""(?ai) open(?:=(?:"(?:open|true)?"|open|true))? *""")
+"""The attribute that makes a `<details>` element start unfolded."""
+
 _HUGE_ENTITY: Final = re.compile(r"&(?=#[0-9]{100})")
+"""A numeric entity with so many digits that `unescape` could fail on it."""
+
 _TYPE: Final = re.compile(r"(?<=\w)<[A-Za-z][A-Za-z0-9]{0,19}>")
 MAX_TYPES: Final = 2
-"""Different words that stay as in `List<int>`. More could spell a hidden sentence."""
+"""How many different unknown tags are kept as text, such as the `<int>` of `List<int>`.
+
+A browser does not show them, so more of them could spell a hidden sentence.
+"""
 
 _HIDING: Final = frozenset(
     {"details", "video", "audio", "rp", "template", "svg", "math", "noscript"}
 )
+"""Elements whose content a browser folds or does not show."""
+
 _HIDING_ON_GITEA: Final = _HIDING | {
     *("title", "style", "iframe", "noembed", "noframes", "script", "object", "frameset", "nostyle")
 }
@@ -55,9 +68,11 @@ _GAPS: Final = {
     **dict.fromkeys(("td", "th"), " "),
     **dict.fromkeys(("a", "b", "i", "u", "em", "strong", "span", "kbd", "ul", "ol"), ""),
 }
+"""The white space that replaces each of these tags."""
 
 
 def text_of(html: str, *, may_be_gitea: bool) -> str:
+    """Return the text that a reader of the page sees, with LEFT_OUT for each hidden part."""
     page = _Page(_HIDING_ON_GITEA if may_be_gitea else _HIDING)
     if not may_be_gitea:
         html = _ESCAPED_BY_GITHUB.sub("&lt;", html)
@@ -72,7 +87,11 @@ def text_of(html: str, *, may_be_gitea: bool) -> str:
 
 
 class _Page:
-    """An element hides all up to its own end tag, also where a browser would end it earlier."""
+    """Collects the visible text in `parts`.
+
+    `_open` is the stack of open elements, from the outermost hiding one inwards. To be safe, such
+    an element hides everything up to its own end tag, even where a browser would end it earlier.
+    """
 
     def __init__(self, hiding: frozenset[str]) -> None:
         self.parts = [""]
@@ -83,6 +102,7 @@ class _Page:
 
     @property
     def _is_shown(self) -> bool:
+        """Whether the current text is visible. Of a folded `<details>`, only the summary is."""
         return self._open in ([], ["details", "summary"])
 
     def write(self, text: str) -> None:
@@ -115,6 +135,7 @@ class _Page:
             self._open.clear()
 
     def _nests(self, name: str, attributes: str) -> bool:
+        """Whether this start tag goes on the stack `_open`."""
         if not self._open:
             return name in self._hiding and not (name == "details" and _OPEN.fullmatch(attributes))
         if name == "summary":
@@ -122,7 +143,11 @@ class _Page:
         return name in self._hiding or name in _SCOPES
 
     def _spelling(self, name: str, tag: re.Match[str]) -> str:
-        """A page swallows the `<int>` of `List<int>`, which its author meant as text."""
+        """Return the text that stands for a tag: the tag itself, white space, or nothing.
+
+        A browser drops the `<int>` of `List<int>`. It is kept here, because its author meant it as
+        text.
+        """
         if name in _STYLES:
             return f"<{tag['end']}{name}>"
         if name in _GAPS:

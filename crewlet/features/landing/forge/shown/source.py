@@ -19,13 +19,20 @@ from crewlet.features.landing.forge.shown.parser import MAX_DEPTH, parser
 from crewlet.features.outbound.formatting.meter import TooCostlyError
 
 _LABEL: Final = re.compile(r"\[([^\[\]]{1,999})\]:")
+"""The start of a link's definition, `[label]: address`."""
+
 _FOOTNOTE: Final = re.compile(r"\[\^[^\[\]\s]{1,999}\]")
 _LANGUAGE: Final = re.compile(r" ?[\w+#.-]{1,20}(?![\w-])|")
+"""The language after a code fence. It matches '' if there is no short one."""
+
 _FRONT_MATTER: Final = re.compile(
     r"\A\s*+-{3,}+[ \t]*+\n(?=[\s#]*+[^\n:]*+:).*?\n[ \t]*+-{3,}+[ \t]*+(?=\n|\Z)", re.DOTALL
 )
 _NO_GITEA_BLOCK: Final = re.compile(r"(?is)\s*+</(?:pre|script|style|textarea)\b.*\[")
+"""An HTML block that Gitea may read as Markdown, and in which a link may then hide text."""
+
 _ATTRIBUTES: Final = re.compile(r"\{(?:[#.]|[\w -]++=).*")
+"""Attributes such as `{#id}` at the end of a heading, which Gitea does not show."""
 
 
 class _DoubtError(Exception):
@@ -33,6 +40,10 @@ class _DoubtError(Exception):
 
 
 def as_html(text: str, *, may_be_gitea: bool) -> str:
+    """Return the Markdown as HTML. Parts that a forge might hide are replaced by LEFT_OUT.
+
+    With `may_be_gitea`, Gitea's extensions of Markdown count as ways to hide text too.
+    """
     text = re.sub(r"\r\n?", "\n", text).replace("\0", "\ufffd")
     if may_be_gitea:
         text = _FRONT_MATTER.sub(f"{LEFT_OUT}\n", text)
@@ -43,7 +54,13 @@ def as_html(text: str, *, may_be_gitea: bool) -> str:
 
 
 class _Source:
-    """`_html` has an entry for each line. A line break inside of HTML is a carriage return."""
+    """Converts one Markdown text, block by block.
+
+    `_html` has an entry for each line of the source. It starts as the escaped line, and is replaced
+    when its block is converted. A line break inside an HTML tag is kept as a carriage return, so
+    that `_paragraph` inserts no list or quotation mark there. `_unparsed` is the text beyond
+    `doubts.MAX_CHARS`.
+    """
 
     def __init__(self, text: str, may_be_gitea: bool) -> None:
         self._may_be_gitea = may_be_gitea
@@ -65,7 +82,11 @@ class _Source:
         return "".join([*self._html, footnotes, BLOCK, escape(rest)])
 
     def _convert(self) -> str:
-        """Convert the blocks before the first doubt, and return what stays of the others."""
+        """Convert the blocks up to the first one that a forge may read differently.
+
+        Return the text to show for the rest: its start that can hide nothing, then LEFT_OUT. Return
+        '' if the whole text was converted.
+        """
         footnote = range(0)
         for index, token in enumerate(self._tokens):
             if token.map is None:
@@ -82,6 +103,7 @@ class _Source:
         return self._unparsed and LEFT_OUT
 
     def _convert_block(self, index: int, start: int, end: int) -> None:
+        """Convert the token `index`, which covers the lines `start:end`. Raises _DoubtError."""
         token, parent = self._tokens[index], self._tokens[index - 1]
         if token.level >= MAX_DEPTH - 1:
             raise _DoubtError
@@ -109,17 +131,21 @@ class _Source:
                 self._put(start, end, BLOCK + self._paragraph(token, parent, start, end))
 
     def _put(self, start: int, end: int, html: str) -> None:
+        """Replace the lines `start:end` by `html`, and keep the number of entries."""
         self._html[start:end] = [f"{html}\n", *[""] * (end - start - 1)]
 
     def _cells(self, index: int) -> Iterator[str]:
-        """The parser has dropped the cells beyond the header's, as a forge does."""
+        """Yield the cells of the table row that opens at the token `index`.
+
+        The parser has dropped the cells beyond the header's width, as a forge does.
+        """
         while (token := self._tokens[index]).type != "tr_close":
             if token.type == "inline":
                 yield self._inline(token.content)
             index += 1
 
     def _paragraph(self, token: Token, parent: Token, start: int, end: int) -> str:
-        """Each line gets back the marks of its heading, list or quotation."""
+        """Return a paragraph or heading as HTML, with the `#`, `-` or `>` before each line."""
         text = token.content
         if self._may_be_gitea and doubts.starts_gitea_block(text):
             raise _DoubtError
@@ -143,6 +169,7 @@ class _Source:
         return "".join(self._spelled(spans))
 
     def _spelled(self, spans: Sequence[Token]) -> Iterator[str]:
+        """Yield the HTML for each inline token. A link keeps its Markdown form, as text."""
         endings = []
         for index, span in enumerate(spans):
             match span.type:
@@ -170,7 +197,11 @@ class _Source:
                     yield escape(span.content)
 
     def _address(self, span: Token, key: str) -> str:
-        """That of a reference is given once, so that the result is not longer than its source."""
+        """Return `(address)` for a link or an image, or '' to leave the address out.
+
+        The address of a reference such as `[text][label]` is given only at its first use. Otherwise
+        many uses of one long address would make the result far longer than its source.
+        """
         address, label = str(span.attrs[key]), span.meta.get("label")
         if label in self._linked:
             return ""
@@ -179,7 +210,10 @@ class _Source:
         return "" if re.search(r"\s", address) else f"({escape(address)})"
 
     def _take_footnotes(self) -> list[str]:
-        """A page ends with the first footnote of each label that its text cites."""
+        """Remove all footnotes from `_html`, and return those that a forge shows at the end.
+
+        A forge shows a footnote only if the text cites it, and only the first one of each label.
+        """
         footnotes = {}
         for token in reversed(self._tokens):  # an inner one before the one that holds it
             if token.type == "footnote_open" and token.map:

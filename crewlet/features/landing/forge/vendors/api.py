@@ -23,13 +23,13 @@ LOG_END_BYTES: Final = 64 * 1024
 MAX_PAUSE_S: Final = 3600.0
 
 MERGE_S: Final = 300.0
-"""If the client hangs up, Gitea may leave a merge half done."""
+"""The time limit of a merge. It is long, because Gitea may stop halfway if the client hangs up."""
 
 CONFLICT: Final = "a conflict"
 """Stands in for the message of a 409, which Gitea lacks if git could not merge."""
 
 GITHUB_VERSION: Final = "2022-11-28"
-"""Later versions of the API lack `merge_commit_sha`."""
+"""The version of GitHub's API that is requested. Later ones lack `merge_commit_sha`."""
 
 _RIGHTS: Final = (
     (r"/merge(-async)?$|/branches/|/contents/", "Contents", "repository"),
@@ -44,13 +44,19 @@ _RIGHTS: Final = (
 
 
 class Read(NamedTuple):
+    """A cached response: its ETag, its body, and its `Link` header for the next page."""
+
     etag: str = ""
     body: bytes = b""
     link: str = ""
 
 
 class Memory:
-    """What outlasts one connection of a token. Losing it costs only requests."""
+    """What is remembered for one token between connections. Losing it costs only requests.
+
+    That is its login, the end of a rate limit, and a cache of reads, from which the least recently
+    used are dropped. `reading` has a lock for each URL that is being read.
+    """
 
     def __init__(self) -> None:
         self.login: str | None = None
@@ -94,7 +100,10 @@ class ForgeApi(VendorApi):
         return await self._request(method, self.url + path, {}, body, writes=True)
 
     async def graphql(self, query: str, **variables: str | int) -> Any:
-        """Return the `data` of GitHub's answer. A refusal has the status 200 too."""
+        """Return the `data` of GitHub's answer. Raises PostFailed if it has `errors`.
+
+        GitHub refuses a GraphQL request with the status 200.
+        """
         url = self.url.removesuffix("/v3") + "/graphql"  # Enterprise Server has /api/graphql
         body = {"query": query, "variables": variables}
         answer = await self._request("POST", url, {}, body, writes=True)
@@ -103,7 +112,10 @@ class ForgeApi(VendorApi):
         return fields.obj(answer, "data")
 
     async def end_of_log(self, path: str) -> str:
-        """Return '' if the forge does not give the log. GitHub's is on another server."""
+        """Return the last LOG_END_BYTES of a CI log, or '' if the forge does not give it.
+
+        GitHub answers with a redirect to another server, which is followed without the token.
+        """
         request = self._http.build_request("GET", self.url + path)
         response, data = await self._exchange(request, writes=False)
         if response.status_code == httpx2.codes.FOUND:
@@ -122,7 +134,11 @@ class ForgeApi(VendorApi):
     async def _exchange(
         self, request: httpx2.Request, writes: bool
     ) -> tuple[httpx2.Response, bytes]:
-        """Reads of one URL take turns, or each pull request would pay for a move of the base."""
+        """Send a request. On GitHub, reads of the same URL are sent one after another.
+
+        All pull requests read their base. When it moves, only the first read then counts against
+        the rate limit, and the others get a 304.
+        """
         if writes or self.vendor != "github":
             return await self._conditional(request, writes)
         async with self.memory.reading.setdefault(str(request.url), asyncio.Lock()):
@@ -131,7 +147,10 @@ class ForgeApi(VendorApi):
     async def _conditional(
         self, request: httpx2.Request, writes: bool
     ) -> tuple[httpx2.Response, bytes]:
-        """GitHub does not count a 304 against the rate limit."""
+        """Send a request with the cached ETag, and turn a 304 into the cached response.
+
+        GitHub does not count a 304 against the rate limit.
+        """
         if (until := self.memory.limited_until) and self.now() < until:
             raise self._limited(until)
         url = str(request.url)
@@ -157,6 +176,7 @@ class ForgeApi(VendorApi):
         return MERGE_S if request.url.path.endswith("/merge") else super()._limit_s(request)
 
     def _failure(self, response: httpx2.Response, detail: str, writes: bool) -> PostFailed:
+        """Return the error for a failed response, with its fix. A rate limit is remembered."""
         path = response.request.url.path
         has_moved = response.headers.get("location", "").startswith(f"{self.url}/repositories/")
         if has_moved and not re.search(r"/issues/\d", path):  # an issue can move by itself
@@ -182,6 +202,7 @@ class ForgeApi(VendorApi):
         return PostFailed("outage", reason, retry_after_s=(until - self.now()).total_seconds())
 
     def _right_for(self, path: str, writes: bool) -> str:
+        """Name the permission or scope that a token needs for this request."""
         path = path.rpartition(f"/repos/{self.address.name}")[2]
         _, permission, scope = next(one for one in _RIGHTS if re.search(one[0], path))
         level = "write" if writes else "read"
