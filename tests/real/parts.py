@@ -56,6 +56,12 @@ def claude_code(folder, packages):
     run("node", folder / "node_modules/@anthropic-ai/claude-code/install.cjs")
 
 
+def pnpm(folder, packages):
+    npm(folder, packages)
+    # It links the platform's executable, as Claude Code's script does.
+    run("node", "install.js", cwd=folder / "node_modules/pnpm")
+
+
 def pip(folder, packages):
     run(sys.executable, "-m", "venv", "--without-pip", folder)
     run(sys.executable, "-m", "pip", "--python", folder / "bin/python", "install", *packages)
@@ -132,7 +138,8 @@ PARTS = {
     ),
     "orms": Part(pip, "django==5.2.20 sqlalchemy==2.1.10 psycopg[binary]==3.3.11"),
     "postgresql": Part(conda, "postgresql=17"),
-    "toolchains": Part(conda, "go=1.26 deno=2.8 uv=0.12 nodejs=26 pnpm=10"),
+    "toolchains": Part(conda, "go=1.26 deno=2.8 uv=0.12 nodejs=26"),
+    "pnpm": Part(pnpm, "pnpm@12.31.0"),
     "compose": Part(conda, "docker-compose"),
     "docker-py": Part(pip, "docker==7.1.0"),
     "llama.cpp": Part(conda, "llama.cpp=9222=cpu*"),

@@ -116,6 +116,7 @@ def use_programs(part, monkeypatch):
 )
 def test_an_item_merges(folder, vendor, monkeypatch, files, lock, source):  # noqa: F811
     use_programs("toolchains", monkeypatch)
+    use_programs("pnpm", monkeypatch)
     if files is RUST:
         if not shutil.which("cargo"):
             pytest.skip("cargo is not on the PATH")
