@@ -22,7 +22,7 @@ THREADS = (
 
 @TIER.fault(
     f"{STORY}a_yes_to_the_agents_question_merges_nothing",
-    "tests/stories/test_chats.py::test_words_go_to_the_agent_and_are_told_the_step_once[slack]",
+    "tests/stories/test_chats.py::test_words_go_to_the_agent_and_renew_the_request[slack]",
     lines=(1501, 1509),
 )
 def a_sentence_is_a_yes(patch: Patches) -> None:

@@ -59,7 +59,7 @@ def undoing_a_merge_takes_an_edit(patch: Patches) -> None:
 
 
 @TIER.fault(
-    "tests/features/landing/checks/test_refusals.py::test_a_token_that_only_reads_holds_the_seat[0-0]",
+    "tests/features/landing/checks/test_push_refusals.py::test_a_token_that_only_reads_holds_the_seat[0-0]",
     lines=(984,),
 )
 def no_push_is_tried(patch: Patches) -> None:
