@@ -438,9 +438,10 @@ async def test_a_run_finds_no_secret_no_other_files_and_no_other_listener(
         TOKEN,
         BASIC[6:],
         "of a private",
-        "reached 2",
     ):
         assert hidden not in seen
+    assert seen.count("reached 2") == 1  # only the listed port
+    assert f"/dev/tcp/127.0.0.1/{ports[1]}: Connection refused" in seen
     assert allowed.connections
     assert f"127.0.0.1:{ports[1]}" in [one.value("target", str, "") for one in refused]
 
