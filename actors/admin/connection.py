@@ -1,7 +1,11 @@
 """The node's end of one connection to the admin socket: it runs calls and writes their replies.
 
-A connection has one call without a number, or any calls with numbers. Each call is a task and gets
-one last line. If the client disconnects, the generators of its verbs are closed.
+A call runs a verb, which is an async generator of rows. A client either sends one request without a
+number, or shares the connection among many requests, each with its own number. Each call runs as a
+task, sends its rows, and ends with one last line that reports success or an error. If the client
+disconnects, the generators are closed.
+
+A verb that "follows" streams rows until the client leaves or the node stops.
 """
 
 from __future__ import annotations
@@ -65,7 +69,11 @@ def log() -> Any:
 
 @dataclass
 class Service:
-    """What the connections of an endpoint share."""
+    """What the connections of an endpoint share.
+
+    `explain` turns a verb's exception into a failure for the client, or returns None for an
+    unexpected one. `calls` and `calls_bytes` count the running numbered calls and their arguments.
+    """
 
     verbs: Mapping[str, AnyVerb]
     explain: Callable[[Exception], Failure | None]
@@ -76,7 +84,7 @@ class Service:
 
 @dataclass(eq=False, slots=True)
 class _Call:
-    """`last_line` is set if the call is ended from outside."""
+    """A running call. `last_line` is set if it is interrupted; b"" then means to send nothing."""
 
     task: asyncio.Task[None]
     follows: bool
@@ -89,7 +97,7 @@ class _Call:
 
 
 class Connection:
-    """Errors of the client or of a verb are never raised."""
+    """Serves one client. An error of the client or of a verb is never raised to the endpoint."""
 
     def __init__(
         self,
@@ -106,7 +114,7 @@ class Connection:
         self._unsent = bytearray()
         self._is_stopping = False
         self._last_line: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
-        drop_at_fork(self)  # else a client would wait on for a killed node whose child lives
+        drop_at_fork(self)  # or a child would keep the socket open after the node is killed
 
     def fileno(self) -> int:
         if self._writer.is_closing():
@@ -114,7 +122,7 @@ class Connection:
         return int(self._writer.get_extra_info("socket").fileno())
 
     async def serve(self) -> None:
-        """Answer requests until the only one has ended, the client leaves or the node stops."""
+        """Answer requests until an unnumbered call ends, the client leaves or the node stops."""
         reading = asyncio.create_task(self._read())
         try:
             last_line = await self._last_line
@@ -153,6 +161,7 @@ class Connection:
         return is_idle
 
     def _end(self, last_line: bytes) -> None:
+        """Make `serve` close the connection after this line. Only the first call counts."""
         if not self._last_line.done():
             self._last_line.set_result(last_line)
 
@@ -259,7 +268,11 @@ class Connection:
         return _END
 
     def _finish(self, request: Request, task: asyncio.Task[None]) -> None:
-        """A callback, because a task that is cancelled before its first step runs no code."""
+        """Forget a call whose task has ended, and send its last line if it was cancelled.
+
+        This is a done callback and not a `finally`, because a task that is cancelled before its
+        first step runs none of its code.
+        """
         call = self._calls.pop(request.number)
         self._count(request, -1)
         if task.cancelled():

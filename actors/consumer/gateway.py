@@ -3,6 +3,9 @@
 It tracks the deliveries in flight, finishes a fetch whose consumer has detached, and retries
 settlements until the broker accepts them. When a consumer restarts, the gateway requeues the
 previous incarnation's deliveries before the new one attaches.
+
+A consumer is an actor, here called the `owner`, and `life` numbers its incarnations. Each broker
+call runs as an effect, and its result goes to the `_on_...` method that `_ends` has for its kind.
 """
 
 from __future__ import annotations
@@ -48,8 +51,11 @@ from actors.system import Actor, Address, EffectEnded, handles
 
 SWEEP_S: Final = 5.0
 SWEEP_SPREAD: Final = 25
-"""A mailbox with a broker-side consumer is swept once, SWEEP_S plus up to SWEEP_SPREAD seconds
-after it was attached. The spread keeps a thousand sweeps out of the same second."""
+"""A sweep looks for messages that the broker has given up on, and makes them dead letters.
+
+A mailbox with a broker-side consumer is swept once, SWEEP_S plus up to SWEEP_SPREAD seconds after
+it was attached. The spread keeps a thousand sweeps out of the same second.
+"""
 
 SWEEP_AGAIN_S: Final = 30.0
 """Pause before a sweep that failed, or found messages in flight, is tried again."""
@@ -70,8 +76,12 @@ log = structlog.get_logger(__name__)
 class AttachmentEntry(Struct):
     """One attachment, from the request to the release.
 
-    `over`: its consumer has restarted or was dropped. `forsaken`: the seat was fenced. `answered`:
-    the attach call has ended. `idle`: no fetch is outstanding.
+    - `wanted`: the request.
+    - `over`: its consumer has restarted or was dropped.
+    - `forsaken`: the seat's lease is lost, so the attachment is abandoned without any further
+      write.
+    - `answered`: set when the attach call has ended.
+    - `idle`: set while no fetch is outstanding.
     """
 
     ticket: int
@@ -127,7 +137,7 @@ class InFlightDelivery(Struct, frozen=True):
 
 
 class PendingSettlement(Struct, frozen=True):
-    """A settlement that the broker has not accepted yet."""
+    """A settlement that the broker has not accepted yet. `landed` is set when its call ends."""
 
     owner: Address
     wanted: SettleBox
@@ -135,8 +145,11 @@ class PendingSettlement(Struct, frozen=True):
 
 
 class PendingCleanup(Struct, frozen=True):
-    """Cleanup after a restart: wait for pending broker calls, then requeue the `held`
-    deliveries."""
+    """The cleanup after a consumer's restart: wait for its broker calls, then requeue `held`.
+
+    `stale` and `settling` are the attachments and settlements of the incarnations before `life`.
+    `earlier` is an unfinished cleanup for the same owner, which must end first.
+    """
 
     asker: Address
     owner: Address
@@ -159,6 +172,7 @@ def settle_guard(lease: SeatLease | None, now: Callable[[], float]) -> Callable[
 
 
 def is_stale(entry: AttachmentEntry, life: int) -> bool:
+    """Whether an incarnation before `life` made the attachment, and no cleanup has it yet."""
     return entry.wanted.life < life and not entry.over
 
 
@@ -246,7 +260,7 @@ class Gateway(Actor):
         attachment = await self._broker.attach(wanted.mailbox, wanted.epoch)
         unleased = not isinstance(attachment, LeasedAttachment)
         if unleased and wanted.lease is not None and lease_valid():
-            try:  # a seat's mailbox on a program's own topic keeps its consumer
+            try:  # this seat's mailbox has a broker-side consumer, which may hold deliveries
                 await self._reclaimer.reclaim(wanted.mailbox, wanted.epoch)
             except BrokerError:
                 await self._broker.release(attachment)
@@ -320,6 +334,7 @@ class Gateway(Actor):
 
     @handles(ClearIncarnation)
     def on_clear(self, wanted: ClearIncarnation, sender: Address) -> None:
+        """Begin the cleanup of all that the owner's earlier incarnations have left behind."""
         owner = wanted.owner or sender
         stale = [a for a in self._attached.of(owner) if is_stale(a, wanted.life)]
         for entry in stale:
@@ -358,12 +373,12 @@ class Gateway(Actor):
             self._drop(entry)
         owner = clearing.owner
         life = clearing.life
-        mine = (h for h in self._in_flight.values() if h.owner == owner and h.life < life)
-        clearing.held.extend(mine)
-        back = [
+        unsettled = (h for h in self._in_flight.values() if h.owner == owner and h.life < life)
+        clearing.held.extend(unsettled)
+        verdicts = [
             (h.delivery, requeue_or_dead_letter(h.delivery, STARTED_AGAIN)) for h in clearing.held
         ]
-        settle = retry_until_accepted(partial(self._broker.settle, back), "settle")
+        settle = retry_until_accepted(partial(self._broker.settle, verdicts), "settle")
         self._work("clear", clearing, settle)
 
     def _on_cleared(self, clearing: PendingCleanup, ended: EffectEnded) -> None:
@@ -473,6 +488,7 @@ class Gateway(Actor):
 
     @handles(Flush)
     def on_flush(self, _: Flush, sender: Address) -> None:
+        """Answer with `Flushed` as soon as no settlement is pending."""
         self._flushers.append(sender)
         self._tell_flushers()
 
@@ -489,8 +505,11 @@ class Gateway(Actor):
 
     @handles(_Sweep)
     def on_sweep(self, sweep: _Sweep, sender: Address) -> None:
-        """Look for messages that the broker gave up on. It can tell only while none is in
-        flight."""
+        """Look for messages that the broker has given up on.
+
+        That can be told only while none of the mailbox's messages is in flight. Otherwise the sweep
+        is postponed.
+        """
         entry = self._live(sweep.ticket)
         if entry is None:
             return

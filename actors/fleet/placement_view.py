@@ -1,4 +1,8 @@
-"""Builds the input of the placement strategy from this node's lease cache."""
+"""Builds the input of the placement strategy, a `Board`, from this node's lease cache.
+
+The board lists the live nodes and each seat with its holder. A seat that has just become free is
+left for a while to the node that should get it. After that, any node may acquire it.
+"""
 
 from __future__ import annotations
 
@@ -19,8 +23,10 @@ STAND_BACK_S_A_SEAT: Final = 0.02
 """Extra wait for each free seat: nodes need time to acquire their share of a thousand seats."""
 
 LEFT_S: Final = 0.5
-"""A seat that was left to another node is checked again after this time. Shares change as that node
-acquires seats, so each node may have left it to the other."""
+"""How soon a seat that was left to another node is checked again.
+
+The nodes' shares change as they acquire seats, so two nodes may each have left a seat to the other.
+"""
 
 log = structlog.get_logger(__name__)
 
@@ -86,13 +92,15 @@ class PlacementView:
         holder = self._view.holder(resource, now)
         if holder:
             self._free_since.pop(placeable.handle, None)
-            waits = False
+            has_waited = False
         else:
             reserved_until = self._reserved_until(placeable.handle, now)
-            waits = now >= reserved_until
-            if not waits:
-                meant = row is not None and self._view.is_live(row.preferred, now)
-                again_at = reserved_until if meant else min(reserved_until, now + LEFT_S)
+            has_waited = now >= reserved_until
+            if not has_waited:
+                has_live_successor = row is not None and self._view.is_live(row.preferred, now)
+                again_at = (
+                    reserved_until if has_live_successor else min(reserved_until, now + LEFT_S)
+                )
                 self.changes_at = min(self.changes_at, again_at)
         return Place(
             handle=placeable.handle,
@@ -100,29 +108,32 @@ class PlacementView:
             holder=holder,
             preferred=row.preferred if row else "",
             ordered=row is not None and ORDERED in row.about,
-            waits=waits,
+            waits=has_waited,
             avoid=row.about.get(UNPREPARED, "") if row else "",
         )
 
     def _reserved_until(self, handle: str, now: float) -> float:
+        """Return until when a free seat is left to the node that should get it."""
         since = self._free_since.setdefault(handle, now)
         by_number_s = STAND_BACK_S_A_SEAT * len(self._free_since)
         return since + self._spec.timing.stand_back_s + by_number_s
 
     def left_alone_s(self, lease: Lease, now: float) -> float:
         """Seconds for which a released seat is reserved for another live node; 0 if it is not."""
-        meant = lease.preferred if lease.released else ""
-        if meant in ("", self._spec.node, lease.about.get(UNPREPARED)):
+        successor = lease.preferred if lease.released else ""
+        if successor in ("", self._spec.node, lease.about.get(UNPREPARED)):
             return 0.0
-        if not self._view.is_live(meant, now):
+        if not self._view.is_live(successor, now):
             return 0.0
         return max(0.0, self._reserved_until(lease.resource.removeprefix(SEAT), now) - now)
 
     def unadopted(
         self, placeables: Sequence[Placeable], working: Collection[str], now: float
     ) -> list[str]:
-        """Return the seats whose rows name this node but that it does not run: the reply was
-        lost."""
+        """Return the seats that this node holds according to their rows, but does not run.
+
+        That happens if the reply to the write that acquired a seat was lost.
+        """
         mine = self._spec.node
         view = self._view
         return [
@@ -136,8 +147,11 @@ class PlacementView:
     def moved(
         self, wanted: MoveSeat, working: Collection[str], letting_go: Collection[str], now: float
     ) -> Moved:
-        """Decide whether a seat may be moved. For a seat in `letting_go`, any node may still be
-        named, including this one."""
+        """Decide whether an operator's request to move a seat can be carried out.
+
+        `letting_go` are the seats that are being released. Such a seat may still be sent to any
+        node, even back to this one.
+        """
         handle = wanted.handle
         mine = self._spec.node
         stays = handle in working and handle not in letting_go
@@ -146,6 +160,7 @@ class PlacementView:
         return Moved(self._refused(wanted, working, now))
 
     def _refused(self, wanted: MoveSeat, working: Collection[str], now: float) -> str:
+        """Return why the seat cannot be moved to that node, or '' if it can."""
         view = self._view
         mine = self._spec.node
         holder = view.holder(lease_resource(wanted.handle), now)
@@ -156,8 +171,8 @@ class PlacementView:
         if conflict := self.protocol_conflict(now):
             return f"{mine} moves no seat: its {conflict}"
         live = view.live(now)
-        there = next((lease for lease in live if lease.node == wanted.to), None)
-        if there is None:
+        target = next((lease for lease in live if lease.node == wanted.to), None)
+        if target is None:
             known = ", ".join(lease.node for lease in live)
             return f"no node {wanted.to} is in the fleet; there are: {known}"
         demand = next(
@@ -165,5 +180,5 @@ class PlacementView:
         )
         if demand is None:
             return f"the company has no seat {wanted.handle}"
-        why = why_not(member_of(there), demand)
+        why = why_not(member_of(target), demand)
         return f"{wanted.to} may not work {wanted.handle}: {why}" if why else ""

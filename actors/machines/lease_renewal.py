@@ -1,5 +1,9 @@
 """State machine for a node's session: acquire, renew, expire, acquire again.
 
+A session is the node's own lease: one row in the store, which the node rewrites regularly. The node
+holds its seats only while the session is valid. An "era" begins each time the store goes back in
+time, that is, loses writes that it had confirmed.
+
 Validity counts from the time at which the last applied renewal was sent, however late its reply
 arrives. Reading the row extends nothing. A session that has ended stays ended.
 
@@ -111,7 +115,7 @@ class Began(Struct, frozen=True):
 
 
 class Renewed(Struct, frozen=True):
-    """The session was renewed. `again`: it had been unconfirmed."""
+    """The session was renewed. `again` is True if it had been unconfirmed (see `Doubted`)."""
 
     sent: float
     again: bool
@@ -143,8 +147,10 @@ Effect: TypeAlias = Look | Write | Wake | Began | Renewed | Doubted | Ended | Ta
 class SessionMachine:
     """The session state machine of one process.
 
-    `owner` identifies the incarnation. A row with the same non-empty `seal` belongs to a
-    predecessor that is certainly dead.
+    `owner` identifies this process. A row with the same non-empty `seal` belongs to a predecessor
+    that is certainly dead, and is taken over without a wait.
+
+    The session is valid until `valid_until`. New turns may start only until `start_until`.
     """
 
     def __init__(self, node: str, owner: str, timing: Timing, *, seal: str = "") -> None:
@@ -160,11 +166,12 @@ class SessionMachine:
         self._timing = timing
         self._about: dict[str, str] = {}
         self._lease: Lease | None = None
+        # The revision of another process's row, and when it was first read.
         self._seen: tuple[int, float] | None = None
-        self._busy = False
-        self._next = float("inf")
-        self._tries_until = float("-inf")
-        self._stale_about = False
+        self._busy = False  # a `Look` or `Write` is outstanding
+        self._next = float("inf")  # when the next one is due
+        self._tries_until = float("-inf")  # when a leaving node gives up releasing the row
+        self._stale_about = False  # the row does not have the latest `about` yet
         self._leaving = False
         self._effects: list[Effect] = []
 
@@ -211,6 +218,11 @@ class SessionMachine:
         self._stale_about = True
 
     def _on_row_read(self, lease: Lease | None, now: float) -> None:
+        """Decide from the stored row whether this process may take the session.
+
+        It takes a row that is free or its own at once. It takes another process's row once that has
+        stayed unchanged for long enough. If that row changes, its process is alive: see `Taken`.
+        """
         if self.state in (State.HELD, State.LEAVING):
             self._compare(lease, now)
         elif self._leaving:
@@ -230,9 +242,9 @@ class SessionMachine:
     def _compare(self, lease: Lease | None, now: float) -> None:
         """Check the row after a refused write.
 
-        The conflict may be an earlier write of this session whose reply was lost. Then only the
-        revision is adopted, and the validity is not extended. A row of a later era is not adopted:
-        the seats' rows went back with it.
+        The conflict may be with an earlier write of this session whose reply was lost. Then only
+        the row's revision is adopted, and the validity is not extended. A row of a later era ends
+        the session, because the leases of the node's seats have gone back in time too.
         """
         if self.state is State.HELD and lease and self._predates(era_of(lease.revision)):
             self._end(REWOUND, now)
@@ -252,6 +264,7 @@ class SessionMachine:
             self._left()
 
     def _predates(self, era: int) -> bool:
+        """Whether this session's row was last written before the era began."""
         return self._lease is not None and era_of(self._lease.revision) < era
 
     def _dead(self, lease: Lease) -> bool:
@@ -343,6 +356,7 @@ class SessionMachine:
             self._do(Wake(self._due()))
 
     def _due(self) -> float:
+        """Return the next time at which something must be done without an input."""
         times = [] if self._busy else [self._next]
         if self.state is State.HELD:
             times.append(self.valid_until if self.doubted else self.start_until)

@@ -1,4 +1,8 @@
-"""Writes the steps of a consumer that looks ahead into the history, for the checker `Choices`."""
+"""Records which messages a consumer has fetched and which it has run first.
+
+A consumer that "looks ahead" fetches more messages than one turn takes, and chooses among them. The
+checker `Choices` reads these records from the history to verify each choice.
+"""
 
 from __future__ import annotations
 
@@ -20,10 +24,11 @@ class ChoiceRecorder:
         self._note = partial(host.noter(), seat=seat)
         self._head_starts: Mapping[str, float] = {}
         self._machine: Consumer | None = None
-        self._batch = 0
-        self._room = 0
+        self._batch = 0  # the number of the batch that is being collected
+        self._room = 0  # how many more messages fit into it
 
     def __call__(self, machine: Consumer, given: Input, effects: Sequence[Effect]) -> None:
+        """Record one step of the machine. `rested` means that it has started all that it will."""
         if machine is not self._machine:
             self._machine = machine
             self._note("note", code=NEW_CONSUMER)
@@ -46,6 +51,7 @@ class ChoiceRecorder:
             self._note("rested")
 
     def _pulled(self, pulled: Pulled) -> None:
+        """Record the head starts and the messages that a pull has brought, each with its batch."""
         if pulled.head_starts is not None:
             for key in {**self._head_starts, **pulled.head_starts}:
                 self._note("ranked", key=key, sent=pulled.head_starts.get(key, 0.0))

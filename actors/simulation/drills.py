@@ -3,6 +3,9 @@
 Liveness is promised only without other faults, so the drills run one at a time: a short leader
 loss, lifted holds, a node that leaves, a kill, a command to a held seat, and mailboxes that are
 ensured and deleted.
+
+A code such as L4 or S21 names the liveness or safety property that a drill tests. A drill mostly
+just causes a situation and marks it in the history; the checkers judge what follows.
 """
 
 from __future__ import annotations
@@ -82,7 +85,7 @@ class Drills:
             await asyncio.sleep(TICK_S)
 
     def _left(self, seat: str) -> list[int]:
-        """Stored messages, without the settled ones whose purge the broker lost."""
+        """Return the seat's stored messages, except settled ones whose purge was lost."""
         excuses = self.fleet.liveness.excuses
         return [seq for seq in self.fleet.site.left(seat) if (seat, seq) not in excuses]
 
@@ -177,9 +180,9 @@ class Drills:
             for _ in range(3):
                 self.workload.post(seat)
         await asyncio.sleep(0.02)
-        out = {seat for seat in seats if self.fleet.liveness.in_flight(seat)}
+        in_flight = {seat for seat in seats if self.fleet.liveness.in_flight(seat)}
         self.fleet.crash(host, 3600.0, "drill")
         for seat in seats:
-            if seat in out:
+            if seat in in_flight:
                 self._drill("crash", seat)
         await asyncio.sleep(self.fleet.timing.ttl_s + 12.0)

@@ -1,7 +1,8 @@
 """A simulated process: its own event loop, which can be paused, resumed and killed.
 
-As under SIGSTOP, timers and network input wait during a pause. At the resume each keeps its order,
-and the seed interleaves the two. A killed process never runs again.
+As under SIGSTOP, timers and network input wait during a pause. Afterwards the timers run in their
+order and the input in its order, and the simulation's seed decides how the two interleave. A killed
+process never runs again.
 """
 
 from __future__ import annotations
@@ -37,10 +38,10 @@ class Process(SimulatedLoop):
         self.rate = rate
         self._offset = offset
         self._born = world.now
-        self._floor = offset
+        self._floor = offset  # `time` never returns less than this
         self._ready: deque[Call] = deque()
         self._scheduled = False
-        self._fuse: int | None = None
+        self._fuse: int | None = None  # callbacks left until the pause of `stop_after`
         self._late_mail: deque[Call] = deque()
         self._late_timers: deque[Call] = deque()
 
@@ -97,7 +98,7 @@ class Process(SimulatedLoop):
         return call
 
     def take(self, call: Call) -> None:
-        """A timer has come due."""
+        """Queue the call of a timer that has come due. During a pause, it waits for `resume`."""
         if not self.alive:
             return
         if self.stopped:
@@ -129,6 +130,7 @@ class Process(SimulatedLoop):
             self.world.runnable(self)
 
     def round(self) -> None:
+        """Run ready callbacks: at most CALLS_A_ROUND, or up to the pause of `stop_after`."""
         ready = self._ready
         if not ready or self.stopped:
             self._scheduled = False
@@ -159,7 +161,7 @@ class Process(SimulatedLoop):
     # -- signals
 
     def stop_after(self, calls: int) -> None:
-        """SIGSTOP, after that many more callbacks of what it is doing now."""
+        """SIGSTOP: pause after `calls` more callbacks, or at once if no callback is ready."""
         if not self.alive or self.stopped:
             return
         if calls > 0 and self._ready:
@@ -181,8 +183,8 @@ class Process(SimulatedLoop):
         timers = self._late_timers
         while mail or timers:
             both = bool(mail) and bool(timers)
-            first = self.world.random.random() < 0.5 if both else bool(mail)
-            call = (mail if first else timers).popleft()
+            takes_mail = self.world.random.random() < 0.5 if both else bool(mail)
+            call = (mail if takes_mail else timers).popleft()
             if not call._cancelled:
                 self._floor = max(self._floor, call._when)
                 self._ready.append(call)

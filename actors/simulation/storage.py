@@ -1,4 +1,8 @@
-"""The broker's end of the leased mailboxes: their log, a replica that lags, and undone purges."""
+"""The simulated broker's side of the leased mailboxes, with the faults of a real cluster.
+
+It wraps a correct log, and adds three faults: a read that a lagging replica answers, a purge that
+is confirmed but lost, and deleted messages that come back after the broker is killed.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +26,7 @@ LAGS_S: Final = (0.01, 0.05, 2.0)
 """How far that replica is behind. Up to 44 ms were measured on a healthy cluster."""
 
 MAY_RETURN: Final = 200
-"""Of this many latest deletions, a broker that is killed undoes about half."""
+"""How many of the latest deletions are at risk. A killed broker undoes about half of them."""
 
 
 class _Change(Struct, frozen=True):
@@ -99,7 +103,7 @@ class Storage:
     def _as_of(
         self, t: float, mailbox: Mailbox, page: Sequence[StoredMessage]
     ) -> list[StoredMessage]:
-        """The page without the changes since `t`."""
+        """Return the page as a replica would have it that has seen no change after the time `t`."""
         messages = {one.position: one for one in page}
         for change in reversed(self._changes):
             if change.t <= t:
@@ -113,7 +117,7 @@ class Storage:
         return [messages[position] for position in sorted(messages)]
 
     async def remove(self, mailbox: Mailbox, removal: Removal, node: str, inc: int) -> None:
-        """Records what has disappeared from the broker, whatever the request says."""
+        """Delete messages, and record those that really disappear, whatever the request says."""
         seat = self.seat_of(mailbox)
         before = set(self.positions(mailbox))
         if seat in self.loses_purge:

@@ -50,6 +50,7 @@ class Workload:
         self.ended = True
 
     def _flavour(self) -> str:
+        """Choose the next message's kind: undecodable, `poison` (always fails), or '' (normal)."""
         knobs = self.fleet.plan.knobs
         chance = self.chance.random()
         if chance < knobs.corrupt_chance:
@@ -76,16 +77,17 @@ class Workload:
         return msg
 
     async def _publish(self, posting: WorkloadMessage) -> None:
+        """Publish until the broker confirms. Sometimes lose the confirmation and publish again."""
         await asyncio.sleep(self.chance.random() * 0.003)
         while True:
             try:
                 if not self.broker_answers:
                     raise Unavailable("the broker does not answer")
-                seq, known = await self.fleet.site.publish(posting)
+                seq, is_duplicate = await self.fleet.site.publish(posting)
             except Unavailable:
                 await asyncio.sleep(AGAIN_S)
                 continue
-            code = "dup" if known else ""
+            code = "dup" if is_duplicate else ""
             self.fleet.history.add(
                 "pub_ack", seat=posting.seat, msg=posting.msg, seq=seq, code=code
             )

@@ -1,4 +1,8 @@
-"""The dispatcher: runs system work and ready actors in slices, with the loop's I/O in between."""
+"""The dispatcher: runs system work and ready actors in slices, with the loop's I/O in between.
+
+A "cell" is the runtime's wrapper of one actor and its mailbox. In one "turn", a cell handles a few
+of its messages. A "slice" is one callback of the event loop, which runs many turns.
+"""
 
 from __future__ import annotations
 
@@ -58,8 +62,8 @@ class Dispatcher:
         self.signals: deque[Callable[[], None]] = deque()
         self.outbox: list[tuple[Address | None, Any]] = []
         self.current: Runnable | None = None
-        self.armed = False
-        self.until = 0.0
+        self.armed = False  # a slice is scheduled or running
+        self.until = 0.0  # when the running slice must end
         self.turns = TURNS_A_SLICE
         self.time: Callable[[], float] = time.monotonic
         self.dead_letters: dict[str, int] = {}
