@@ -1,6 +1,8 @@
 """`Adapter` is the base of the handlers that run an agent of pydantic-ai, LangGraph or OpenAI.
 
-It has the course of a turn around one run of the framework. Each adapter supplies `drive`.
+It does what is the same for every framework: it opens the turn's log, stops the run if the turn
+must stop, and turns the run's output or error into an outcome. Each subclass supplies `drive` and
+`ending_of`.
 """
 
 from __future__ import annotations
@@ -40,7 +42,7 @@ class Adapter(ABC):
 
     @cached_property
     def _untagged(self) -> set[str]:
-        """What `Words` has learned about the agent's models in earlier turns."""
+        """The models that `Words` has seen begin an answer with thinking but no opening tag."""
         return set()
 
     @abstractmethod
@@ -49,7 +51,7 @@ class Adapter(ABC):
 
     @abstractmethod
     def ending_of(self, error: Exception) -> NoAnswer | None:
-        """None unless the framework has ended the run with this error."""
+        """Return why there is no answer if the framework has raised this error, else None."""
 
     async def __call__(self, turn: Turn) -> Outcome:
         session = await agent_session(turn, for_model=True)
@@ -74,7 +76,10 @@ class Adapter(ABC):
             return await run.finish(_as_text(output))
 
     async def _until_it_fits(self, run: FrameworkRun) -> object:
-        """Only a refusal shows the size of the model's context."""
+        """Run the agent, and again with a shorter history each time that it is too long.
+
+        The size of the model's context is not known here. Only the provider's refusal shows it.
+        """
         while True:
             await run.resume()
             try:
@@ -85,7 +90,7 @@ class Adapter(ABC):
                     raise
 
     async def _until_stopped(self, run: FrameworkRun) -> object:
-        """A stop cancels the framework at once, except that it waits for a seat's tool."""
+        """Run `drive`. If the turn must stop, cancel it as soon as no seat's tool is running."""
         with watching(run.meter.watch):
             working = asyncio.create_task(self.drive(run))
         stopping = asyncio.create_task(run.turn.stopping())
@@ -100,7 +105,11 @@ class Adapter(ABC):
             await cancel_and_wait(stopping)
 
     async def _outcome(self, run: FrameworkRun, error: Exception) -> Outcome | None:
-        """None if the error is the agent's own, which the node reports with its traceback."""
+        """Return the turn's outcome for the error that has ended the run.
+
+        Returns None if the error should be raised instead. That is so for an error of the agent's
+        own code, which the node reports with its traceback.
+        """
         if isinstance(error, Waits):
             return Suspend(error.run_id)
         if run.meter.note_stop(error) or run.halt is not None:
@@ -121,7 +130,11 @@ class Adapter(ABC):
 
 
 async def _without_answer(run: FrameworkRun, ending: NoAnswer) -> Outcome:
-    """The guard tells this from a handler's deliberate `Abandon`, of which no person hears."""
+    """Return the outcome of a run that has ended without an answer.
+
+    Where the turn gives up, its `guard` is set, so that a person is told. Without it, an `Abandon`
+    would pass for the handler's own decision, which is not reported.
+    """
     if ending.kind == "blocked" or ending.kind == "declined":
         state_of(run.turn).guard = "abandoned"
         run.phase.fail("declined", ending.reason)
@@ -143,6 +156,7 @@ async def _without_answer(run: FrameworkRun, ending: NoAnswer) -> Outcome:
 
 
 def refuse_options(options: Collection[str], own: Iterable[str]) -> None:
+    """Raise ConfigError if the user's `options` include one that the adapter sets itself."""
     if taken := sorted(set(own).intersection(options)):
         raise ConfigError(f"the adapter sets {', '.join(taken)} itself: leave it out")
 

@@ -1,4 +1,8 @@
-"""Runs an agent of the OpenAI Agents SDK. Run hooks report its requests."""
+"""Runs an agent of the OpenAI Agents SDK as a seat's handler.
+
+The SDK makes the model requests itself. Its run hooks report each one to crewlet, which meters the
+cost and logs the answer.
+"""
 
 from __future__ import annotations
 
@@ -33,6 +37,7 @@ from crewlet.turns.contract.tool import Tool
 from crewlet.turns.contract.turn import Turn
 
 _OWN = ("input", "hooks", "session", "conversation_id", "previous_response_id")
+"""Options of the SDK's `Runner.run` that a user may not set, because the adapter controls them."""
 
 _ENDINGS: Final[Mapping[str, Kind]] = {
     "InputGuardrailTripwireTriggered": "blocked",
@@ -43,6 +48,7 @@ _ENDINGS: Final[Mapping[str, Kind]] = {
     "MaxTurnsExceeded": "limit",
     "ModelBehaviorError": "slip",
 }
+"""What each of the SDK's exceptions, by class name, means for the turn."""
 
 
 class OpenAiAgents(Adapter):
@@ -98,7 +104,7 @@ class OpenAiAgents(Adapter):
             reason = "a tool of the agent has `needs_approval`, which a seat cannot resume"
             raise SeatBlocked(reason, fix="put the tool on a tool server, under `approve`")
         await _log_results(run, result.to_input_list())
-        if reporter.is_cut and isinstance(result.final_output, str):  # what it parsed is whole
+        if reporter.is_cut and isinstance(result.final_output, str):  # parsed output is complete
             run.check_finish("length")
         return result.final_output
 
@@ -120,7 +126,11 @@ class OpenAiAgents(Adapter):
 
 
 async def _run_streamed(run: FrameworkRun, agent: Any, items: list[Json], **options: Any) -> Any:
-    """Each model's events have the form of the Responses API. An agent as a tool sends none."""
+    """Run the agent like `Runner.run`, and stream its words into the turn's draft.
+
+    The SDK sends the events of every model in the form of the Responses API. It sends none for an
+    agent that is used as a tool.
+    """
     result = Runner.run_streamed(agent, items, **options)
     answer = responses.assembly(Listener())
     try:
@@ -141,7 +151,11 @@ async def _run_streamed(run: FrameworkRun, agent: Any, items: list[Json], **opti
 
 
 def _before_the_agent(guardrails: list[Any] | None) -> list[Any]:
-    """Beside them the agent could log a call, which a later attempt would make unchecked."""
+    """Return copies of the guardrails that run before the agent, and not in parallel with it.
+
+    In parallel, the agent could log a tool call before a guardrail trips. A later attempt would
+    then make that call unchecked.
+    """
     return [replace(one, run_in_parallel=False) for one in guardrails or ()]
 
 
@@ -151,6 +165,8 @@ def _model_name(config: Any, agent: Any) -> str:
 
 
 class _Reporter(RunHooks[Any]):
+    """Hooks that meter each model request, and log its answer and the tools' results."""
+
     def __init__(self, run: FrameworkRun, config: Any) -> None:
         self._run = run
         self._config = config
@@ -162,7 +178,11 @@ class _Reporter(RunHooks[Any]):
         self._acting = agent
 
     async def with_role(self, data: Any) -> Any:
-        """An agent that is used as a tool inherits this filter, but does not act for the seat."""
+        """Add the seat's instructions to a request, and then apply the user's own input filter.
+
+        An agent that is used as a tool inherits this filter. It does not act for the seat, so it
+        does not get the instructions.
+        """
         sent = data.model_data
         if data.agent is self._acting:
             sent.instructions = "\n\n".join(
@@ -206,7 +226,11 @@ class _Reporter(RunHooks[Any]):
 
 
 def _is_cut(response: Any, limit: int | None) -> bool:
-    """Tell it without the finish reason, which is known only for the `openai` package."""
+    """Whether the answer was cut off at the limit of output tokens.
+
+    This does not use the finish reason, which is known only if the `openai` package made the
+    request.
+    """
     if response.response_id:  # only the Responses API gives one
         return any(getattr(one, "status", "") == "incomplete" for one in response.output)
     # The SDK drops the finish reason of a chat completion. Some providers count reasoning
@@ -233,6 +257,7 @@ def _tool(run: FrameworkRun, tool: Tool) -> Any:
 
 
 def _items(one: Message) -> Iterator[Json]:
+    """Yield a message of the log as input items of the Responses API."""
     if one.native is not None:
         yield from one.native
     elif one.role == "tool":

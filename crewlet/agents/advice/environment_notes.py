@@ -1,7 +1,8 @@
-"""Finds what an agent's processes lack of the node's environment, for `check` and `doctor`.
+"""Finds parts of the node's environment that agents do not get, for `check` and `doctor`.
 
-Each note names the edit that provides it. They are not warnings, because the same company file is
-right for a user who needs none of it.
+An example is GH_TOKEN, which the node has but an agent program is not passed. Each note says what
+to change. These are not warnings, because the same company file is right for a user whose agents
+need none of it.
 """
 
 from __future__ import annotations
@@ -30,6 +31,7 @@ def notes(company: Company, folder: Path) -> list[str]:
 
 
 def _of_programs(company: Company) -> Iterator[str]:
+    """Yield a note if a program works on a GitHub repository but gets no token for `gh`."""
     for seat in company.agents():
         handler = company.handler_of(seat)
         workspace = company.workspaces.get(seat.handle)
@@ -57,13 +59,16 @@ def of_packages(company: Company) -> Iterator[str]:
 
 
 def _of_commands(company: Company, folder: Path) -> Iterator[str]:
-    own = env_file.inherited()
-    passed = child_environment("all", secrets=secrets_of(company, own), source=own)
+    """Yield a note for each secret that a command probably needs, but is not passed."""
+    node_variables = env_file.inherited()
+    passed = child_environment(
+        "all", secrets=secrets_of(company, node_variables), source=node_variables
+    )
     handlers = filter(None, map(company.handler_of, company.agents()))
     commands = [*(one.command for one in handlers), company.approvals.notify]
     for command in dict.fromkeys(filter(None, commands)):
         named = _words_in(command, folder)
-        for name in sorted(own.keys() - passed.keys()):
+        for name in sorted(node_variables.keys() - passed.keys()):
             # A vendor's library reads its key without the script naming it.
             if name in named or name in _OF_GH or name.endswith("_API_KEY"):
                 yield (

@@ -1,6 +1,10 @@
-"""Names the settings that would get in the way of a model's tools, for `check` and `doctor`.
+"""Finds settings that would get in the way of a model's tools, for `check` and `doctor`.
 
-These are notes and no warnings, because such a file works. No note has a variable's value.
+For example, a variable that is passed to a tool server counts as a secret. If its value is
+`production`, that word is masked in everything that the model reads.
+
+These are notes and not warnings, because such a company still works. No note shows a variable's
+value.
 """
 
 from __future__ import annotations
@@ -34,6 +38,7 @@ One with a password, a query or a long part does not match, because it may be a 
 
 
 def notes(company: Company, folder: Path) -> list[str]:
+    """Return the notes for a company, without repeats. `folder` is where its `.env` is."""
     servers = [server for seat in company.agents() for server in seat.tools]
     found = [*_of_variables(company, servers, env_file.variables(folder))]
     found += (note for server in servers for note in _of_max_calls(server))
@@ -43,6 +48,7 @@ def notes(company: Company, folder: Path) -> list[str]:
 def _of_variables(
     company: Company, servers: list[ToolServerSpec], variables: Mapping[str, str]
 ) -> Iterator[str]:
+    """Yield a note for each masked variable whose value looks like ordinary text."""
     passed = {secret.variable for server in servers for secret in server.secrets}
     used = company.secrets()
     for name, value in sorted(variables.items()):
@@ -61,6 +67,7 @@ def _of_variables(
 
 
 def _of_max_calls(server: ToolServerSpec) -> Iterator[str]:
+    """Yield a note for each `max_calls` that a turn's limit of writes would override."""
     for tool, calls in server.max_calls.items():
         if calls > MAX_WRITES and server.may_write(tool):
             yield (

@@ -1,4 +1,8 @@
-"""Makes the tool calls of one answer in the model's order, and `reply` last."""
+"""Makes the tool calls in one answer of a model, in the model's order.
+
+Calls of `reply`, the tool with which a model gives its final answer, are only checked and are
+handled last. A call is "open" while the log has no result for it.
+"""
 
 from __future__ import annotations
 
@@ -31,9 +35,7 @@ from crewlet.turns.contract.turn import Turn
 MAX_PARALLEL: Final = 8
 MAX_EQUAL_FAILURES: Final = 3
 EQUAL_RESULTS: Final = 3
-"""How many rounds with the same call and result make the node tell a model that it
-repeats itself.
-"""
+"""After this many rounds with the same call and result, the model is told that it repeats."""
 
 ONLY_REPLY: Final = "not made, because the turn has reached its limit"
 ASKED: Final = ASK_RECEIPT.partition("{")[0]
@@ -45,8 +47,9 @@ _QUESTION_NOTE: Final = "open question"
 class Done(Struct, frozen=True):
     """All calls of an answer have a result, except the valid calls of `reply`.
 
-    `replies` has those, with their texts. `failed`: a call has failed or was withheld. `asked`: the
-    answer has put a question to a colleague, or to a person on the item.
+    - `replies`: those calls of `reply`, each with its text.
+    - `failed`: a call has failed or was withheld.
+    - `asked`: the answer has put a question to a colleague, or to a person on the work item.
     """
 
     replies: dict[Call, str]
@@ -69,6 +72,7 @@ class CallRunner:
         self._offered = briefing.names
         self._people = briefing.people
         self._may_be_silent = briefing.may_be_silent
+        # Both are keyed by a call's tool, arguments and result text.
         self._failures: Counter[tuple[str, str, str]] = Counter()
         self._failed_now: set[tuple[str, str, str]] = set()
         self._questions = Questions()
@@ -84,7 +88,10 @@ class CallRunner:
         return ""
 
     async def run(self, answer: Json, progress: Progress) -> Done | Parked:
-        """Make the open calls of `answer`. After Parked, the remaining ones stay open."""
+        """Make the open calls of `answer`.
+
+        Returns Parked if a call must wait for a person. The calls after it then stay open.
+        """
         state = self._log.state
         position = state.open_calls[0].position
         calls = [call for call in self._log.open_calls() if call.name != REPLY]
@@ -107,6 +114,7 @@ class CallRunner:
         return Done(replies, failed, asked)
 
     async def _make_together(self, calls: Sequence[Call], progress: Progress) -> Parked | None:
+        """Make the calls concurrently. Return the first Parked among their results, or None."""
         slots = asyncio.Semaphore(MAX_PARALLEL)
 
         async def make(call: Call) -> Parked | None:
@@ -126,6 +134,7 @@ class CallRunner:
         return tool is not None and not tool.writes and not tool.approve
 
     async def _replies(self, answer: Json, progress: Progress) -> dict[Call, str]:
+        """Return the valid calls of `reply` with their texts. Log a failure for each other one."""
         replies = {}
         for call in (one for one in calls_of(answer) if one.name == REPLY):
             try:
@@ -163,9 +172,10 @@ class CallRunner:
         if self._questions.on_item:
             raise _CallFailed(WAITING)
         logged = self._log.state.open_call(call.id)
-        # A call keeps the tools of its round, also if an outsider has written since.
-        had_more = logged is not None and logged.insiders and not self._session.insiders
-        if call.name not in (*self._tools, READ_MORE.name) and not had_more:
+        # An outsider's message takes tools away from a turn. A call that the model chose before
+        # that message may still use such a tool.
+        predates_outsider = logged is not None and logged.insiders and not self._session.insiders
+        if call.name not in (*self._tools, READ_MORE.name) and not predates_outsider:
             if why := self._session.why_withheld(call.name):
                 raise _CallFailed(why)
             names = shortened(", ".join(self._offered), 1000)
@@ -195,10 +205,14 @@ class CallRunner:
     async def _ask_person(
         self, people: Approver, call: Call, progress: Progress
     ) -> ToolResult | Parked:
-        """Ask, or return the answer if this call has asked before."""
+        """Ask a person, or return the answer if this same call has asked in an earlier attempt.
+
+        A note in the log remembers which call has asked, and the id of the run that waits for the
+        answer.
+        """
         this_call = f"{self._log.state.open_calls[0].position} {call.id}"
-        asked_by, _, run_id = self._log.note(_QUESTION_NOTE).rpartition(" ")
-        if asked_by == this_call:
+        asking_call, _, run_id = self._log.note(_QUESTION_NOTE).rpartition(" ")
+        if asking_call == this_call:
             answer = await people.answer_of(self._turn, run_id)
             return Parked(run_id) if answer is None else ToolResult(answer)
         result = await self._ask(call, progress)
@@ -210,15 +224,19 @@ class CallRunner:
 
 
 def repeated_call(messages: Sequence[Json]) -> tuple[Call, int] | None:
-    """Find a call of the latest round that keeps getting one result, and count its rounds."""
+    """Find a call of the latest round that has had the same result in earlier rounds.
+
+    Returns the call and the number of those rounds, the latest included, if that is at least
+    EQUAL_RESULTS. Otherwise returns None.
+    """
     if not messages or messages[-1]["role"] != "tool":
         return None
     *earlier, latest = rounds_in(messages)
     for call, result in latest:
         if result == UNKNOWN:  # the node was interrupted, and the model must check, not give up
             continue
-        equal = ([one for one, text in made if text == result] for made in earlier)
-        count = 1 + sum(any(_are_equal(call, one) for one in calls) for calls in equal)
+        with_same_result = ([one for one, text in made if text == result] for made in earlier)
+        count = 1 + sum(any(_are_equal(call, one) for one in calls) for calls in with_same_result)
         if count >= EQUAL_RESULTS and call.name != REPLY:
             return call, count
     return None

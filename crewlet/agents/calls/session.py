@@ -1,4 +1,12 @@
-"""A turn's conversation log and tools. Every tool call of a turn goes through its session."""
+"""A turn's conversation log and tools. Every tool call of a turn goes through its session.
+
+A turn may be attempted several times, for example after a crash. A "write" is a call of a tool that
+changes something, and a later attempt must not blindly make it again. So the session logs a `Begun`
+row before each write and a `Result` row after it. If a later attempt makes the same call, it gets
+the logged result, or is told that the outcome is unknown.
+
+The session also decides which tools the turn may use, and asks for approval of a call.
+"""
 
 from __future__ import annotations
 
@@ -95,7 +103,7 @@ ARGUMENT_CHARS: Final = 300
 STORED_RESULT_CHARS: Final = 1_000_000
 
 _PARKED_WRITE: Final = "parked_write"
-"""The log's note of the key of a write whose server waits for a person's answer."""
+"""Names the log's note that holds the key of a write that waits for a person's answer."""
 
 log = structlog.get_logger(__name__)
 
@@ -134,9 +142,9 @@ class _Request(Struct, frozen=True, kw_only=True):
 
         If it did, an equal call is meant as a new one. If not, the call repeats that write.
 
-        A success counts as known once it has been returned to one call, so that two equal calls of
-        a rerun each get their own earlier result. An unknown outcome counts only if the caller
-        could read it before it chose this call.
+        A success counts as known as soon as it has been returned to any call. So if a rerun makes
+        two equal calls, the first gets the first logged result and the second gets the second. An
+        unknown outcome counts as known only if the caller could read it before it chose this call.
         """
         if write.status == "failed":  # a handler that starts over must be able to try again
             return self.logged is None or write.result_position <= self.delivered
@@ -201,9 +209,7 @@ class AgentSession:
         return frozenset(self._told)
 
     def start_over(self) -> None:
-        """Forget which outcomes the caller has got, because a new caller follows that
-        lacks them.
-        """
+        """Forget which outcomes were returned, because the next caller has not seen them."""
         self._told.clear()
 
     def written(self, name: str) -> bool:
@@ -225,9 +231,11 @@ class AgentSession:
                 await self.log.stage(row)
 
     async def open(self, render: Callable[[Turn], str], *, flush: bool = True) -> None:
-        """Read the log and add the events that are not in it. Later calls do nothing.
+        """Read the log and add the turn's events that are not in it. Later calls do nothing.
 
-        Without `flush`, the events are stored with the log's next row."""
+        `render` turns the new events into the text of a user message. Without `flush`, the events
+        are not stored now, but together with the log's next row.
+        """
         async with self._opening:
             if self._opened:
                 return
@@ -251,8 +259,8 @@ class AgentSession:
                 first = partial(first_row, logs, turn, name, now, affordable)
                 fold = partial(fold, retention=logs.retention, affordable=affordable)
                 cancelled = partial(has_cancelled, self._store, turn.seat.handle)
-            ids, sent = self.event_ids, _sent_at(turn)
-            await self.log.open(rows, turn.turn_id, ids, now, first, fold, cancelled, sent)
+            ids, sent_at = self.event_ids, _sent_at(turn)
+            await self.log.open(rows, turn.turn_id, ids, now, first, fold, cancelled, sent_at)
             await self._drop_expired(now)
             new = tuple(event for event in turn.events if event.id not in state.event_ids)
             if new:
@@ -277,14 +285,17 @@ class AgentSession:
             await self.log.stage(row)
 
     async def _stage_events(self, turn: Turn, render: Callable[[Turn], str]) -> None:
+        """Stage the log's row for new events, with the rows that give a model their context."""
         events = await self.log.with_earlier_writes(self._events_row(turn, render), _sent_at(turn))
         if await self._hears_last_reply():
             events = replace(events, words=f"{events.words}\n\n{LAST_REPLY}".lstrip())
         rows: list[Row] = [events]
         if self._agents is not None and self._has_model:
             state = self.log.state
-            told = self._persons_texts(turn, events)
-            before = await rows_before(turn, state, events.text, self._agents.threads, told)
+            persons_texts = self._persons_texts(turn, events)
+            before = await rows_before(
+                turn, state, events.text, self._agents.threads, persons_texts
+            )
             rows = [*before, events, *rows_after(turn, state)]
         if any(map(is_marked, turn.events)) and not self.log.note(OUTSIDER):
             rows.insert(0, Note(key=OUTSIDER, text="1"))
@@ -299,12 +310,14 @@ class AgentSession:
         return orders.texts_in(events, self._agents.company())
 
     async def _hears_last_reply(self) -> bool:
+        """Whether this turn handles the last open reply of one of the seat's inquiries."""
         if self._context is None or self._context.inquiries is None:
             return False
         with self.log.guarded():
             return await self._context.inquiries.hears_last_reply()
 
     def _events_row(self, turn: Turn, render: Callable[[Turn], str]) -> Events:
+        """Build the row for the turn's events: their text, and how far they can be trusted."""
         shown = tuple(one for one in turn.events if not self.log.state.was_answered(one.id))
         shown = shown or turn.events
         digest = turn.digest if len(shown) == len(self._turn.events) else ""  # it covers all events
@@ -341,10 +354,12 @@ class AgentSession:
         if self._agents is None or not self._agents.company().has_model(self._turn.seat.handle):
             return ""
         words = words_in(events[-1], self._agents.company()) or words_of_verdict(events[-1])
-        said = words_text(words.by, words.text) if words and words.text else ""
+        persons_words = words_text(words.by, words.text) if words and words.text else ""
         is_edited = any(orders.is_persons_edit(one, self._agents.company()) for one in events)
         edited = ISSUE_EDITED if is_edited and orders.told_in(self.log.messages).strip() else ""
-        return "\n\n".join(filter(None, [*dict.fromkeys(map(advice_in, events)), edited, said]))
+        return "\n\n".join(
+            filter(None, [*dict.fromkeys(map(advice_in, events)), edited, persons_words])
+        )
 
     async def expect(self, cause: str) -> None:
         """Store that a later turn must continue this log.
@@ -369,6 +384,7 @@ class AgentSession:
         return sorted(tools, key=lambda tool: tool.name)
 
     async def _allowed(self, insiders: bool) -> dict[str, tuple[Tool, ToolSource]]:
+        """Return the tools that the turn may call, by name, each with the source that runs it."""
         async with self._opening:
             if self._tools is None:
                 sources = self._agents.tool_sources if self._agents else ()
@@ -385,8 +401,9 @@ class AgentSession:
         }
 
     async def _note_withheld(self, allowed: Collection[str]) -> None:
-        """Record which tools an outsider has cost the turn, in the attempt's state and in
-        the log.
+        """Record which tools the turn lacks because an outsider has sent one of its events.
+
+        They are recorded in the attempt's state and in the log.
         """
         state = state_of(self._turn)
         tools = [tool for tool, _ in (self._tools or {}).values()]
@@ -398,7 +415,10 @@ class AgentSession:
                 await self.log.stage(Note(key=withheld.WITHHELD, text=withheld_in(state)))
 
     def why_withheld(self, name: str) -> str:
-        """Say which key opens a tool that this turn lacks because of an outsider; or ''."""
+        """Explain that a tool is withheld because of an outsider, and which setting allows it.
+
+        Returns '' if the tool is not withheld for that reason.
+        """
         tool, _ = (self._tools or {}).get(name, (None, None))
         if tool is None or tool.setting not in state_of(self._turn).withheld or not tool.insiders:
             return ""
@@ -495,6 +515,7 @@ class AgentSession:
         told: frozenset[int],
         context: Sequence[Message] | None,
     ) -> ToolResult | Parked:
+        """Find the tool, parse the arguments, and make the call as a read or as a write."""
         if source is None:
             # A logged call is judged by the messages that the model had read when it chose it.
             tools = await self._allowed(self.insiders if logged is None else logged.insiders)
@@ -532,6 +553,7 @@ class AgentSession:
             return await self._write(request)
 
     async def _read_more(self, arguments: Mapping[str, Any]) -> ToolResult:
+        """Return a further page of a long result, or of the stored conversation."""
         results = self._long_results
         is_unread = arguments.get("result") == CONVERSATION and not results.has(CONVERSATION)
         if is_unread and self._store is not None and self._agents is not None:
@@ -545,6 +567,7 @@ class AgentSession:
         return has_ended or bool(state_of(self._turn).safety_stop)
 
     async def _read(self, request: _Request) -> ToolResult | Parked:
+        """Call a tool that changes nothing, if its call limit and the checks allow it."""
         tool = request.tool
         if 0 < tool.max_calls <= self._reads[tool.name]:
             return ToolResult(f"Not called: {call_limit(tool)}.", failed=True)
@@ -561,6 +584,7 @@ class AgentSession:
         return result
 
     async def _write(self, request: _Request) -> ToolResult | Parked:
+        """Make a writing call, or return the logged outcome if it repeats an earlier write."""
         tool = request.tool
         writes = self.log.state.writes.values()
         digest = call_digest(tool.name, request.arguments)
@@ -588,6 +612,7 @@ class AgentSession:
                 return await self._make(request, digest, key)
 
     async def _make(self, request: _Request, digest: str, key: str) -> ToolResult | Parked:
+        """Log the write as begun and make it. An empty `key` asks for a new idempotency key."""
         tool = request.tool
         arguments = request.arguments
         if isinstance(request.source, Preparing):
@@ -624,8 +649,8 @@ class AgentSession:
     def _new_key(self, tool: Tool) -> str:
         """Return the idempotency key for a write that is about to be logged as begun.
 
-        The key of a state log's operation includes the current time. So later attempts cannot
-        derive it again, and read it from the log.
+        If the tool is an operation on a state log, the key includes the current time. A later
+        attempt cannot compute that key again, so it reads the key from the `Begun` row.
         """
         key = idempotency_key(self.log.id, self.log.last + 1, tool.name)
         return derived_op_id(self._now(), key, step=tool.name) if tool.operation else key
@@ -661,8 +686,8 @@ class AgentSession:
     async def _checked(self, request: _Request) -> ToolResult | Parked | None:
         """Return None if the call may be made, else what its caller gets instead."""
         tool = request.tool
-        saves = tool.server and tool.writes and self._has_model and not request.by_code
-        if saves and self._masked_lines.are_repeated_in(request.arguments):
+        may_save_a_mask = tool.server and tool.writes and self._has_model and not request.by_code
+        if may_save_a_mask and self._masked_lines.are_repeated_in(request.arguments):
             return ToolResult(KEEP_SECRET, failed=True)
         for check in self._agents.call_checks if self._agents and not request.by_code else ():
             if (instead := await check(self._turn, request.call, request.context)) is not None:
@@ -670,8 +695,9 @@ class AgentSession:
         return await self._approval(request)
 
     async def _needs_approval(self, request: _Request) -> bool:
-        # A call that resumes a request needs its answer even without a note in the log: another
-        # turn may have used up the verdict, and a stored request may lack that note.
+        # A call that resumes an approval request must get that request's answer, even if the log
+        # has no note of the request. Another turn may have used up the verdict, and a request that
+        # was stored earlier may lack the note.
         approvals = self._agents.approvals if self._agents else None
         call = replace(request.call, arguments=json.dumps(request.arguments))
         if approvals is not None and await approvals.has_resumed(self._turn, call):
@@ -681,6 +707,7 @@ class AgentSession:
         return await request.source.needs_approval(self._turn, request.tool.name)
 
     async def _approval(self, request: _Request) -> ToolResult | Parked | None:
+        """Ask for approval if the call needs it. Returns None if the call may be made."""
         asked = AskedCalls(self.log, self._turn.turn_id)
         digest = call_digest(request.tool.name, request.arguments)
         if not (asked.has(digest) or await self._needs_approval(request)):

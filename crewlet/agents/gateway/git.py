@@ -1,4 +1,9 @@
-"""`/git`: adds the token to git's requests, and refuses pushes that the seat may not make."""
+"""The gateway's route `/git`: a proxy between git in a sandbox and the git host.
+
+It adds the workspace's token to each request, so the sandboxed command never sees the token. It
+also reads which refs a push would change, and refuses the push if the seat may not change one of
+them.
+"""
 
 from __future__ import annotations
 
@@ -29,14 +34,16 @@ _MAX_PATH: Final = 1000
 _REPORT: Final = b"application/x-git-receive-pack-result"
 
 MayPush: TypeAlias = Callable[[str], bool | Awaitable[bool]]
+"""Takes the full name of a ref, and returns whether the seat may push to it."""
 OnPush: TypeAlias = Callable[[Mapping[str, str]], Awaitable[None]]
-"""Is told each ref of a push with the reason for its refusal, or ''."""
+"""Gets, after a push, each ref with the reason for its refusal, or '' if it was accepted."""
 
 
 class GitRoute:
-    """Serves the repository `url` at `base`.
+    """Serves the repository `url` at the gateway's address `base`.
 
-    With `may_push`, only that repository is served. Without it, so are the others on its host.
+    With `may_push`, only that repository is served, and each ref of a push is checked. If it is
+    None, all repositories on the same host are served, and pushes are not checked.
     """
 
     def __init__(
@@ -61,7 +68,7 @@ class GitRoute:
 
     @property
     def variables(self) -> dict[str, str]:
-        """The variables that send git here."""
+        """The environment variables that make git send its requests to this route."""
         path = "/" if self._may_push is None else self._repo
         rewrite = (f"url.{self._base}{path}.insteadOf", self._site + path)
         return git_settings([rewrite, (f"http.{self._base}.proxy", "")])
@@ -88,6 +95,7 @@ class GitRoute:
     async def _forward(
         self, exchange: Exchange, url: str, body: AsyncIterable[bytes] | None, push: Push | None
     ) -> None:
+        """Send the request to the git host with the token, and stream the answer back."""
         headers = passed_on(exchange.headers) | await self._authorization()
         if push is not None:
             headers[b"accept-encoding"] = b"identity"
@@ -104,6 +112,7 @@ class GitRoute:
             await exchange.stream(response.status_code, answered.items(), chunks)
 
     async def _reported(self, push: Push, chunks: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
+        """Yield the host's answer to a push, and then pass the result of each ref to `on_push`."""
         report = b""
         async for chunk in chunks:
             report += chunk[: 4 * MAX_COMMANDS_BYTES - len(report)]
@@ -115,10 +124,14 @@ class GitRoute:
             await self._on_push(results_in(report, push))
 
     def _service(self, exchange: Exchange) -> str:
+        """Return the end of the request's path that names the operation, such as `info/refs`.
+
+        Raises Refusal if the request is not one of git or LFS, or if this seat may not make it.
+        """
         found = _PATH.fullmatch(exchange.path[: _MAX_PATH + 1])
         plain = unquote(exchange.path)
-        climbs = re.search(r"/\.\.?[/;]|[\\%]", plain) or "%2f" in exchange.path.lower()
-        if found is None or climbs or len(exchange.path) > _MAX_PATH:
+        may_escape = re.search(r"/\.\.?[/;]|[\\%]", plain) or "%2f" in exchange.path.lower()
+        if found is None or may_escape or len(exchange.path) > _MAX_PATH:
             raise Refusal(403, "this is not a path of git's smart protocol or of LFS")
         service = found["service"]
         if self._may_push is not None:
@@ -131,6 +144,7 @@ class GitRoute:
         return service
 
     async def _refused(self, push: Push, may_push: MayPush) -> dict[str, str]:
+        """Return the refs of the push that are refused, each with the reason."""
         allowed = {}
         for ref in push.refs:
             answer = may_push(ref)
@@ -150,7 +164,10 @@ class GitRoute:
 
 
 async def _commands(exchange: Exchange, *, must_read: bool) -> tuple[Push | None, bytes]:
-    """Return a push's commands if they can be read, and the bytes that were read for them."""
+    """Read the ref updates at the start of a push. Return them and the bytes read so far.
+
+    If they cannot be parsed, raise Refusal with `must_read`, and otherwise return None for them.
+    """
     start = b""
     try:
         if exchange.header(b"content-encoding"):

@@ -1,4 +1,9 @@
-"""`/git` for a repository on this machine, which the sandbox hides."""
+"""The gateway's route `/git` for a repository that is a folder on this machine.
+
+A command in the sandbox cannot see that folder. Its git is configured to send HTTP requests to the
+gateway instead, and this route answers each one by running `git upload-pack` (a fetch) or `git
+receive-pack` (a push) on the folder.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +28,9 @@ from crewlet.agents.workspaces.credentials import git_settings
 from crewlet.agents.workspaces.durable import common_dir, flush_repository, receive_pack
 
 _NAME: Final = "/local"
+"""The repository's path in the URL, in place of the path of its folder."""
 _WANTS: Final = ("Any", "Tip", "Reachable")
+"""Names git's three settings that let a client fetch an object by its id. All are turned off."""
 MAX_FETCH_BYTES: Final = 16 * 1024 * 1024
 """A fetch's request has 50 bytes for each ref that it wants and each commit that it has."""
 
@@ -31,8 +38,8 @@ MAX_FETCH_BYTES: Final = 16 * 1024 * 1024
 class LocalGitRoute(GitRoute):
     """Serves a local repository's branches and tags, and hides its stash and other refs.
 
-    Without `may_push` it takes no push. `pushes` has the patterns of `workspace.push`, whose refs
-    are shown too. The repository's own hooks run, as for any push.
+    If `may_push` is None, every push is refused. `pushes` has the ref patterns of `workspace.push`;
+    the refs under them are shown too. The repository's own hooks run, as for any push.
     """
 
     def __init__(
@@ -44,15 +51,15 @@ class LocalGitRoute(GitRoute):
         on_push: OnPush | None = None,
         pushes: Iterable[str] = (),
     ) -> None:
-        refuses = may_push or (lambda ref: False)
-        super().__init__(f"file://{_NAME}", base, _no_token, refuses, refusals, on_push)
+        may_push_ref = may_push or (lambda ref: False)
+        super().__init__(f"file://{_NAME}", base, _no_token, may_push_ref, refusals, on_push)
         self._url = url
         self._folder = Path(url.removeprefix("file://"))
         self._takes_pushes = may_push is not None
         lfs = common_dir(self._folder) / "lfs"
         self._files = LocalFiles(lfs, base, takes_uploads=self._takes_pushes)
-        named = (re.sub(r"/[^/]*[*{].*", "", one) for one in pushes if one.startswith("refs/"))
-        shown = [f"!{prefix}" for prefix in ("refs/heads", "refs/tags", *named)]
+        prefixes = (_fixed_prefix(pattern) for pattern in pushes if pattern.startswith("refs/"))
+        shown = [f"!{prefix}" for prefix in ("refs/heads", "refs/tags", *prefixes)]
         self._hidden = ["HEAD", "refs", *shown, "refs/stash"]  # the last match decides
 
     @property
@@ -72,18 +79,20 @@ class LocalGitRoute(GitRoute):
             await super().__call__(exchange)
 
     def _program(self, exchange: Exchange) -> str:
+        """Return the name of the git program that the request is for. Raises Refusal."""
         service = self._service(exchange)
-        asked = exchange.query.removeprefix("service=") if service == "info/refs" else service
-        if asked == "git-receive-pack" and not self._takes_pushes:
+        program = exchange.query.removeprefix("service=") if service == "info/refs" else service
+        if program == "git-receive-pack" and not self._takes_pushes:
             raise Refusal(403, "this command cannot push; an agent pushes with `workspace_push`")
-        if asked not in ("git-receive-pack", "git-upload-pack"):
+        if program not in ("git-receive-pack", "git-upload-pack"):
             raise Refusal(404, "only git's smart protocol reaches a repository on this machine")
-        return asked
+        return program
 
     def _command(self, program: str, *, lists_refs: bool) -> list[str]:
         """Return the git command that serves a request.
 
-        Git speaks its first protocol here, in which it sends only objects that a shown ref reaches.
+        Git uses version 0 of its protocol here. In that version it sends only objects that can be
+        reached from a shown ref, so a client cannot fetch the stash by its id.
         """
         settings = [f"transfer.hideRefs={one}" for one in self._hidden]
         settings += [f"uploadpack.allow{kind}SHA1InWant=false" for kind in _WANTS]
@@ -95,6 +104,7 @@ class LocalGitRoute(GitRoute):
     async def _forward(
         self, exchange: Exchange, url: str, body: AsyncIterable[bytes] | None, push: Push | None
     ) -> None:
+        """Answer the request with the output of git on the local folder. `url` is not used."""
         program = self._program(exchange)
         lists_refs = self._service(exchange) == "info/refs"
         is_fetch = program == "git-upload-pack" and not lists_refs
@@ -133,7 +143,13 @@ class LocalGitRoute(GitRoute):
         await flush_repository(self._url)
 
 
+def _fixed_prefix(pattern: str) -> str:
+    """Cut a ref pattern before its first wildcard: `refs/notes/ci-*` gives `refs/notes`."""
+    return re.sub(r"/[^/]*[*{].*", "", pattern)
+
+
 def _greeting(program: str) -> bytes:
+    """Return the lines with which git's HTTP protocol begins a list of refs."""
     line = f"# service={program}\n".encode()
     return b"%04x%b0000" % (len(line) + 4, line)
 

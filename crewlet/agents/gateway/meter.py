@@ -1,7 +1,8 @@
 """Admits the model requests of one run of a program, within its budgets and `max_cost_usd`.
 
-Each request is paid as any other, by a `Payment`. What is special here is that a program makes
-requests side by side, retries what is refused, and may outlive the node that started it.
+A `Payment` pays for each request, as for any other model request, and records it as a "round". This
+module adds what a program needs: it makes requests concurrently, retries refused ones, and may
+outlive the node that started it.
 """
 
 from __future__ import annotations
@@ -52,7 +53,7 @@ class Allowance:
         self.max_usd = max_usd
         self.spent_usd = 0.0
         self._on_change = on_change
-        self._under_way: list[tuple[float, float]] = []
+        self._under_way: list[tuple[float, float]] = []  # each request's most_usd and input_usd
         self._settled = asyncio.Event()
 
     @property
@@ -61,6 +62,7 @@ class Allowance:
 
     @property
     def most_usd(self) -> float:
+        """What will have been spent if each request under way costs its maximum."""
         return round(self.spent_usd + sum(most for most, _ in self._under_way), 9)
 
     async def take(self, most_usd: float, input_usd: float = 0.0) -> bool:
@@ -79,9 +81,7 @@ class Allowance:
         return bool(self.left_usd)
 
     def charge(self, usd: float, *, taken: float | None = None) -> None:
-        """Add a cost. If it ends a request, `taken` is the `most_usd` with which that was
-        admitted.
-        """
+        """Add a cost. To end a request too, pass the `most_usd` that admitted it as `taken`."""
         if taken is not None:
             self._under_way.remove(next(one for one in self._under_way if one[0] == taken))
         self.spent_usd = round(self.spent_usd + usd, 9)
@@ -131,7 +131,10 @@ class Meter:
         return self.budgets is not None
 
     def carry_on(self, published: Sequence[Round], others: Sequence[Round]) -> None:
-        """Count the rounds of an adopted run. No phase has published `others` yet."""
+        """Count the earlier rounds of an adopted run, and add `others` to this node's phase.
+
+        The rounds in `published` are in a published phase already.
+        """
         self.rounds += [*published, *others]
         for made in others:
             self.phase.append_round(made, charged=True)
@@ -144,7 +147,8 @@ class Meter:
             state_of(self._turn).program_requests += 1
         if len(self.rounds) >= MAX_REQUESTS:
             raise RunStopped(f"a program may make {MAX_REQUESTS:,} requests")
-        # A refused program would go on with smaller requests, and spend the rest on half a job.
+        # After one refusal, refuse everything. Otherwise the program would go on with smaller
+        # requests, and spend the rest of the budget on half a job.
         if not self.stopped.done():
             request = payment.Request(
                 model=model,
@@ -188,6 +192,8 @@ class Meter:
             self.stopped.set_result(reason)
 
     async def _reserve(self, request: payment.Request) -> payment.Payment:
+        """Reserve the request's cost in the run's allowance, and then in the budgets."""
+
         def record(made: Round) -> None:
             self.allowance.charge(made.cost_usd or 0.0, taken=most_usd)
             self.record(made, request.parts)
@@ -220,13 +226,13 @@ class Meter:
         return self._prices[model]
 
     async def admit(self, tokens: int) -> None:
-        """Raise BudgetExhausted if a budget is full, which spares the start of a program."""
+        """Raise BudgetExhausted if a budget is full, so that no program is started in vain."""
         if self.budgets is not None:
             room = await self.budgets.reserve(self._turn, tokens=tokens, usd=0.01, at_most=True)
             await self.budgets.settle(room, tokens=0, usd=0.0)
 
     async def room_usd(self, tokens: int) -> float:
-        """Return how much of `max_usd` the budgets have. Raises BudgetExhausted if one is full."""
+        """Return how much of `max_usd` the budgets allow. Raises BudgetExhausted if one is full."""
         if self.budgets is None:
             return self.allowance.max_usd
         room = await self.budgets.reserve(
@@ -255,7 +261,11 @@ class Meter:
         self._held = held, unfinished
 
     async def close(self, reported: Round | None) -> None:
-        """Charge what the gateway could not count, by the program's report or else by the time."""
+        """Charge what the gateway could not count, and release what `hold_money` has reserved.
+
+        `reported` is the usage that the program has reported. If it is None, the cost of an
+        unmetered program is estimated from how long it ran.
+        """
         rest = Round() if reported is None else self._uncounted(reported)
         if self._held is not None and reported is None:
             rest = self._held[1].after(time.monotonic() - self._began)

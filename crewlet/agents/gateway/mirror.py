@@ -1,7 +1,10 @@
-"""Makes a sandbox's requests to a package mirror, and adds the user's password to downloads.
+"""Relays a sandbox's requests to a package mirror, and adds the user's password to downloads.
 
-The gateway ends the TLS connection itself. A URL of the gateway would be simpler, but it would
-enter lock files, and those that name the mirror would get no password.
+The sandbox uses the mirror's own URL, with the gateway as its proxy. To add the password, the
+gateway terminates the TLS connection itself.
+
+Giving the sandbox a URL of the gateway would be simpler. But package managers would write that URL
+into lock files, and a lock file that already names the mirror would get no password.
 """
 
 from __future__ import annotations
@@ -19,7 +22,10 @@ from crewlet.agents.workspaces.sandbox.mirrors import Mirror
 from crewlet.common.redaction import redacted
 
 _NO_DOWNLOAD: Final = re.compile(r"(^|/)\.\.?(/|$)|[%;\\#]|//|^/-/|^/auth/[^-]")
-"""Paths that may leave the mirror's, and those at which npm's registries give out tokens."""
+"""Paths that get no password.
+
+They could lead out of the mirror's path, as `..` does, or are where npm registries issue tokens.
+"""
 
 
 async def relay(exchange: Exchange, mirrors: Sequence[Mirror]) -> None:
@@ -42,13 +48,14 @@ async def relay(exchange: Exchange, mirrors: Sequence[Mirror]) -> None:
 def login_for(method: str, target: str, mirrors: Sequence[Mirror]) -> str:
     """Return the mirror's login for a download below its path, and '' for any other request.
 
-    The same password often also publishes packages, and opens the rest of the server.
+    Only downloads get it, because the same password can often also publish packages and open the
+    rest of the server.
     """
     path = unquote(target.partition("?")[0])
     for mirror in sorted(mirrors, key=lambda one: -len(one.url)):
         # A Python index keeps its files beside `simple`.
-        start = re.sub(r"(/\+?simple)?/*$", "", unquote(urlsplit(mirror.url).path))
-        is_below = path.startswith(f"{start}/") and not _NO_DOWNLOAD.search(path[len(start) :])
+        root = re.sub(r"(/\+?simple)?/*$", "", unquote(urlsplit(mirror.url).path))
+        is_below = path.startswith(f"{root}/") and not _NO_DOWNLOAD.search(path[len(root) :])
         if mirror.login and is_below and method in ("GET", "HEAD"):
             return mirror.login.reveal()
     return ""

@@ -1,4 +1,8 @@
-"""Reads a model request, and finds the usage in its answer. No I/O."""
+"""Inspects the model requests that pass through the gateway, and their answers. No I/O.
+
+The gateway uses this to learn what a request can cost, whether it would make the provider reach the
+web, and how many tokens the answer has used.
+"""
 
 from __future__ import annotations
 
@@ -18,6 +22,7 @@ from crewlet.agents.models.reply import Json, ModelError, Usage, count_at
 
 MAX_ANSWER_BYTES: Final = 64 * 1024 * 1024
 REFUSED: Final = Ending(stop_reason="error", error_kind="rejected")
+"""The ending of a request that failed before its answer began."""
 _SNIFFED_BYTES: Final = 16
 
 _LOCAL_TOOL: Final = re.compile(
@@ -26,13 +31,16 @@ _LOCAL_TOOL: Final = re.compile(
 )
 """The types of tools that the program runs, or for which the provider reaches no other host."""
 _WEB_TYPE: Final = re.compile(r"web_\w+|mcp(_toolset)?")
+"""Values of a `type` field that stand for web access or for a remote MCP server."""
 _WEB_FIELD: Final = re.compile(
     r"mcpservers|urlcontext|google(search\w*|maps)|\w+(web|ai)search|retrieval|alloweddomains"
 )
+"""Field names that switch on web access, in the spelling that `_plain` returns."""
 WEB_MODEL: Final = re.compile(r":online\b|\b(search|research|sonar|compound)\b", re.IGNORECASE)
 """Models that search the web without being given a tool."""
 _TIERS: Final = ("service_tier", "speed")
 _AT_LIST_PRICE: Final = ("auto", "default", "flex", "standard", "standard_only")
+"""The values of the `_TIERS` fields that cost no more than the model's list price."""
 _ADDRESS_FIELD: Final = re.compile(r"\w*ur[il]")
 _DATA_FIELD: Final = re.compile(r"\w*(schema|metadata)|parameters|args|arguments|response|input")
 """An object in such a field is a tool's own data, on which the provider does not act."""
@@ -59,6 +67,7 @@ def read_request(body: bytes) -> Json:
 
 
 def with_limit(request: Json, path: tuple[str, ...], tokens: int) -> Json:
+    """Return a copy of the request with `tokens` in the field at the nested keys `path`."""
     first, *rest = path
     inner = request.get(first)
     inner = inner if isinstance(inner, dict) else {}
@@ -66,7 +75,11 @@ def with_limit(request: Json, path: tuple[str, ...], tokens: int) -> Json:
 
 
 class UsageReader:
-    """Follows an answer, streamed or not. `is_over`: its usage is final."""
+    """Reads the token usage from a model's answer, streamed or not, while it passes through.
+
+    Call `feed` with each chunk and `end` after the last. `is_over` is True once the usage is final.
+    `failed` and `error` report an error inside the answer's body.
+    """
 
     def __init__(self, api: Api) -> None:
         self.is_over = False
@@ -91,7 +104,7 @@ class UsageReader:
         return structs.replace(self._arrival.cut("outage"), stop_reason="error")
 
     def feed(self, chunk: bytes) -> None:
-        """Raises ValueError if the answer is too long."""
+        """Read the next chunk of the answer. Raises ValueError if the answer is too long."""
         if (left := self._left - len(chunk)) < 0:
             raise ValueError(f"the answer is longer than {MAX_ANSWER_BYTES} bytes")
         self._left = left
@@ -104,6 +117,7 @@ class UsageReader:
             self._add(event)
 
     def end(self) -> None:
+        """Read what is left after the last chunk. An unstreamed answer is parsed only now."""
         if self._events is not None:
             for event in self._events.feed(b"\n\n"):
                 self._add(event)
@@ -133,7 +147,10 @@ def most_output(api: Api, request: Json) -> int:
 
 
 def unbounded_in(api: Api, request: Json) -> str:
-    """Return a field that keeps the request's size from bounding its cost, or ''."""
+    """Return a field whose cost cannot be estimated from the request's size, or ''.
+
+    A value of 1 is accepted, because a count such as `n: 1` asks for just one answer.
+    """
     for field in api.unbounded:
         value: object = request
         for key in field.split("."):
@@ -144,7 +161,10 @@ def unbounded_in(api: Api, request: Json) -> str:
 
 
 def unknown_field(api: Api, request: Json, allowed: Collection[str]) -> str | None:
-    """Return a top-level field that is not known to be harmless. Providers keep adding fields."""
+    """Return the quoted name of a top-level field that is not known to be harmless, or None.
+
+    The known fields are listed, and not the dangerous ones, because providers keep adding fields.
+    """
     known = {_plain(name) for name in (*api.fields.split(), *allowed)}
     for name, value in request.items():
         is_harmless = value is None or (name in _TIERS and value in _AT_LIST_PRICE)
@@ -163,10 +183,10 @@ def other_models_in(request: Json) -> list[str]:
 
 def web_access_in(request: Json) -> str:
     """Return a tool or field that may make the provider reach another host, or ''."""
-    left: list[object] = [request]
-    while left:
-        if isinstance(found := left.pop(), list):
-            left += found
+    unvisited: list[object] = [request]
+    while unvisited:
+        if isinstance(found := unvisited.pop(), list):
+            unvisited += found
         for key, value in found.items() if isinstance(found, dict) else ():
             name = _plain(key)
             if name == "tools" and value:
@@ -181,7 +201,7 @@ def web_access_in(request: Json) -> str:
             elif _WEB_FIELD.fullmatch(name) and value not in (None, []):
                 return str(key[:80])
             elif not (isinstance(value, dict) and _DATA_FIELD.fullmatch(name)):
-                left.append(value)
+                unvisited.append(value)
     return ""
 
 

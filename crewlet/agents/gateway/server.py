@@ -38,10 +38,10 @@ log = structlog.get_logger(__name__)
 class Gateway:
     """Serves `routes` below `url`, and `proxy` on the Unix socket alone.
 
-    A process that shares the node's network connects to `port`. In a closed network the relay
-    listens on the same port, so both use one URL. The secret part of that URL keeps other local
-    processes out. The sandbox of macOS has no network of its own, so there the port is the proxy
-    too.
+    A process that shares the node's network connects to `port`. A sandbox with a closed network has
+    a relay inside, which listens on the same port number and forwards to the Unix socket. So one
+    URL works for both. The secret part of that URL keeps other local processes out. The sandbox of
+    macOS has no network of its own, so there the port serves the proxy too.
 
     `fence` is called before each request, and raises Refusal if the turn may no longer act.
     """
@@ -73,10 +73,10 @@ class Gateway:
     async def listening(self, behind_runner: Path | None = None) -> AsyncIterator[None]:
         """Accept connections during the block.
 
-        With `behind_runner`, an agent program's runner has the gateway's socket and port, and
-        passes connections on to this path. Each connection then takes only one request. The runner
-        holds a new connection until the next node listens, but a request on an idle connection
-        would be lost if it is sent just as this node stops.
+        With `behind_runner`, an agent program's runner owns the gateway's socket and port, and
+        passes connections on to this path. Keep-alive is then off. While no node listens, the
+        runner can hold a new connection, but a request on an old one would be lost if this node
+        stops just then.
         """
         self._keep_alive = behind_runner is None
         async with self.resources, AsyncExitStack() as outer:
@@ -97,7 +97,7 @@ class Gateway:
             yield
 
     async def finish(self, within_s: float) -> None:
-        """Take no further request, and wait for those of the routes that are under way."""
+        """Accept no further request, and wait for the running ones, except proxy requests."""
         self._is_open = False
         self._listeners.close()
         if self._under_way:
@@ -158,11 +158,12 @@ class Gateway:
             ended.set_result(None)
 
     def _route(self, exchange: Exchange) -> Route | None:
+        """Return the route for `/SECRET/NAME/...` or None, and cut that prefix from the path."""
         secret, _, rest = exchange.path[1:].partition("/")
         name = rest.partition("/")[0]
         exchange.path = rest[len(name) :]
-        known = hmac.compare_digest(secret.encode(), self._secret.encode())
-        return self.routes.get(name) if known else None
+        has_secret = hmac.compare_digest(secret.encode(), self._secret.encode())
+        return self.routes.get(name) if has_secret else None
 
     async def _start(self, exchange: Exchange) -> None:
         """Send a container's relay its variables, and keep the connection open.

@@ -30,6 +30,8 @@ _Streams: TypeAlias = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
 class Tunnels:
+    """The proxy's route. It checks the host and its addresses, connects, and copies the bytes."""
+
     def __init__(self, hosts: Hosts, refusals: Refusals) -> None:
         self._hosts = hosts
         self.refusals = refusals
@@ -56,7 +58,7 @@ class Tunnels:
             raise Refusal(403, self.refusals.host(host, port))
         try:
             async with asyncio.timeout(CONNECT_S):
-                (reader, writer), proxied = await self._connect(host, port, is_tunnel=is_tunnel)
+                (reader, writer), proxy_login = await self._connect(host, port, is_tunnel=is_tunnel)
         except (OSError, ValueError, EOFError, asyncio.LimitOverrunError) as error:
             raise Refusal(502, f"cannot reach {host}: {str(error) or 'no answer'}") from None
         try:
@@ -64,9 +66,10 @@ class Tunnels:
                 await exchange.skip_body()
                 await exchange.begin(200)
             else:
-                target = f"/{path}" if proxied is None else exchange.target
-                writer.write(_head(exchange, target, authority, proxied or b""))
-            # A proxy would take further requests for any host, so it gets only this one.
+                target = f"/{path}" if proxy_login is None else exchange.target
+                writer.write(_head(exchange, target, authority, proxy_login or b""))
+            # A plain request is sent alone. The node's own proxy would accept further requests on
+            # this connection for any host, unchecked.
             await _join(exchange, reader, writer, whole=is_tunnel)
         finally:
             writer.transport.abort()
@@ -74,7 +77,11 @@ class Tunnels:
     async def _connect(
         self, host: str, port: int, *, is_tunnel: bool
     ) -> tuple[_Streams, bytes | None]:
-        """Return the connection and, if it leads to the node's own proxy, the lines for that."""
+        """Connect to the host, directly or through the node's own proxy.
+
+        Returns the streams, and None for a direct connection. Through a proxy, the second value is
+        the header line with its login, which may be empty. Raises Refusal for a forbidden address.
+        """
         authority = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
         url = f"{'https' if is_tunnel else 'http'}://{authority}"
         # A proxy would connect to its own loopback.
@@ -109,6 +116,10 @@ async def _open(host: str, port: int, *, tls: bool = False) -> _Streams:
 
 
 async def _by_proxy(url: str, tunnel_to: str) -> tuple[_Streams, bytes]:
+    """Connect to the node's own proxy. Return the streams and the header line with its login.
+
+    Unless `tunnel_to` is empty, a `CONNECT` to that address is made first.
+    """
     parts = urlsplit(url)
     login = b""
     if parts.scheme not in ("http", "https"):
@@ -130,6 +141,7 @@ async def _by_proxy(url: str, tunnel_to: str) -> tuple[_Streams, bytes]:
 
 
 def _head(exchange: Exchange, target: str, authority: str, more: bytes) -> bytes:
+    """Build the head of a forwarded plain request. `more` has further header lines."""
     chunked = exchange.header(b"transfer-encoding")
     dropped = (*_OF_THE_PROXY, b"expect", *([b"content-length"] if chunked else []))
     first = f"{exchange.method} {target} HTTP/1.1\r\nHost: {authority}\r\nConnection: close\r\n"
@@ -140,7 +152,10 @@ def _head(exchange: Exchange, target: str, authority: str, more: bytes) -> bytes
 async def _join(
     exchange: Exchange, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, *, whole: bool
 ) -> None:
-    """Copy both ways until the host has closed: the `whole` connection, or one request's body."""
+    """Copy both ways until the host has closed.
+
+    With `whole`, all that the client sends is passed on. Otherwise only this request's body is.
+    """
     client = exchange.client
 
     async def send() -> None:

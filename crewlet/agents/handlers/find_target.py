@@ -20,6 +20,7 @@ from msgspec import Struct
 from crewlet.company.problems import nearest
 
 _DYNAMIC: Final = frozenset({"globals", "locals", "vars", "exec", "setattr", "modules", "__path__"})
+"""A module that uses one of these may create names that its source does not show."""
 _FUNCTIONS: Final = (ast.FunctionDef, ast.AsyncFunctionDef)
 _DATA: Final = (ast.Constant, ast.List, ast.Dict, ast.Tuple, ast.Set, ast.JoinedStr)
 
@@ -32,7 +33,11 @@ class TargetProblem(Struct, frozen=True):
 
 
 def target_problem(target: str, folder: Path, given: str) -> TargetProblem | None:
-    """Return why `target` cannot be called with one argument, which `given` describes; or None."""
+    """Return why the function `target` cannot be called with one argument, or None.
+
+    `given` describes that argument for the message. The module is looked for in `folder` and among
+    the installed ones.
+    """
     module, colon, path = target.partition(":")
     if not colon or not module or not path:
         return TargetProblem(f"{target!r} is not of the form 'module:function'")
@@ -96,7 +101,8 @@ def _candidates(name: str, folder: Path) -> list[ModuleSpec]:
 
 
 def _inside(package: ModuleSpec, name: str) -> ModuleSpec | None:
-    # The bare name avoids a look-up of the parent in sys.modules, where it is not.
+    # With a dotted name, the finder would look for the parent in sys.modules, but it was never
+    # imported.
     return PathFinder.find_spec(name, list(package.submodule_search_locations or ()))
 
 
@@ -116,6 +122,7 @@ def _parsed(file: Path) -> ast.Module:
 
 
 def _name_problem(tree: ast.Module, file: Path, path: str, given: str) -> TargetProblem | None:
+    """Check that the module defines `path` as a plain function that takes one argument."""
     name, dot, _ = path.partition(".")
     bound = list(_bindings(tree))
     nodes = [node for each, node in bound if each == name]
@@ -169,6 +176,7 @@ def _is_dynamic(tree: ast.Module) -> bool:
 
 
 def _is_data(tree: ast.Module, name: ast.AST) -> bool:
+    """Whether this occurrence of a name is assigned a literal at the top of the module."""
     return any(
         isinstance(each, ast.Assign) and name in each.targets and isinstance(each.value, _DATA)
         for each in tree.body

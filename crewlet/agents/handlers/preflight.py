@@ -20,6 +20,7 @@ from msgspec import Struct
 
 _HEAD_BYTES: Final = 512
 _OPERATOR: Final = re.compile(r"\|\|?|\|&|&&?|<|[12&]?>>?|[12]?>&[12]|[12&]?>>?/dev/null")
+"""An argument that only a shell would understand, such as `|`, `&&` or `2>&1`."""
 _INTERPRETER: Final = re.compile(r"(python|pypy)[\d.]*|node(js)?|(ba|da|z|k)?sh|ruby|perl")
 _SHELL: Final = re.compile(r"(ba|da|z|k)?sh")
 _FLAG: Final = re.compile(r"-[uBx]+|--")
@@ -60,6 +61,7 @@ def command_problem(command: Sequence[str], folder: Path | None) -> CommandProbl
 
 
 def _program(program: str, folder: Path) -> CommandProblem | None:
+    """Check the command's first word, which is a path or a name to look up on the PATH."""
     if "/" not in program:
         return _bare_name(program, folder)
     path = folder / program
@@ -91,7 +93,10 @@ def _bare_name(program: str, folder: Path) -> CommandProblem | None:
 
 
 def _the_path() -> str:
-    """A service's PATH often differs from the operator's. It is cut so that the fix still fits."""
+    """Return "the PATH (...)" for a message, cut so that the fix after it still fits.
+
+    The value is shown because a service's PATH often differs from that in the operator's shell.
+    """
     searched = os.pathsep.join(os.get_exec_path())
     return f"the PATH ({searched if len(searched) <= 250 else searched[:247] + '...'})"
 
@@ -104,6 +109,7 @@ def _which(program: str, folder: Path) -> Path | None:
 
 
 def _first_line(path: Path, folder: Path) -> CommandProblem | None:
+    """Check that an executable file is a binary, or a script with a usable `#!` line."""
     head = _head(path)
     if head is None:
         return None
@@ -128,6 +134,7 @@ def _head(path: Path) -> bytes | None:
 
 
 def _interpreter(words: list[str], path: Path, folder: Path) -> CommandProblem | None:
+    """Check that the interpreter exists. `words` are those after `#!` in the script `path`."""
     if not words:
         return CommandProblem(f"the first line of {path} names no interpreter after `#!`")
     fix = "install it or change the script's first line"
@@ -176,6 +183,7 @@ def _script(command: Sequence[str], folder: Path) -> CommandProblem | None:
 
 
 def _shell_syntax(command: Sequence[str]) -> CommandProblem | None:
+    """Find an argument that was written for a shell, although no shell runs the command."""
     for word in command[1:]:
         if _OPERATOR.fullmatch(word):
             text = (

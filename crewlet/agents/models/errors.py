@@ -2,8 +2,8 @@
 
 Vendors disagree on statuses: missing credit is 400, 402 or 429, and a router may put any error
 into a response with status 200. Codes and wording are therefore read before the status.
-They only refine: a refusal that nothing here explains has the cause `unknown`, and
-crewlet.agents.models.model finds out by further requests whose fault it is.
+A refusal that no rule here explains gets the cause `unknown`. crewlet.agents.models.model then
+makes further requests to find out whether the message or the set-up is at fault.
 """
 
 from __future__ import annotations
@@ -138,8 +138,11 @@ _CONTEXT_SIZE: Final = re.compile(
     r"|tokens allowed \(?|tokens > |\+ \d+ > )(\d{3,9})\b(?!\)? (?:tokens\) )?exceeds)",
     re.IGNORECASE,
 )
+"""Finds the model's context size in an error, as in "maximum context length is 8192"."""
 _WAIT: Final = re.compile(r"(?:retryDelay |(?:retry|try again) in )(\d{1,9}(?:\.\d+)?) ?s", re.I)
+"""Finds the seconds to wait in an error, as in "try again in 20s"."""
 
+# The keys of an error's JSON that hold codes, numbers, and texts or further errors.
 _LABELS: Final = ("code", "error_code", "type", "param", "status", "reason")
 _FIGURES: Final = ("n_ctx", "retryDelay")
 _NESTED: Final = (
@@ -170,8 +173,9 @@ def trouble(
 ) -> ModelError:
     """Classify a response whose status is not 200.
 
-    `settings` names the optional fields of the request. An error that names one points at the
-    set-up. If it is a mapping, its values are the company file's keys for them.
+    `settings` names the optional fields that the request had. If the error mentions one, the set-up
+    is taken to be at fault. If `settings` is a mapping, it gives each field's key in the company
+    file, which the fix then names.
     """
     prefix = f"HTTP {status} from the endpoint"
     if 300 <= status < 400:
@@ -185,7 +189,10 @@ def trouble(
 
 
 def error_inside(found: object, settings: Collection[str] = (), status: int = 400) -> ModelError:
-    """Classify an error in a response with status 200. `status` applies if it implies none."""
+    """Classify an error that came inside a response with status 200.
+
+    `status` is assumed if neither the error's code nor its wording implies one.
+    """
     error = _read(found)
     if re.search(_LATER, f"{error.labels} {error.message}", re.IGNORECASE):
         status = 503
@@ -196,18 +203,19 @@ def error_inside(found: object, settings: Collection[str] = (), status: int = 40
 def _classified(
     status: int, prefix: str, error: _VendorError, settings: Collection[str]
 ) -> ModelError:
+    """Classify by the first matching rule, else by the status. `prefix` begins the reason."""
     if SAFETY_STOP in error.labels.split():
         words = error.message.replace(".: ", ". ")  # the message, and then its explanation
         return ModelError("declined", words or SAFETY_STOP, category=SAFETY_STOP)
     reason = f"{prefix}: {error.message}" if error.message else prefix
     words = f"{error.labels} {error.message}"
-    later = status >= 500 or status in RETRY_STATUS
+    is_temporary = status >= 500 or status in RETRY_STATUS
     for rule in _RULES:
-        if (rule.always or not later) and re.search(rule.pattern, words, re.IGNORECASE):
+        if (rule.always or not is_temporary) and re.search(rule.pattern, words, re.IGNORECASE):
             size = _CONTEXT_SIZE.search(words) if rule.kind == "too_long" else None
             tokens = int(size[1]) if size else 0
             return ModelError(rule.kind, reason, rule.fix, context_tokens=tokens, cause=rule.cause)
-    if later:
+    if is_temporary:
         wait = _WAIT.search(words)
         return ModelError("outage", reason, "", float(wait[1]) if wait else RETRY_AFTER_S)
     if status in _BY_STATUS:
@@ -224,7 +232,10 @@ def _classified(
 
 
 def naming_the_tool(error: ModelError, names: Sequence[str]) -> ModelError:
-    """Add to an error about `tools` which tool its index means, or else how many were sent."""
+    """Add the tool's name to an error that refers to a tool by index, such as `tools[3]`.
+
+    An error about tools without a valid index gets the number of tools that were sent.
+    """
     if error.cause != "tools":
         return error
     indexes = re.findall(r"(?:tools|declarations)[.\[](\d{1,6})", error.reason)
@@ -257,6 +268,7 @@ def _read(found: object) -> _VendorError:
 
 
 def _leaves(found: object, key: str, depth: int) -> Iterator[tuple[str, str | int]]:
+    """Yield each string and integer under the known keys of an error, with its key."""
     if isinstance(found, str) and found.startswith("{"):
         found = decoded(found) or found
     if isinstance(found, str | int):

@@ -24,18 +24,25 @@ _SETUP_FIXES: Final = {
     "RefreshError": _FIX_LOGIN,
     "NoRegionError": "set AWS_DEFAULT_REGION and restart the node",
 }
+"""By class name, the exceptions that mean a wrong set-up, each with its fix."""
 _UNREACHABLE: Final = ("Connection", "Transport", "Timeout", "OSError")
+"""An exception with one of these in the name of its class, or of a base, means an outage."""
 
 _STOP_CODE: Final = re.compile(rf"""code['"]?[=:] ?['"]?{SAFETY_STOP}""")
 _STOP_TEXT: Final = re.compile(
     r"""(message|detailed_explanation)['"]?[=:] ?(?:(['"])(.*?)(?<!\\)\2|(?!None)([^;]+))"""
 )
+"""Finds the message or the explanation in a printed error, quoted (group 3) or not (group 4)."""
 
 
 def classified(
     error: BaseException, settings: Collection[str] = (), *, answering: bool = False
 ) -> ModelError:
-    """Classify an exception by the response behind it. `answering`: the answer had begun."""
+    """Classify an exception of a model request, by its HTTP response or else by its class.
+
+    `settings` is as for `trouble`. `answering` means that the answer had begun, so that an unknown
+    error counts as an outage and not as a refusal.
+    """
     causes = list(_causes(error))
     for cause in causes:
         if isinstance(cause, Failed):
@@ -95,6 +102,7 @@ def _causes(error: BaseException | None) -> Iterator[BaseException]:
 
 
 def _by_response(cause: BaseException, settings: Collection[str]) -> ModelError | None:
+    """Classify by the HTTP status or error body that the exception carries; None without."""
     response: Any = getattr(cause, "response", None)
     # The SDKs of Anthropic and OpenAI have the decoded error in `body`, Google's in `details`.
     body = getattr(cause, "body", None) or getattr(cause, "details", None)

@@ -1,6 +1,8 @@
 """Notices that a vendor refuses every conversation of an agent program. This module does no I/O.
 
-A program makes its own requests, so no probe can be sent in its place.
+Then the account or the set-up is probably at fault, and the messages should not become dead letters
+one by one. The model loop tests that with a request of its own. A program makes its requests
+itself, so here the refusals of different conversations are compared instead.
 """
 
 from __future__ import annotations
@@ -15,6 +17,7 @@ RETRY_AFTER_S: Final = 30.0
 
 _REFUSED: Final = re.compile(r"\b4\d\d\b|invalid_request|FAILED_PRECONDITION|INVALID_ARGUMENT")
 _VARYING: Final = re.compile(r"[\w-]*\d[\w-]*")
+"""A word with a digit, such as a request id. Such words are ignored when errors are compared."""
 
 
 class RepeatedRefusals:
@@ -24,11 +27,11 @@ class RepeatedRefusals:
     """
 
     def __init__(self) -> None:
-        self._words = self._first = ""
+        self._words = self._first = ""  # the latest refusal, and the first conversation to get it
         self._is_general = False
 
     def judged(self, outcome: Outcome, conversation: str) -> Outcome:
-        """Return the outcome of a turn, or Unavailable in the place of its Nak."""
+        """Return the turn's outcome, or Unavailable if another conversation got the same Nak."""
         if isinstance(outcome, Ack | Suspend):
             self._words = ""
         if not isinstance(outcome, Nak) or not _REFUSED.search(outcome.reason):

@@ -138,4 +138,5 @@ def serve_at(url: str, model: ScriptedModel) -> None:
 
 
 def stand_in(url: str = "") -> ScriptedModel | None:
+    """Return the scripted model for the running loop or for this `base_url`, if there is one."""
     return _stand_ins.get(asyncio._get_running_loop()) or _served.get(url)

@@ -32,6 +32,7 @@ _SETTINGS: Final = {
         ("thinking", "effort", "thinking_level", "reasoning_effort"), "reasoning_effort"
     ),
 }
+"""For each request field that a vendor's error may name, its key in the company file."""
 
 
 class SdkClient(BaseClient):
@@ -50,6 +51,7 @@ class SdkClient(BaseClient):
         """Import the library and return its client."""
 
     async def load(self) -> ModelError | None:
+        """Create the SDK's client on first use. Returns the set-up error if that fails."""
         async with self._loading:
             try:
                 if not self._sdk:
@@ -66,6 +68,7 @@ class SdkClient(BaseClient):
         return _SETTINGS
 
     def _url(self, variable: str) -> str | None:
+        """Return `base_url`, else the value of this variable, else None for the SDK's default."""
         return self._endpoint.base_url or os.environ.get(variable) or None
 
 

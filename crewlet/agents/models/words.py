@@ -1,8 +1,11 @@
-"""Picks from a model's streamed answer the words that the readers of the turn's draft may see.
+"""Decides which parts of a model's streamed answer go into the turn's draft.
 
-They see the text of `reply`, and prose. They see no thinking and no other call, also if the model
-writes these as text. An outsider sees prose only if the request has no tools, because prose may be
-the model's note to itself before a call.
+The draft is the text that people can watch while a turn runs. It shows the text of a `reply` call
+and the model's prose. It shows no thinking and no other tool call, even if the model writes those
+as plain text.
+
+If the turn serves an outsider, prose is shown only if the request has no tools, because prose may
+be the model's note to itself before a call.
 """
 
 from __future__ import annotations
@@ -20,16 +23,21 @@ from crewlet.turns.contract.turn import Turn
 from crewlet.turns.messages.outsiders import serves_outsider
 
 _OPENS_THINKING_ITSELF: Final = re.compile(r"\br1\b|qwq|think", re.IGNORECASE)
-"""Models whose chat template has the opening tag, so that their answer begins inside it."""
+"""Models whose chat template opens the thinking tag, so that their answer begins as thinking."""
 
 _TEXT_START: Final = re.compile(r'\s*\{\s*"text"\s*:\s*"')
 _MAX_START: Final = 100
 _WHOLE_CHARACTERS: Final = re.compile(r'(?:[^"\\]+|\\["\\/bfnrt]|\\u[0-9a-fA-F]{4})*')
+"""Matches the inside of a JSON string, up to its closing quote or an incomplete escape."""
 _LONGEST_ESCAPE: Final = 6
 
 
 class Audience:
-    """The readers of one turn's draft. They follow the answer that has begun last."""
+    """The readers of one turn's draft.
+
+    Several answers may stream at once. `speaker` is the one that began to write last, and only it
+    may add to the draft.
+    """
 
     def __init__(self, turn: Turn) -> None:
         self.turn = turn
@@ -68,12 +76,12 @@ class Words(Listener):
         if not self._shows_prose:
             return
         self._has_text |= bool(piece)
-        said = self._thinking.feed(piece)
+        visible = self._thinking.feed(piece)
         if self._thinking.was_untagged:
             self._untagged.add(self._model)
             self._prose = _Prose(self._names)
             self._withdraw()
-        self._say(self._prose.feed(said))
+        self._say(self._prose.feed(visible))
 
     def thought(self) -> None:
         if not self._has_text:  # the server sends the thinking apart from the text
@@ -89,6 +97,7 @@ class Words(Listener):
         self._say(self._reply.feed(piece))
 
     def _say(self, text: str) -> None:
+        """Write to the draft. This answer's first text replaces it, and later text is added."""
         audience = self._audience
         if self._has_spoken:
             if text and audience.speaker is self:
@@ -99,6 +108,7 @@ class Words(Listener):
             audience.turn.write(text, replace=True)
 
     def _withdraw(self) -> None:
+        """Clear this answer's text from the draft, because it has turned out to be thinking."""
         if self._has_spoken and self._audience.speaker is self:
             self._audience.turn.write("", replace=True)
         self._has_spoken = False
@@ -134,6 +144,7 @@ class _Prose:
         return True
 
     def _judge_line(self, shown: list[str]) -> bool:
+        """Check whether the held line begins a call. True if it does not, and so may be shown."""
         start = self._held.lstrip()
         shown.append(self._held.removesuffix(start))
         self._held = start
@@ -155,6 +166,7 @@ class _ReplyText:
         self._has_ended = False
 
     def feed(self, piece: str) -> str:
+        """Take the next piece of the arguments, and return the new characters of `text`."""
         if self._has_ended:
             return ""
         raw = self._raw + piece

@@ -23,6 +23,7 @@ _ERROR: Final = re.compile(
     r"[\w.$]*(Error|Exception)( \[\w+\])?(:|$)|Exception in thread |Caused by: |panic: "
     r"|thread .* panicked at |(?i:fatal|error):|\S+:\d+:in .*\(\w*Error\)$"
 )
+"""The start of a line that names an error, as Python, Java, Node, Go, Rust or Ruby prints it."""
 _TRAILER: Final = re.compile(
     r"at .*(:\d+\)?|\))( \{)?$|\.\.\. \d+ more$|Node\.js v\d|\(Use `node |note: run with `RUST_"
     r"|[\^}\]]+$|from \S+:\d+:in "
@@ -30,8 +31,9 @@ _TRAILER: Final = re.compile(
 """What runtimes print after the error: stack frames, versions and hints."""
 
 _BORDER: Final = " \t|│┃║"
+"""Characters that indent a line or draw a box around a traceback."""
 _WORD: Final = re.compile(r"[^\W\d_]")
-"""A line without a letter is a frame or a rule, such as that of an exception group."""
+"""Matches a letter. A line without one is decoration, such as a rule in an exception group."""
 
 
 class Lines:
@@ -61,7 +63,11 @@ class Lines:
         self._flush()
 
     def summary(self) -> str:
-        """The last line that names an error, and the last line that is not part of a trace."""
+        """Return one line that says why the command failed.
+
+        It has the last line that names an error and, if that is another one, the last line that is
+        not part of a stack trace.
+        """
         bare = (line.strip(_BORDER) for line in self.tail)
         lines = [line for line in bare if _WORD.search(line) and not _TRAILER.match(line)]
         if not lines:

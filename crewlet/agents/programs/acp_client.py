@@ -26,6 +26,7 @@ MAX_ANSWER_CHARS: Final = 1024 * 1024
 EXIT_S: Final = 2.0
 
 _TITLE: Final = re.compile(r"(?:(?:mcp[_.]+)?crewlet[_./:]+)?([\w-]+)")
+"""Finds a tool's name at the start of a call's title, after a prefix like `mcp__crewlet__`."""
 _ON_FILES: Final = ("read", "edit", "delete", "move", "search")
 _ERRORS: Final = {
     "end_turn": "",
@@ -34,6 +35,7 @@ _ERRORS: Final = {
     "max_turn_requests": "the agent reached its limit on model requests",
     "max_tokens": "the agent reached its limit on tokens",
 }
+"""The error for each stop reason of the protocol. It is empty for a normal end."""
 
 
 def emit(**line: object) -> None:
@@ -63,6 +65,7 @@ def is_allowed(call: Any, access: str, folder: Path) -> bool:
 
 
 def text_in(call: Any) -> str:
+    """Return the result of a finished call as text: its content, or else its raw output."""
     parts = []
     for one in call.content or ():
         if one.type == "diff":
@@ -99,7 +102,11 @@ class Listener:
             self._step(update)
 
     def _step(self, update: Any, *, is_asked: bool = False) -> Any:
-        """Return the call with this update, which has only the fields that have changed."""
+        """Merge an update into its call, print the call's progress, and return the call.
+
+        An update has only the fields that have changed. `is_asked` means that the agent asks for
+        permission to make the call.
+        """
         id = update.tool_call_id
         self.answer = ""
         changed = {name: value for name, value in update if value is not None}
@@ -119,6 +126,7 @@ class Listener:
 
 
 def mcp_server(capabilities: Any, url: str) -> Any:
+    """Describe the seat's MCP server: by URL if the agent supports that, else as a command."""
     if getattr(capabilities.mcp_capabilities, "http", False):
         return schema.HttpMcpServer(type="http", name="crewlet", url=url, headers=[])
     name = "CREWLET_MCP_SOCKET"
@@ -128,6 +136,7 @@ def mcp_server(capabilities: Any, url: str) -> Any:
 
 
 async def converse(agent: Any, listener: Listener, task: dict[str, Any]) -> dict[str, str]:
+    """Open or load the agent's session, send the prompt, and return the `end` line's fields."""
     hello = await agent.initialize(protocol_version=acp.PROTOCOL_VERSION)
     if hello.protocol_version != acp.PROTOCOL_VERSION:
         return {"error": f"the agent speaks version {hello.protocol_version} of the protocol"}
@@ -150,6 +159,7 @@ async def converse(agent: Any, listener: Listener, task: dict[str, Any]) -> dict
 
 
 async def main(task: dict[str, Any]) -> int:
+    """Start the agent, run the conversation, and return this process's exit code."""
     pipe = asyncio.subprocess.PIPE
     process = await asyncio.create_subprocess_exec(
         *task["agent"], stdin=pipe, stdout=pipe, limit=MAX_LINE_BYTES

@@ -28,7 +28,7 @@ _TOOLS: Final = "Bash,Edit,Glob,Grep,Read,Write"
 _SERVERS: Final = ".claude/crewlet-mcp.json"
 """The file with the MCP settings.
 
-They are not an argument, because other users can read those, and the gateway's URL has a secret.
+They contain the gateway's secret URL, so they cannot be an argument, which other users can read.
 """
 
 _SYSTEM: Final = ".claude/crewlet-system.txt"
@@ -36,6 +36,7 @@ _HOOKS: Final = ".claude/crewlet-hooks.json"
 _HOOK: Final = "PostToolUse"
 
 _ALLOWED: Final = {"none": "", "edit": ",Bash(git *)", "shell": ",Bash"}
+"""What each `access` adds to `--allowedTools`."""
 _LIMIT: Final = "CLAUDE_CODE_MAX_OUTPUT_TOKENS"
 _CACHE: Final = ("cacheReadInputTokens", "cacheCreationInputTokens")
 _VARIABLES: Final = {
@@ -90,6 +91,7 @@ def _takes_system(spec: ProgramSpec) -> bool:
 
 
 def _rows(line: Json) -> Iterator[Output]:
+    """Turn one JSON line of Claude Code's output into rows: texts, calls and their results."""
     message = line.get("message")
     for block in _blocks(message.get("content") if isinstance(message, dict) else None):
         match line.get("type"), block.get("type"):
@@ -119,7 +121,7 @@ def _lacks_tools(stdout: str) -> bool:
 
 
 def _unfinished(result: Json) -> str:
-    """Name the field by which a result without `is_error` is no whole answer, or return ''."""
+    """Return what shows that the run did not finish, although `is_error` is unset; or ''."""
     for field, good in (("subtype", "success"), ("terminal_reason", "completed")):
         if result.get(field) not in (None, good):
             return f"its {field} is {result[field]!r:.100}"
@@ -128,6 +130,7 @@ def _unfinished(result: Json) -> str:
 
 
 def _report(stdout: str, stderr: str) -> Report | None:
+    """Read the run's result from its output. Returns None if it has printed no result."""
     result = next((line for line in json_lines(stdout) if line.get("type") == "result"), None)
     if result is None:
         return None

@@ -23,14 +23,18 @@ from crewlet.agents.programs.preset import (
     text_at,
 )
 
-# Codex cannot start its own sandbox inside of crewlet's.
+# Codex's `sandbox_mode` for each `access`. With `shell` it runs in crewlet's sandbox, inside which
+# it cannot start its own.
 _SANDBOX: Final = {"none": "read-only", "edit": "workspace-write", "shell": "danger-full-access"}
 
 _QUESTIONS: Final = (
     "No user reads or answers your messages while you work. To ask a person, call `ask_person` of "
     "the MCP server `crewlet`, and no other tool."
 )
-"""Some models come with a tool for messages to the user, which no setting removes."""
+"""An instruction for the model.
+
+Some models come with a tool that sends messages to the user, and no setting removes it.
+"""
 
 _ARGUMENTS: Final = {
     "command_execution": ("command",),
@@ -38,7 +42,7 @@ _ARGUMENTS: Final = {
     "mcp_tool_call": ("server", "tool", "arguments"),
     "web_search": ("query",),
 }
-"""The items of its output that are calls, with the fields that say what was called."""
+"""The types of Codex's output items that are tool calls, each with its argument fields."""
 
 
 def _invocation(job: Job) -> Invocation:
@@ -58,13 +62,15 @@ def _invocation(job: Job) -> Invocation:
 
 
 def _settings(job: Job) -> Iterator[str]:
+    """Yield the lines of Codex's `config.toml`."""
     yield f'sandbox_mode = "{_SANDBOX[job.access]}"'
     yield 'approval_policy = "never"'
     yield 'web_search = "disabled"'
     yield "check_for_update_on_startup = false"
     yield "allow_login_shell = false"  # /etc/profile would replace the PATH
     yield "analytics.enabled = false"
-    # Commands get no key. The default rule would also drop the variables of `pass_env`.
+    # Hide only the API key from Codex's commands. Its default filter would also hide variables that
+    # the user has listed in `pass_env`.
     yield "shell_environment_policy.ignore_default_excludes = true"
     yield 'shell_environment_policy.exclude = ["CODEX_API_KEY"]'
     yield "features.unbounded_connection_retries = false"  # the node waits out an outage
@@ -95,11 +101,12 @@ def _settings(job: Job) -> Iterator[str]:
 
 
 def _toml(value: object) -> str:
-    """Texts and lists of texts are written alike in JSON and in TOML."""
+    """Return a string or a list of strings as TOML, which writes them as JSON does."""
     return json.dumps(value, ensure_ascii=False)
 
 
 def _rows(line: Json) -> Iterator[Output]:
+    """Turn one JSON line of Codex's output into rows: a text, or a call and its result."""
     item = line.get("item")
     is_over = line.get("type") == "item.completed"
     if not isinstance(item, dict):
@@ -116,6 +123,7 @@ def _rows(line: Json) -> Iterator[Output]:
 
 
 def _report(stdout: str, stderr: str) -> Report | None:
+    """Read the result of a run from its output. Returns None if Codex's turn has not ended."""
     report = Report()
     ended = False
     answers: list[str] = []

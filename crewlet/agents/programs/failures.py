@@ -19,14 +19,14 @@ from crewlet.turns.contract.outcomes import Interrupted, timed_out
 from crewlet.turns.contract.turn import Abandon, Misconfigured, Nak, Outcome, Unavailable
 
 RETRY_AFTER_S: Final = 30.0
-"""Longer than for an endpoint, because each try starts the program."""
+"""The wait in an outage. It is longer than for an endpoint, as each try starts the program."""
 
 FIX_PROBE: Final = (
     "a run without any mail fails too; check the account, `model`, `args` and the program's version"
 )
 
 _URL: Final = re.compile(r", url: \S+")
-"""Codex adds the address of its request, whose path would read as the vendor's advice."""
+"""The URL that Codex appends to an error. `v1/responses` in it would match a rule of `errors`."""
 
 _TOO_LONG: Final = re.compile(r"ran out of room", re.I)
 _DECLINED: Final = re.compile(r"anthropic\.com/legal/aup|blocked due to (safety|other policy) ")
@@ -50,9 +50,10 @@ _NO_CREDIT: Final = re.compile(r"quota exceeded\. check your plan", re.I)
 
 
 def outcome_for_error(name: str, preset: Preset, report: Report) -> Outcome:
-    """Classify the error like that of a model endpoint.
+    """Return the turn's outcome for the error that the program `name` has reported.
 
-    Only an error that this turn's content may have caused uses up an attempt.
+    The error is classified like that of a model endpoint. It uses up an attempt only if this turn's
+    content may have caused it, and not if the cause is an outage or a wrong setting.
     """
     reason = f"{name}: {' '.join(report.error.split())}"
     if report.at_limit:
@@ -64,7 +65,7 @@ def outcome_for_error(name: str, preset: Preset, report: Report) -> Outcome:
             return Misconfigured(reason, "set `api` beside `acp`, and `key`")
         fix = f"set `key`, or run `crewlet secret set {argument(preset.key_variable)}`"
         return Misconfigured(reason, fix, secrets=(preset.key_variable,))
-    if _NO_CREDIT.search(report.error):  # Codex has these words for both causes
+    if _NO_CREDIT.search(report.error):  # Codex says this for no credit and for a spend limit
         return Misconfigured(reason, f"{FIX_CREDIT}, or {FIX_LIMIT}")
     if _NETWORK_SETUP.search(report.error):
         reason, _, fix = reason.partition("; ")
@@ -80,7 +81,10 @@ def outcome_for_error(name: str, preset: Preset, report: Report) -> Outcome:
 
 
 def refusal_in(report: Report) -> Literal["declined", "too_long", "rejected"] | None:
-    """Why the vendor may refuse the same text again, if it has refused a request."""
+    """Return how the vendor has refused the request's content, or None for any other result.
+
+    After such a refusal, sending the same text again would probably fail too.
+    """
     if report.at_limit or not report.error:
         return None
     match _classified(report).kind:
@@ -92,13 +96,15 @@ def refusal_in(report: Report) -> Literal["declined", "too_long", "rejected"] | 
 
 
 def at_max_cost(reason: str) -> Outcome:
+    """Return the outcome for a run that has reached `max_cost_usd`: a dead letter at once."""
     return Nak(f"{reason}; raise `max_cost_usd`, then replay the dead letter", retry=False)
 
 
 def outcome_for_end(cause: str, name: str, timeout_s: float, *, attended: bool) -> Outcome:
-    """Return the outcome for a program that did not end by itself. `cause` is `RunFolder.cause`.
+    """Return the outcome for a program that did not end by itself.
 
-    If the run was lost while no node attended it, that uses up no attempt.
+    `cause` is `RunFolder.cause`. `attended` says whether a node was following the run. A run that
+    was lost while no node followed it uses up no attempt.
     """
     match cause:
         case runner.DEADLINE:

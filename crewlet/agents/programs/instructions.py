@@ -1,4 +1,4 @@
-"""Finds and reads a repository's instructions for a model.
+"""Finds and reads a repository's instructions for a model, such as AGENTS.md and CLAUDE.md.
 
 They come from the base branch, so neither a turn nor a pull request can change them.
 """
@@ -30,6 +30,7 @@ _INSTRUCTION_FILE: Final = re.compile(
     r"|\.github/instructions/.+\.instructions)\.md$"
 )
 _IMPORT: Final = re.compile(r"(?<!\S)@([\w./-]*\w)")
+"""An `@path` with which one instruction file includes another."""
 
 _FOR_ALL: Final = "Read and follow these before you begin, as rules for the whole repository"
 _FOR_FILES: Final = "Read and follow these before you work on the files that their `applyTo` names"
@@ -52,7 +53,11 @@ async def repository_instructions(turn: Turn, names: Sequence[str], own: Sequenc
 async def instructions_text(
     paths: Sequence[str], names: Sequence[str], own: Sequence[str], read: Read
 ) -> str:
-    """Quote the files `names`, and name the others. The program reads those in `own` by itself."""
+    """Return a text that quotes the files `names`, and lists the other instruction files.
+
+    `paths` are all files of the repository. `own` are the files that the program reads by itself.
+    They are not listed, and a file with the same text is not quoted.
+    """
     known = await _imported(own, read)
     files = await _imported(names, read)
     quoted: dict[str, str] = {}
@@ -84,6 +89,7 @@ async def with_imports(first: str, read: Read) -> str:
 
 
 async def _imported(first: Sequence[str], read: Read) -> dict[str, str]:
+    """Return the texts of these files, and of all that they include by `@path`, by name."""
     names = list(first)
     files = {}
     for name in names:
@@ -98,6 +104,7 @@ async def _imported(first: Sequence[str], read: Read) -> dict[str, str]:
 
 
 def _joined(files: Mapping[str, str], source: str) -> str:
+    """Join the files under headings. If that is too long, cut it and point to `source`."""
     whole = "\n\n".join(f"# {name}\n{text}" for name, text in files.items())
     cut = f"\n[cut; read {source}]" if len(whole) > MAX_CHARS else ""
     return whole[:MAX_CHARS] + cut
@@ -109,15 +116,14 @@ def instruction_files(paths: Sequence[str]) -> list[str]:
 
 
 async def base_paths(workspaces: Workspaces, workspace: Workspace) -> list[str]:
+    """Return the paths of all files on the workspace's base branch."""
     clone = workspaces.checkout_of(workspace).clone
     base = (await clone.heads(workspace.base)).get(HEADS + workspace.base, "")
     return [row.partition("\t")[2] for row in await clone.files(base)]
 
 
 def listed(names: Sequence[str]) -> str:
-    """Join file names for a prompt. An unusual one is quoted, so it cannot pass for an
-    instruction.
-    """
+    """Join file names for a prompt. An unusual name is quoted, so it cannot pass for an order."""
     shown = [one if re.fullmatch(r"[\w./@+-]+", one) else _quoted(one) for one in names[:MAX_NAMES]]
     more = f" and {len(names) - MAX_NAMES} more" if len(names) > MAX_NAMES else ""
     return ", ".join(shown) + more

@@ -3,6 +3,9 @@
 The program may be started several times, each time in a *stage*: `work` for the turn's messages,
 `tell` for an operator's notes, `remind` if it has written nothing where people wait, and `probe` to
 find out whether a failure is the fault of the set-up.
+
+Two kinds of session meet here. An `AgentSession` (always named `session`) has crewlet's log and
+tools. A `ProgramSession` is the program's own stored conversation, which a later start can resume.
 """
 
 from __future__ import annotations
@@ -61,7 +64,8 @@ log = structlog.get_logger(__name__)
 class ProgramTurn:
     """Starts the program once, and again if its session is unusable or it has more to read.
 
-    An adopted run goes on at the stage in which its last node has left it.
+    If a node has stopped while the program ran, the next node adopts the run, and continues at the
+    stage that it was in.
     """
 
     def __init__(self, turn: Turn, run: TurnRun, launcher: Launcher, tools: TurnTools) -> None:
@@ -81,6 +85,7 @@ class ProgramTurn:
         return await unless_stopped(self._turn, session.log, partial(self._attend, session))
 
     async def _attend(self, session: AgentSession) -> Outcome:
+        """Begin or adopt the run, take it to its outcome, and record the checkout's changes."""
         adopted = self._launcher.adoptable()
         if self._run.row is None:
             # This lists the tools, so no money is spent while a tool server is down.
@@ -112,6 +117,10 @@ class ProgramTurn:
         return self._briefed
 
     async def _conclude(self, session: AgentSession, phase: Phase, start: Start | None) -> Outcome:
+        """Run the `work` stage and then any follow-up stages, and return the turn's outcome.
+
+        `start` is the adopted start of the program, or None for a new run.
+        """
         if start is None or start.stage.name == "work":
             result = await self._work(session, phase, start)
             await _keep_out_refused(session, result)
@@ -119,15 +128,19 @@ class ProgramTurn:
                 isinstance(result, Reported) and refusal_in(result.report) == "rejected"
             )
             outcome = self._outcome(result)
-            known = result.session if isinstance(result, Reported) else None
+            program_session = result.session if isinstance(result, Reported) else None
         else:
             adopting = partial(self._launcher.adopt, start, phase)
-            outcome, known = await self._tell(session, phase, start.stage, adopting)
+            outcome, program_session = await self._tell(session, phase, start.stage, adopting)
         reminded = start is not None and start.stage.name == "remind"
-        while isinstance(outcome, Ack) and known is not None and self._launcher.allowance.left_usd:
+        while (
+            isinstance(outcome, Ack)
+            and program_session is not None
+            and self._launcher.allowance.left_usd
+        ):
             stage = Stage(
                 name="tell",
-                session=known,
+                session=program_session,
                 resume=True,
                 answer=outcome.answer or "",
                 system=self._system,
@@ -143,7 +156,7 @@ class ProgramTurn:
             else:
                 break
             starting = partial(self._launcher.run, text, stage, phase)
-            outcome, known = await self._tell(session, phase, stage, starting)
+            outcome, program_session = await self._tell(session, phase, stage, starting)
         return outcome
 
     async def _is_unseen(self, session: AgentSession) -> bool:
@@ -155,16 +168,17 @@ class ProgramTurn:
     async def _work(self, session: AgentSession, phase: Phase, adopted: Start | None) -> Result:
         """Run the program on the turn's messages.
 
-        After a failure without a known cause, a resumed session is replaced by a new one, and then
-        a probe tests the set-up. The message is blamed only if both are sound.
+        A failure without a known cause may be the fault of the resumed session, of the set-up, or
+        of the message. So the work is first repeated in a new session, and then a probe tests the
+        set-up. The message is blamed only if neither of them was at fault.
         """
         launcher = self._launcher
         decided = None
         if adopted is None:
             note = session.log.note(NOTE)
             known = await asyncio.to_thread(resumable, note, launcher.preset, launcher.home)
-            if known and known.refused and (held := await self._probe(session, phase)):
-                return held
+            if known and known.refused and (seat_hold := await self._probe(session, phase)):
+                return seat_hold
             writes = session.log.writes_text()
             decided = await self._tools.decided_calls(answered_approvals(self._turn))
             known = known and known.taken_over_by(session.log)
@@ -191,10 +205,10 @@ class ProgramTurn:
             return result
         if isinstance(result, NoResult) and (result.began_work or session.wrote):
             return result
-        if (held := await self._probe(session, phase)) is None:
+        if (seat_hold := await self._probe(session, phase)) is None:
             return result
         await session.log.set_note(NOTE, stage.note)  # the earlier session was not at fault
-        return held
+        return seat_hold
 
     async def _opening(
         self,
@@ -203,7 +217,12 @@ class ProgramTurn:
         writes: str,
         decided: Sequence[DecidedCall],
     ) -> tuple[str, Stage]:
-        """The first text of the turn for a `known` session, or for a new one."""
+        """Return the prompt and the stage with which the turn's work starts, and save the session.
+
+        `known` is the program's session to resume, or None for a new one. `writes` describes the
+        turn's earlier writing calls, and `decided` has the calls that a person has approved or
+        refused.
+        """
         briefing = await self._briefing(session)
         standing = await self._standing_texts(briefing)
         await keep_system(session, standing[prompt.ROLE])
@@ -254,7 +273,10 @@ class ProgramTurn:
         return {topic: standing[topic] for topic in (prompt.ROLE, prompt.INSTRUCTIONS)}
 
     async def _saved(self, session: AgentSession, result: Result) -> Result:
-        """Keep the session in which the program has reported, unless it got no answer."""
+        """Save the program's session after a report, and return the result with the saved session.
+
+        If the model never answered the prompt, the earlier session stays.
+        """
         if not isinstance(result, Reported):
             return result
         if result.progress == "unanswered":
@@ -269,7 +291,7 @@ class ProgramTurn:
         return structs.replace(result, session=current)
 
     def _unexplained(self, result: Result) -> str:
-        """The reason of a failure that may be the message's, the session's or the set-up's."""
+        """Return the reason of a failure whose cause is not known, or '' for any other result."""
         if isinstance(result, Reported) and (result.report.at_limit or result.report.gave_up):
             return ""
         outcome = self._outcome(result)
@@ -277,7 +299,10 @@ class ProgramTurn:
         return redacted(getattr(outcome, "reason", "")) if failed else ""
 
     async def _probe(self, session: AgentSession, phase: Phase) -> Outcome | None:
-        """Run a new session without any mail. Return the outcome that holds the seat, if any."""
+        """Test the set-up by running a new session without any mail.
+
+        Returns None if that works. Otherwise returns an outcome that holds the seat.
+        """
         standing = await self._standing_texts(await self._briefing(session))
         lasting = self._lasting(standing)
         text = "\n\n".join([*prompt.news(standing, prompt.digests(lasting)), prompt.PROBE])
@@ -295,9 +320,7 @@ class ProgramTurn:
     async def _tell(
         self, session: AgentSession, phase: Phase, stage: Stage, running: _Running
     ) -> tuple[Outcome, ProgramSession | None]:
-        """Run a follow-up stage. Its notes count as delivered only once the program has
-        answered.
-        """
+        """Run a follow-up stage. Its notes count as delivered only once the program answers."""
         if (queue := self._notes()) is None:
             return await self._follow_up(session, stage, running)
         round = len(phase.rounds)
@@ -314,18 +337,22 @@ class ProgramTurn:
 
         If it fails, the earlier answer stands: the work is done, and the turn must not run again.
         """
-        first = Ack(stage.answer)
+        earlier = Ack(stage.answer)
         try:
             result = await self._saved(session, await running())
-            second = self._outcome(result)
+            later = self._outcome(result)
         except BudgetExhausted:
-            return first, None
-        if isinstance(second, Ack) and isinstance(result, Reported):
-            return (second if second.answer else first), result.session
-        return (second if isinstance(second, Suspend) else first), None
+            return earlier, None
+        if isinstance(later, Ack) and isinstance(result, Reported):
+            return (later if later.answer else earlier), result.session
+        return (later if isinstance(later, Suspend) else earlier), None
 
     def _outcome(self, result: Result) -> Outcome:
-        """Raises BudgetExhausted if a budget has ended the run. Its session is saved by then."""
+        """Return the turn's outcome for the result of one start of the program.
+
+        Raises BudgetExhausted if a budget has ended the run. The program's session is saved by
+        then.
+        """
         if words := state_of(self._turn).safety_stop:
             return Abandon(words)
         at_limit = isinstance(result, Reported) and result.report.at_limit
@@ -349,7 +376,8 @@ async def _keep_out_refused(session: AgentSession, result: Result) -> None:
     """Keep a text that the vendor has refused out of later turns, which it would fail too."""
     if not isinstance(result, Reported) or not (refusal := refusal_in(result.report)):
         return
-    # After a call, the filter has already accepted the mail. What it has declined is unknown.
+    # If the program had begun to work, the vendor's filter had already accepted the mail. So it is
+    # not known which text the filter has declined.
     is_unknown = refusal == "declined" and result.progress == "working"
     await session.log.refused("rejected" if is_unknown else refusal)
     if refusal != "rejected" and result.progress != "unanswered":  # the session has kept the text

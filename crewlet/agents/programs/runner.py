@@ -1,5 +1,6 @@
-"""Keeps one program alive while its node is away: `python -I -S runner.py`, in the run's folder.
+"""Runs one agent program as a process that outlives its node, so a restart does not end the run.
 
+The node starts it as `python -I -S runner.py`, in the run's folder.
 It imports only from the standard library, so that it stays small and an upgrade cannot change it.
 Protocol 1, which a later node must still speak to the runners that it adopts:
 
@@ -7,8 +8,8 @@ Protocol 1, which a later node must still speak to the runners that it adopts:
   has started: `{}`, or its `errno` and `error`.
 - The program's output goes to the files `stdout` and `stderr`. `end` is blank until it has ended,
   and then has its exit `code` and the `cause`, if the runner has ended it.
-- A node that attends the run connects to `runner.sock` and reads the runner's pid. Each further
-  byte means new output. In every version, any byte from a node ends the program.
+- A node that follows the run connects to `runner.sock` and reads the runner's pid. Each further
+  byte from the runner means new output. In every version, any byte from a node ends the program.
 - Connections to `door/gateway.sock` and to the job's port are passed on to `node.sock`.
 """
 
@@ -37,6 +38,7 @@ STDOUT = "stdout"
 STDERR = "stderr"
 END = "end"
 
+# The values of `cause`: why the runner has ended the program.
 STOPPED = "stopped"
 DEADLINE = "deadline"
 ORPHAN = "orphan"
@@ -45,7 +47,7 @@ OUTPUT = "output"
 
 MAX_STDOUT_BYTES = 1024**3
 MAX_STDERR_BYTES = 1024**2
-"""Of the rest of standard error, only the last CHUNK_BYTES are kept."""
+"""How much of standard error is kept from its start. Of the rest, only the last CHUNK_BYTES are."""
 
 MAX_RESENT_BYTES = 4 * 1024**2
 """A request up to this size is sent again if the node dies before it has begun to answer."""
@@ -60,6 +62,7 @@ MAX_CONNECTIONS = 128
 CHUNK_BYTES = 64 * 1024
 POLL_S = 0.1
 FIRST_NODE_S = 30.0
+"""The least time that the runner waits for the first connection of a node."""
 TERM_GRACE_S = 2.0
 PIPE_GRACE_S = 0.5
 SPACE_GRACE_S = 5.0
@@ -68,11 +71,20 @@ filled it.
 """
 
 _GUARD = "trap '' TERM; read -r _; kill -s KILL 0"
-"""Leads the program's process group, and kills it if the runner dies."""
+"""A shell script that leads the program's process group, and kills it if the runner dies.
+
+Its `read` returns when the runner's end of the pipe closes.
+"""
 
 
 class Job(TypedDict):
-    """`port_fd` is an inherited listener, or -1. `starts` is `Gateway.starts`."""
+    """The program to run, and its limits.
+
+    - `timeout_s`: how long the program may run; 0 for no limit.
+    - `orphan_s`: how long it may run while no node is connected.
+    - `port_fd`: an inherited listening socket, or -1.
+    - `starts`: the line that a relay in a container asks for at its start, by a secret name.
+    """
 
     argv: list[str]
     variables: dict[str, str]
@@ -102,6 +114,7 @@ def listening(path: str) -> socket.socket:
 
 
 def serve(listener: socket.socket, work: Callable[[socket.socket], None]) -> None:
+    """Accept connections forever, and run `work` on each in a thread of its own."""
     places = threading.Semaphore(MAX_CONNECTIONS)
 
     def one(connection: socket.socket) -> None:
@@ -118,7 +131,11 @@ def serve(listener: socket.socket, work: Callable[[socket.socket], None]) -> Non
 
 
 class Passage:
-    """Passes one connection of the program on to the node, and holds it while no node listens."""
+    """Passes one connection of the program on to the node, and holds it while no node listens.
+
+    The current request is buffered until the first byte of its answer arrives. If the node dies
+    before that, the request is sent again to the next node.
+    """
 
     def __init__(self, client: socket.socket, starts: dict[str, str]) -> None:
         self._client = client
@@ -146,7 +163,10 @@ class Passage:
                 return
 
     def _start_container(self) -> None:
-        """The relay ends its container when this connection closes."""
+        """Send a container's relay its entry of `starts`, once, and keep the connection open.
+
+        The relay ends its container when this connection closes.
+        """
         name = self._unanswered[6:].partition(b" ")[0].decode("latin-1")
         if (start := self._starts.pop(name, None)) is not None:
             self._client.sendall(start.encode() + b"\n")
@@ -154,11 +174,10 @@ class Passage:
                 pass
 
     def _hold(self) -> tuple[socket.socket, object] | None:
-        """Wait until a node listens, and return `_connected`'s result. None if the client closes
-        first.
+        """Wait until a node listens, and return the result of `_connected`.
 
-        Such a client may have sent its request again, so passing this one on could pay for it
-        twice.
+        Returns None if the client closes first. That client may have sent its request again on
+        another connection, so passing this one on could pay for the same model request twice.
         """
         while (found := _connected()) is None:
             pause()
@@ -200,6 +219,7 @@ class Passage:
                     node.shutdown(socket.SHUT_WR)
 
     def _keep(self, data: memoryview) -> None:
+        """Buffer more bytes of the request, or drop the buffer if it cannot be sent again."""
         is_whole = self._unanswered or data[:6].tobytes().startswith((b"POST /", b"GET /"))
         if self._may_resend and is_whole and len(self._unanswered) < MAX_RESENT_BYTES:
             self._unanswered += data
@@ -214,7 +234,7 @@ def _ready(
 
 
 def _connected() -> tuple[socket.socket, object] | None:
-    """A connection to the node, and what tells its listener from a later one."""
+    """Connect to the node. Return the socket and an id of its listener, or None on failure."""
     node = socket.socket(socket.AF_UNIX)
     try:
         found = Path(NODE).stat()
@@ -234,7 +254,10 @@ def _is_listening(identity: object) -> bool:
 
 
 class Runner:
-    """The constructor starts the program. It raises OSError and ValueError."""
+    """Watches one program, stores its output, and ends it when it must stop.
+
+    The constructor starts the program, and raises OSError or ValueError if it cannot.
+    """
 
     def __init__(self, job: Job) -> None:
         self._job = job
@@ -263,6 +286,7 @@ class Runner:
         )
 
     def run(self) -> None:
+        """Wait until the program exits or must stop, end its process group, and write `end`."""
         job = self._job
         program = self._program
         signal.signal(signal.SIGTERM, lambda *_: self._stop(STOPPED))
@@ -305,6 +329,7 @@ class Runner:
         self._ending.set()
 
     def _attended(self, node: socket.socket) -> None:
+        """Serve a node's connection to `runner.sock`. When it closes, `orphan_s` starts to run."""
         node.sendall(b"%d\n" % os.getpid())
         self._nodes.add(node)
         try:
@@ -340,6 +365,7 @@ class Runner:
             self._write(self._files[1], data)
 
     def _write(self, file: int, data: bytes) -> None:
+        """Write output to its file and notify the nodes. A disk that stays full ends the run."""
         deadline = time.monotonic() + SPACE_GRACE_S
         while data:
             try:

@@ -1,6 +1,8 @@
-"""Ends a command that fills a disk, frees the space, and says what happened.
+"""Ends a command that fills a disk, frees the space, and tells the agent what happened.
 
-The broker shares that disk. Once it is full, no agent could be asked to clean up.
+The broker stores its data on the same disk. Once that is full, no agent could be asked to clean up.
+So each command is watched, and is ended when the free space is down to a reserve and the command
+has caused that.
 """
 
 from __future__ import annotations
@@ -33,10 +35,14 @@ LOOK_S: Final = 0.05
 """How often the disks are checked. A fast disk fills the whole reserve in about 0.1 s."""
 
 RESERVE_INODES: Final = 1024
+"""A disk with this few free inodes counts as having only RESERVE_BYTES free."""
 KILLED: Final = 137
+"""The exit code that a shell reports after SIGKILL."""
 
 _FILE_CLOCK_LAG_NS: Final = 10_000_000
+"""File times come from a coarse clock, so a new file may seem this much older than it is."""
 _HISTORY: Final = re.compile(r"\.git/(.*/)?(index$|objects/.*[0-9a-f]{38})")
+"""Matches git's index and objects in a checkout."""
 
 log = structlog.get_logger(__name__)
 
@@ -65,7 +71,7 @@ class Watched:
             self.stop.set_result(None)
 
     def is_short_of_space(self) -> bool:
-        """Whether one of its disks is at the reserve, and has lost space since `measure`."""
+        """Whether one of its disks is down to the reserve, and has lost space recently."""
         for folder, most in self._most_free.items():
             space = _space(folder)
             self._most_free[folder] = max(most, space.free)
@@ -77,7 +83,12 @@ class Watched:
         return [*self._most_free, *temporary_folders(self.job.id)]
 
     async def measure(self) -> int:
-        """Return the bytes that it has written to such disks, or 0 if others have filled them."""
+        """Return the bytes that the command has written to disks that are low, if it is to blame.
+
+        It is to blame if it has written over a tenth of the space lost since its start, has kept
+        writing since the last measurement, or has written too many files to count. Otherwise this
+        returns 0.
+        """
         spaces = {folder: _space(folder) for folder in self.folders()}
         low = [folder for folder, space in spaces.items() if space.low]
         files = await asyncio.to_thread(written_since, self.since_ns, low)
@@ -165,6 +176,7 @@ async def watched(
 
 
 def tell_next_turn(job: Job, note: str) -> None:
+    """Leave a note for the next turn that works in the job's checkout."""
     if job.agents is not None and job.workspace is not None:
         job.agents.checkout_notes[job.workspace.path] = f"In your last attempt, {note}."
 
@@ -185,6 +197,7 @@ def _space(folder: Path) -> Space:
 
 
 async def _clean_up(command: Watched) -> str:
+    """Free the space that the command has taken, and return the note for the agent."""
     tracked = await _listed(command.job, "--cached")
     ignored = await _listed(command.job, "-oi", "--exclude-standard", "--directory") or set()
 
@@ -212,7 +225,7 @@ def _free_bulk(command: Watched, kind_of: Callable[[Written], Kind]) -> list[str
         with suppress(OSError):
             written_files.free(file, keep_head=keep_head)
             (cut if keep_head else deleted).append(file)
-    # Few tools cope with half of their cache.
+    # Remove each affected folder of the cache whole, because few tools cope with half a cache.
     for part in {one.root / one.name.split("/")[0] for one in bulk if one.root == command.cache}:
         with suppress(OSError):
             remove_tree(part)
@@ -226,6 +239,7 @@ def _named(files: Sequence[Written]) -> str:
 
 
 def _is_below(name: str, listed: set[str]) -> bool:
+    """Whether the path, or one of the folders above it, is in `listed`."""
     while name and name not in listed:
         name = name.rpartition("/")[0]
     return bool(name)

@@ -50,6 +50,7 @@ _NOT_RUN: Final = (
 """Errors with which a server refuses a request before it runs it."""
 
 _SHOWN: Final = 500
+"""The most characters of a server's error that a message quotes."""
 
 log = structlog.get_logger(__name__)
 
@@ -84,6 +85,7 @@ class Connection:
         self.connected = False
         self._has_resources: bool | None = None
         self._running: set[RunningCall] = set()
+        # Calls that wait for a person's answer, by turn id and the caller's key.
         self._waiting: dict[tuple[str, str], RunningCall] = {}
 
     @property
@@ -118,7 +120,10 @@ class Connection:
                 await asyncio.gather(*(call.cancel() for call in self._waiting.values()))
 
     def failure(self, error: BaseException) -> StartFailed:
-        """Describe an error. A plain TimeoutError is that of the start or of the tool list."""
+        """Turn any error of this connection into a StartFailed that says what the server did.
+
+        A plain TimeoutError is taken to come from the start or from listing the tools.
+        """
         error = cause_of(error)
         if isinstance(error, OAuthError) and self._logins is not None:
             return self._logins.failure(self._spec, error)
@@ -142,12 +147,12 @@ class Connection:
         """Read all pages of the tool list into the listing. Raises StartFailed if too long."""
         instructions = redacted(self._client.instructions or "").strip()
         instructions = limits.cut(instructions, limits.MAX_INSTRUCTION_CHARS)
-        offers = self._client.server_capabilities
+        capabilities = self._client.server_capabilities
         tools: list[ListedTool] = []
         cursor = None
         size = 0
-        times = []
-        while offers.tools is not None or offers.resources is None:
+        ttls_s = []
+        while capabilities.tools is not None or capabilities.resources is None:
             page = await self._client.list_tools(cursor=cursor)
             if len(tools) + len(page.tools) > limits.MAX_LISTED_TOOLS:
                 raise StartFailed(f"lists more than {limits.MAX_LISTED_TOOLS} tools")
@@ -157,13 +162,15 @@ class Connection:
                 raise StartFailed(f"lists more than {limits.MAX_LIST_BYTES >> 20} MiB of schemas")
             tools += listed
             self._listing.unused |= fields.unused_in(page)
-            times += [page.ttl_ms / 1000] if "ttl_ms" in page.model_fields_set else []
+            ttls_s += [page.ttl_ms / 1000] if "ttl_ms" in page.model_fields_set else []
             if not (cursor := page.next_cursor):
                 break
-        if offers.resources is not None and all(one.name != READ_RESOURCE.name for one in tools):
+        if capabilities.resources is not None and all(
+            one.name != READ_RESOURCE.name for one in tools
+        ):
             kind = "listed" if await self._lists_resources() else "unlisted"
             tools.append(structs.replace(READ_RESOURCE, instructions=instructions, resources=kind))
-        self._listings.put(self._spec.address, tuple(tools), min(times, default=None))
+        self._listings.put(self._spec.address, tuple(tools), min(ttls_s, default=None))
 
     async def call(
         self, offered: Offered, arguments: Mapping[str, Any], caller: Caller
@@ -194,12 +201,16 @@ class Connection:
         return outcome
 
     def forget(self, turn_id: str) -> None:
-        """Cancel the calls that wait for a turn which has not come back."""
+        """Cancel this turn's calls that wait for an answer, because the turn has not resumed."""
         for key in [key for key in self._waiting if key[0] == turn_id]:
             self._waiting.pop(key).task.cancel()
 
     def _refusal(self, error: BaseException, *, waited: bool) -> ToolResult:
-        """Return the result of a call that was not run. Else raise CallLost or SessionExpired."""
+        """Return a failed result if the error shows that the server did not run the call.
+
+        Otherwise raise SessionExpired if a new session may help, or CallLost. `waited` means that
+        the call was continued after a question.
+        """
         code = error.code if isinstance(error, MCPError) else None
         state_expired = waited and code == types.INVALID_PARAMS and self._is_stateless
         if isinstance(error, SessionNotFoundError) or state_expired:
@@ -218,6 +229,7 @@ class Connection:
     async def _request(
         self, tool: ListedTool, arguments: Mapping[str, Any], call: RunningCall
     ) -> ToolResult:
+        """Call the tool. For crewlet's resource tool, read the resource `uri` or list resources."""
         if not tool.resources:
             given = {tool.renamed.get(name, name): value for name, value in arguments.items()}
             result = await self._client.call_tool(
@@ -230,7 +242,7 @@ class Connection:
         return results.index_of(*await self._resources(str(arguments.get("cursor") or "") or None))
 
     async def _lists_resources(self) -> bool:
-        """Whether the server really has resources, since SDKs declare that for every server.
+        """Whether the server really has resources. SDKs declare that capability for every server.
 
         A server that takes long to list them is assumed to have some.
         """
@@ -281,6 +293,7 @@ class Connection:
     async def _on_question(
         self, context: object, params: types.ElicitRequestParams
     ) -> types.ElicitResult | types.ErrorData:
+        """Pass a server's question (an elicitation) to its call, and return the reply."""
         # Over stdio, the older protocol does not say which call a question belongs to.
         call = CURRENT.get(None)
         if call is None and len(self._running) == 1 and not self._waiting:

@@ -1,4 +1,8 @@
-"""A server's question during a call: its wording for a person, and their answer. No I/O."""
+"""Turns an MCP server's form into a question for a person, and parses the answer. No I/O.
+
+During a tool call, a server may ask for input (an "elicitation"). The person answers in plain text,
+such as `yes`, `no`, or a line `name: value` for each field.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +27,8 @@ _NUMBERS: Final[Mapping[str, type]] = {"integer": int, "number": float}
 class Form(Struct, frozen=True, kw_only=True):
     """A question with `fields` to fill in, or with a `url` to visit.
 
-    `repeatable` means that the server has ended the call to ask, so that it may be made again.
+    `repeatable` is True if the server has ended the tool call in order to ask, so the call can
+    safely be made again. Otherwise the call is still running and waits for the answer.
     """
 
     message: str
@@ -43,7 +48,10 @@ DECLINE: Final = Reply("decline")
 
 
 def form_of(message: str, schema: Mapping[str, Any], url: str, *, repeatable: bool) -> Form:
-    """Raises ValueError if the schema is not one of the flat ones that the protocol allows."""
+    """Build a form from a server's message and the JSON schema of the fields that it asks for.
+
+    Raises ValueError if the schema is too large or is not one of the flat ones that MCP allows.
+    """
     fields = schema.get("properties") or {}
     required = schema.get("required") or []
     if not isinstance(fields, dict) or not all(isinstance(one, dict) for one in fields.values()):
@@ -71,8 +79,8 @@ def question(tool: str, form: Form) -> str:
     else:
         lines += (_described(name, form) for name in form.fields)
         how = "the value" if len(form.fields) == 1 else "a line `name: value` for each field"
-        needed = any("default" not in form.fields[name] for name in form.required)
-        defaults = "" if needed else ", `yes` for the defaults"
+        needs_value = any("default" not in form.fields[name] for name in form.required)
+        defaults = "" if needs_value else ", `yes` for the defaults"
         lines.append(f"Answer with {how}{defaults}, or `no` to decline.")
     return "\n".join(lines)
 
@@ -97,11 +105,16 @@ def reply_to(form: Form, answer: str) -> Reply:
 
 
 def _is_confirmation(form: Form) -> bool:
+    """Whether the form has a single field, which is a boolean."""
     return [one.get("type") for one in form.fields.values()] == ["boolean"]
 
 
 def _given(form: Form, answer: str) -> Mapping[str, Any]:
-    """Return the values in a JSON object, in lines `name: value`, or of the only field."""
+    """Return the values that the answer gives, by field name.
+
+    The answer is a JSON object, lines `name: value`, or just the value if there is only one field.
+    A plain `yes` accepts the defaults and gives no values, unless the form is a confirmation.
+    """
     if answer.lower().rstrip(".! ") == "yes" and not _is_confirmation(form):
         return {}
     with suppress(ValueError, RecursionError):
@@ -115,6 +128,7 @@ def _given(form: Form, answer: str) -> Mapping[str, Any]:
 
 
 def _value(name: str, field: Mapping[str, Any], given: Any) -> Any:
+    """Convert a given value to the field's type, and check it. Raises ValueError."""
     kind = str(field.get("type"))
     text = given if isinstance(given, str) else json.dumps(given)
     if kind == "array":
@@ -164,6 +178,7 @@ def _choices(field: Mapping[str, Any]) -> list[tuple[Any, str]]:
 
 
 def _described(name: str, form: Form) -> str:
+    """Return the line of the question that describes one field."""
     field = form.fields[name]
     choices = _choices(field) or _choices(_items(field))
     named = [title if title == str(value) else f"{value} ({title})" for value, title in choices]

@@ -1,4 +1,8 @@
-"""The transports to a server at a URL: the `mcp` package's, with a limit on the size of answers."""
+"""The transports to an MCP server at a URL.
+
+They wrap those of the `mcp` package. They add the configured headers, limit the size of answers,
+and turn HTTP errors into JSON-RPC errors whose text says what to do.
+"""
 
 from __future__ import annotations
 
@@ -37,8 +41,9 @@ _OF_THE_PROTOCOL: Final = ("accept", "accept-encoding", "content-type", "mcp-pro
 class HttpTransport:
     """Connects to one URL by streamable HTTP, or by the older SSE transport.
 
-    `ended` is set only for SSE: otherwise just a failed request shows that the server is gone.
-    `has_session` says whether the server keeps anything for this connection.
+    `ended` is set only for SSE, when its stream closes. With streamable HTTP, only a failed request
+    shows that the server is gone. `has_session` says whether the server keeps state for this
+    connection.
     """
 
     def __init__(
@@ -110,7 +115,7 @@ class HttpTransport:
             yield await stack.enter_async_context(streams)
 
     async def before(self, request: httpx2.Request) -> httpx2.Response | None:
-        """Add the headers, or return the error of a request that is not sent."""
+        """Add the configured headers. Returns an error response if the request must not be sent."""
         if wait_s := self._listing.wait_s():
             text = f"is busy and asked to wait; {math.ceil(wait_s)} s are left"
             return _error(429, NOT_ACCEPTED, text, "outage")
@@ -157,6 +162,7 @@ class HttpTransport:
             await response.aclose()
 
     def _refusal(self, status: int, headers: httpx2.Headers) -> httpx2.Response:
+        """Return the error for a server that is busy or down, or that refuses the credentials."""
         text = f"answered HTTP {status}"
         if status not in (401, 403):
             if wait_s := retry_after_s(headers.get("retry-after", ""), datetime.now(UTC)):
@@ -185,7 +191,7 @@ def plain_client() -> httpx2.AsyncClient:
 
 
 class _Network(httpx2.AsyncBaseTransport):
-    """Sends each request through the proxy for its URL, and past `checks`."""
+    """Sends each request through the proxy for its URL, between `checks.before` and `after`."""
 
     def __init__(self, checks: HttpTransport | None) -> None:
         self._checks = checks
@@ -225,6 +231,7 @@ class _Watched(httpx2.AsyncByteStream):
 
 
 def _error(status: int, code: int, message: str, cause: str = "") -> httpx2.Response:
+    """Build a response with a JSON-RPC error. `failure` reads `cause`: `outage` or `access`."""
     error = {"code": code, "message": message, "data": {"cause": cause}}
     body = {"jsonrpc": "2.0", "id": None, "error": error}
     return httpx2.Response(status, json=body, extensions={"error": error})

@@ -10,10 +10,10 @@ from typing import Final
 from crewlet.turns.contract.tool import Image
 
 MAX_IMAGES: Final = 4
-"""In one result. The limit of a message bounds their size."""
+"""The most images in one tool result. Their bytes are bounded by the size limit of a message."""
 
 MAX_SIDE: Final = 8000
-"""Pixels. Anthropic refuses a request with a larger image, such as a long page's screenshot."""
+"""The most pixels of a side. Anthropic refuses a larger image, such as a long screenshot."""
 
 _SIGNATURES: Final = {
     "image/png": re.compile(rb"\x89PNG\r\n\x1a\n"),
@@ -46,7 +46,7 @@ def _sides(kind: str, data: bytes) -> tuple[int, ...]:
         return struct.unpack_from(">II", data, 16)
     if kind == "image/gif":
         return struct.unpack_from("<HH", data, 6)
-    at = 2
+    at = 2  # A JPEG is a series of segments, each with a marker and a length, after two bytes.
     while kind == "image/jpeg" and data[at : at + 1] == b"\xff":
         marker, length = struct.unpack_from(">BH", data, at + 1)
         if marker in (0xC0, 0xC1, 0xC2):  # the start of a frame

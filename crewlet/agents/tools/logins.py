@@ -1,4 +1,7 @@
-"""OAuth for servers at a URL, with the client of the `mcp` package. Load it through Credentials."""
+"""OAuth for tool servers at a URL, with the client of the `mcp` package.
+
+That package is slow to import, so this module is loaded on demand, through `Credentials.logins`.
+"""
 
 from __future__ import annotations
 
@@ -31,6 +34,7 @@ ASSERTION_S: Final = 120
 
 _TYPES: Final = "urn:ietf:params:oauth:token-type:"
 _SESSION: Final = "operator"
+"""The session id that the library requires for a login. It is the same for all logins."""
 
 
 class Logins:
@@ -74,7 +78,10 @@ class Logins:
         return _failure(spec, error)
 
     async def start(self, spec: ToolServerSpec, port: int) -> oauth.AuthorizationRequest:
-        """Begin a login that ends at `port` on the person's machine. Raises StartFailed."""
+        """Begin a login, and return the request that the person's browser must open.
+
+        The browser is redirected to `port` on the person's own machine. Raises StartFailed.
+        """
         address = spec.address
         assert address.oauth is not None
         # Unless the issuer is fixed, each one needs its own path (RFC 9700, section 4.4.2.2).
@@ -176,6 +183,7 @@ class _Steps(oauth.OAuthSteps):
 
 
 def _login_of(address: ServerAddress) -> tuple[str, str]:
+    """Return what identifies a login: the server's URL and the account."""
     return address.url, "" if address.oauth is None else address.oauth.account
 
 
@@ -197,7 +205,10 @@ def _failure(spec: ToolServerSpec, error: oauth.OAuthError) -> StartFailed:
 
 
 def _signer(spec: OAuthSpec) -> oauth.AssertionProvider | None:
-    """Sign the client's assertions with its key (RFC 7523). Raises ValueError."""
+    """Return a function that signs the client's assertions (RFC 7523), or None without a key.
+
+    Raises ValueError if `private_key` cannot be read.
+    """
     if spec.private_key is None:
         return None
     try:

@@ -1,4 +1,9 @@
-"""Decides which of a server's tools a seat is offered, and under which names. No I/O."""
+"""Decides which of a server's tools a seat is offered, and under which names. No I/O.
+
+The company file has lists of patterns for each server. `read` and `write` choose the tools, and
+rules such as `approve` and `insiders` restrict them. The tool `search` of the server `github` is
+offered as `github__search`.
+"""
 
 from __future__ import annotations
 
@@ -123,7 +128,10 @@ def by_name(offers: Iterable[Sequence[Offered]]) -> dict[str, Offered]:
 
 
 def doubts(server: ToolServerSpec, listing: Sequence[ListedTool]) -> Iterator[str]:
-    """Describe where the company file and the server's list disagree, short of `check_rules`."""
+    """Yield a warning for each place where the company file and the server's list disagree.
+
+    Mismatches for which `check_rules` raises are left out.
+    """
     offer = offered_by(server, listing)
     if not server.read and not server.write:
         yield "no tool is offered; name tools in `read` or `write`"
@@ -159,9 +167,10 @@ def remarks(server: ToolServerSpec, listing: Sequence[ListedTool]) -> Iterator[s
 
 
 def _doubts_of(tool: Tool, listed: ListedTool) -> Iterator[str]:
+    """Yield a warning wherever the server's hints or schema contradict the company file."""
     name = listed.name
     key = tool.key_argument
-    if listed.read_only is tool.writes:
+    if listed.read_only is tool.writes:  # a hint was given, and it says the opposite
         key_name, says = ("write", "only reads") if tool.writes else ("read", "writes")
         yield f"{name} is in `{key_name}`, but the server's readOnlyHint says that it {says}"
     elif listed.destructive and listed.read_only is None and not tool.writes:
@@ -173,6 +182,8 @@ def _doubts_of(tool: Tool, listed: ListedTool) -> Iterator[str]:
 
 
 def _tool(server: ToolServerSpec, listed: ListedTool) -> Tool:
+    """Build the tool that a model is offered, with every rule whose pattern matches it."""
+
     def named(patterns: Iterable[str]) -> list[str]:
         return [pattern for pattern in patterns if _matches(server, pattern, listed.name)]
 
@@ -194,11 +205,13 @@ def _tool(server: ToolServerSpec, listed: ListedTool) -> Tool:
 
 
 def _withheld(listed: ListedTool) -> str:
+    """Return why the tool cannot be offered, or ''."""
     too_large = listed.schema_bytes > MAX_SCHEMA_BYTES
     return f"its schema has over {MAX_SCHEMA_BYTES} bytes" if too_large else listed.withheld
 
 
 def _is_named(server: ToolServerSpec, listed: ListedTool) -> bool:
+    """Whether `read` or `write` names the tool. No wildcard matches an `unlisted` one."""
     patterns = (*server.read, *server.write)
     if listed.resources == "unlisted":
         return listed.name in (server.own_name(pattern) for pattern in patterns)
@@ -212,7 +225,8 @@ def _rules(server: ToolServerSpec) -> Iterator[tuple[str, str]]:
 def _restricts(server: ToolServerSpec, key: str, pattern: str) -> bool:
     """Whether this rule takes rights away, so that a pattern without a match is dangerous.
 
-    An entry of `write` does if `read` would otherwise offer its tool as harmless.
+    An entry of `write` does so if `read` matches it too. With `read: ["*"]`, a misspelt entry of
+    `write` would leave a writing tool offered as harmless.
     """
     if key != "write":
         return key in RESTRICTING_RULES

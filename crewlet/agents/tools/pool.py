@@ -32,11 +32,13 @@ SLOW_START_S: Final = 10.0
 """A start that takes longer no longer delays the others: it probably waits for the network."""
 
 SWEEP_S: Final = 1.0
+"""How often the pool looks for servers that it can stop."""
 
 RESUME_S: Final = 3600.0
-"""How long a server waits for a turn that has got its answer and is in the seat's queue."""
+"""How long a server is kept for a turn that a person has answered, but that is still queued."""
 
 TurnState: TypeAlias = Literal["running", "suspended", ""]
+"""`suspended`: the turn waits for a person. '': it neither runs nor waits for one."""
 
 log = structlog.get_logger(__name__)
 
@@ -63,9 +65,12 @@ class _Key(NamedTuple):
 
 
 class Server:
-    """A server from its start to its end. `users` counts the calls that use it or wait for it.
+    """One tool server, from its start to its end.
 
-    `turns` has the seat and id of each turn that has called it, and until when it is kept for that.
+    - `users`: the number of calls that use it or wait for it.
+    - `turns`: for each (seat, turn id) that has called it, until when it is kept for that turn.
+    - `ready`: set when the start is over. `failure` then says whether it has failed.
+    - `leave`: set to make the server stop.
     """
 
     connection: Connection
@@ -110,9 +115,9 @@ class ServerPool:
         self._turn_state = turn_state
         self._folders = folders
         self._credentials = credentials
-        self._current: dict[_Key, Server] = {}
-        self._all: set[Server] = set()
-        self._processes: set[Server] = set()
+        self._current: dict[_Key, Server] = {}  # the servers that take new calls
+        self._all: set[Server] = set()  # also those that are retired but have not ended
+        self._processes: set[Server] = set()  # those that count towards `most`
         self._starts = asyncio.Semaphore(STARTS_AT_ONCE)
         self._admission = asyncio.Lock()
         self._changed = asyncio.Event()
@@ -150,7 +155,7 @@ class ServerPool:
                 self.retire(server)
 
     def on_turn(self, handle: str, turn_id: str) -> None:
-        """Note that a turn has been resumed. It may end before the next sweep."""
+        """Keep the servers of a resumed turn. It may end before a sweep sees it running."""
         for server in self._current.values():
             if (handle, turn_id) in server.turns:
                 server.keep_for(handle, turn_id)
@@ -204,6 +209,7 @@ class ServerPool:
             server.ready.set()
 
     async def _run(self, server: Server, scope: Scope) -> None:
+        """The task of one server: start it, and serve until it ends. A failure goes to `_fail`."""
         spec = server.spec
         key = server.key
         try:
@@ -231,14 +237,18 @@ class ServerPool:
     async def _connect(
         self, server: Server, place: Place | None, started: Callable[[], None]
     ) -> None:
-        """Serve until the end. If the newest protocol fails, try the older one, and remember it."""
+        """Connect to the server, and serve until it ends.
+
+        With the protocol `auto`, a failed connection is tried again with an older protocol. The one
+        that works is remembered for the next start.
+        """
         from crewlet.agents.tools.connection import Connection, cause_of
 
         spec = server.spec
         listing = self._listings.of(server.spec.address)
         logins = await self._credentials.logins() if spec.address.oauth else None
         protocol = listing.protocol or spec.address.protocol
-        first = None
+        first_failure = None
         while True:
             connection = server.connection = Connection(
                 spec, protocol, place, self._listings, self._credentials, logins
@@ -253,9 +263,9 @@ class ServerPool:
                 if connection.connected or protocol != "auto" or not fallback(cause_of(error)):
                     # A URL that takes neither transport is better described by the first error.
                     wrong_url = protocol == "sse" and not (connection.connected or failure.fix)
-                    raise (first if first and wrong_url else failure) from None
+                    raise (first_failure if first_failure and wrong_url else failure) from None
                 protocol = fallback(cause_of(error))
-                first = failure
+                first_failure = failure
 
     async def _serve(self, server: Server, started: Callable[[], None], protocol: str) -> None:
         spec = server.spec
@@ -277,6 +287,7 @@ class ServerPool:
             self.retire(server)
 
     async def _load_client(self) -> None:
+        """Import the `mcp` package once, in a thread, so that the event loop is not blocked."""
         if self._loading is None:
             load = asyncio.to_thread(importlib.import_module, "crewlet.agents.tools.connection")
             self._loading = asyncio.ensure_future(load)
@@ -308,10 +319,10 @@ class ServerPool:
             release()
 
     async def _make_room(self) -> None:
-        """Wait until fewer than the most allowed processes run, and stop idle ones to get there.
+        """Wait until fewer than `most` processes run, and stop idle servers to get there.
 
-        The one that has been idle for longest goes first, and one that a turn still needs goes
-        last.
+        The server that has been idle longest is stopped first. One that a running or suspended turn
+        has used is stopped last.
         """
         while len(self._processes) >= self._most:
             self._changed.clear()
@@ -328,6 +339,7 @@ class ServerPool:
         self._sweeper = loop.call_later(SWEEP_S, self._sweep, context=contextvars.Context())
 
     def _sweep(self) -> None:
+        """Retire the servers that no seat of this node has any more, or that are idle too long."""
         now = asyncio.get_running_loop().time()
         for server in list(self._current.values()):
             server.seats = {each for each in server.seats if self._needed(each, server.spec)}

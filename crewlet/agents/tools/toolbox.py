@@ -30,7 +30,10 @@ NO_TURN = Scope()
 
 
 class ServerFailed(ToolsUnavailable):
-    """A server did not list its tools. An outage has no `fix`. `stderr` has its last lines."""
+    """A tool server did not list its tools.
+
+    `fix` is empty if the cause is an outage. `stderr` has the server's last lines.
+    """
 
     def __init__(self, handle: str, name: str, failure: StartFailed, wait_s: float) -> None:
         super().__init__(f"the tool server {name} {failure}")
@@ -42,11 +45,11 @@ class ServerFailed(ToolsUnavailable):
 
 
 class Toolbox:
-    """A ToolSource. It starts nothing until a seat with `tools:` asks for them.
+    """The ToolSource for MCP servers. It starts none until a seat with `tools:` needs it.
 
-    `owns(handle)` tells whether a seat is on this node, and `turn_state(handle, turn_id)` whether
-    a turn runs or waits for a person. `folder` is the company file's, and `data` the node's.
-    `store` keeps OAuth tokens.
+    `owns(handle)` tells whether a seat is on this node, and `turn_state(handle, turn_id)` whether a
+    turn runs or waits for a person. `folder` is the company file's folder, and `data` is the node's
+    data folder. `store` keeps OAuth tokens.
     """
 
     def __init__(
@@ -125,7 +128,8 @@ class Toolbox:
             listing.expire()
         if not listing.is_valid():
             try:
-                # A connection may have broken while it was idle. The second one is new.
+                # Try twice: the first connection may have broken while it was idle, and the second
+                # is a new one.
                 if await self._list(handle, spec, scope) and (
                     failure := await self._list(handle, spec, scope)
                 ):
@@ -141,9 +145,10 @@ class Toolbox:
         arguments: Mapping[str, Any],
         caller: Caller | None = None,
     ) -> ToolResult | Form:
-        """Call a tool. A writing call that gets no usable answer is `unknown`.
+        """Call a tool. The result of a writing call that gets no usable answer is `unknown`.
 
-        A Form is returned only if `caller` has no reply to it yet. The call then waits.
+        If the server asks a question that `caller` cannot answer yet, its Form is returned, and the
+        call waits for the answer.
         """
         spec = offered.server
         caller = caller or Caller()
@@ -192,7 +197,11 @@ class Toolbox:
         return by_name(offers)
 
     async def _list(self, handle: str, spec: ToolServerSpec, scope: Scope) -> StartFailed | None:
-        """Renew the listing. A failed start is raised, and a later failure returned."""
+        """Renew the listing, and return None on success.
+
+        Raises StartFailed if the server cannot start. Returns the failure if it runs but does not
+        list its tools.
+        """
         async with self._pool.use(handle, spec, scope) as server:
             try:
                 if not self.listings.of(spec.address).is_valid():  # a start also reads the list
@@ -214,8 +223,9 @@ class Toolbox:
             try:
                 return await server.connection.call(offered, arguments, caller)
             except BaseException as error:
-                # Also after a cancellation, so that the server does not go on with the call.
-                # A new HTTP session costs little, and the old one may be the cause.
+                # Stop a server whose state is in doubt, also after a cancellation, so that it does
+                # not go on with the call. A server at a URL is always retired: a new HTTP session
+                # costs little, and the old one may have caused the error.
                 usable = isinstance(error, SessionExpired) or (
                     isinstance(error, CallLost) and not error.broken
                 )
@@ -224,6 +234,7 @@ class Toolbox:
                 raise
 
     def _needed(self, handle: str, spec: ToolServerSpec) -> bool:
+        """Whether the seat is on this node, and the company file still gives it this server."""
         return self._owns(handle) and any(
             (each.name, each.address, each.shared, each.per)
             == (spec.name, spec.address, spec.shared, spec.per)

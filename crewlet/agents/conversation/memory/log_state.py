@@ -2,6 +2,9 @@
 
 That state has the turn's messages, its open tool calls and its writes, and what is kept of earlier
 turns.
+
+Two flags say who has written what the model reads. `insiders`: only insiders have sent this turn's
+events. `trusted`: the whole conversation has only text that people of the company wrote.
 """
 
 from __future__ import annotations
@@ -40,14 +43,14 @@ SUMMARY_CHARS: Final = 1000
 """The most that a summary keeps of a turn's events, of its answer and of each write's result."""
 
 LISTED_CALLS: Final = 20
-"""Of one tool, in a list of writing calls. Only a tool with a limit of its own can have more."""
+"""The most calls of one tool that a list of writing calls shows. Older ones are only counted."""
 
 CACHED_FOR: Final = timedelta(hours=1)
 WHOLE_TURNS: Final = 10
 WHOLE_CHARS: Final = 32_000
 """The three limits up to which earlier turns stay *whole*, with their tool calls and results.
 
-To shorten a turn changes the start of the request, which ends the provider's cached prefix. So
+Shortening a turn changes the start of the request, which ends the provider's cached prefix. So
 turns that follow each other within CACHED_FOR stay whole, until those before the last reach
 WHOLE_TURNS or WHOLE_CHARS. Most caches last less than that hour, but whole turns also give the
 model its recent results.
@@ -116,7 +119,7 @@ class LogState:
         self.open_calls: list[OpenCall] = []
         self.writes: dict[int, Write] = {}
         self.rounds = 0
-        self.last_result = 0
+        self.last_result = 0  # the position of the row with the latest tool result
         self.outputs = 0
         self.output_place = ("", 0)
         self.compacted = False
@@ -124,10 +127,11 @@ class LogState:
         self.end: End | None = None
         self.draft: str | None = None
         self.mail: list[str] = []
-        self.turn_index = len(self.messages)
-        self._waiting: list[Message] = []
+        self.turn_index = len(self.messages)  # where this turn's own messages begin
+        self._waiting: list[Message] = []  # held back until no call is open
 
     def apply(self, position: int, row: Row) -> None:
+        """Update the state with the log's next row, which is at `position`."""
         self.is_accepted |= shows_acceptance(row)
         match row:
             case Start():
@@ -178,7 +182,8 @@ class LogState:
         # A turn that is run again after other turns must not repeat what it wrote before them.
         writes = list(row.writes)
         for turn in self.earlier:
-            # The answer to a merge resumes the id of a finished turn, whose writes are over.
+            # A turn's id alone is not enough. The answer to a question about a merge reuses the id
+            # of a finished turn, and must not inherit its writes.
             is_same = turn.turn_id == row.turn_id and turn.answer is None
             if is_same or not set(turn.event_ids).isdisjoint(row.ids):
                 writes += turn.writes
@@ -225,10 +230,11 @@ class LogState:
         self._waiting = []
 
     def closing_messages(self) -> list[Message]:
-        """What `messages` gains if the open calls get no result."""
+        """Return a placeholder result for each open call, and then the messages held back."""
         return [*(tool_message(one.call, NO_RESULT) for one in self.open_calls), *self._waiting]
 
     def _replace(self, row: Replaced) -> None:
+        """Apply a compaction: replace the first `row.count` messages, and adjust `turn_index`."""
         self.messages[: row.count] = row.messages
         self.compacted = True
         if row.count <= self.turn_index:
@@ -302,7 +308,8 @@ def without_ids(start: Start, ids: Collection[str]) -> Start:
 def _opening(start: Start) -> list[Message]:
     """Return the messages with which a turn begins: what is kept of the earlier turns.
 
-    A stored row may have messages without a date, and only summaries of its older turns.
+    The row may lack dates on its messages, which are added here. Earlier turns that it does not
+    have whole are shown as one message of summaries.
     """
     summarised = start.earlier[: -start.whole] if start.previous else start.earlier
     whole = start.earlier[len(summarised) :]
@@ -314,7 +321,7 @@ def _opening(start: Start) -> list[Message]:
 
 
 def dated(messages: Iterable[Message], at: datetime) -> list[Message]:
-    """Give each user message that lacks it the start of its turn."""
+    """Return the messages with `at` as the date of each user message that has none."""
     date = {"said_at": to_builtins(at)}
     return [
         {**one, MARK: date | one.get(MARK, {})} if one["role"] == "user" else one

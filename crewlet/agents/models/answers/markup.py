@@ -1,4 +1,12 @@
-"""Reads the tool calls that a server has left in a model's text."""
+"""Reads the tool calls that a server has left in a model's text.
+
+A model writes a tool call as text, and the server should turn it into a structured call. Some
+servers do not, and the answer's text is then, for example:
+
+    <tool_call>{"name": "read_file", "arguments": {"path": "a.py"}}</tool_call>
+
+Such a call is made if it can be parsed. It must not be shown to a person as the answer.
+"""
 
 from __future__ import annotations
 
@@ -16,18 +24,22 @@ _FRAME: Final = re.compile(rf"(?:\s|</tool_call>|</?tools>|```(?:json|tool_\w+)?
 """What stands before and between calls."""
 
 _NAME_FIRST: Final = re.compile(r"`?([\w-]+)`?:?\s*\(?(?=\{)")
+"""A tool's name before its JSON arguments, as in `read_file {...}` or `read_file({...})`."""
 _LIKE_PYTHON: Final = re.compile(r"""[`\[]?([\w-]+)\((?:\w+ ?=|["']|\)\]?$)""")
+"""The start of a call in Python syntax, such as `read_file(path="a.py")`."""
 _NAME: Final = re.compile(r"""["'](?:name|tool|function)["']\s*:\s*["'][a-z][\w.-]*["']""")
 _ARGUMENTS: Final = re.compile(r"""["'](?:arguments|parameters|args)["']\s*:\s*["']?\{""")
 _CALL_LINE: Final = re.compile(
     rf'^(?:{_ANY_MARK})? ?\[?\{{\s*"name":\s*"([\w-]+)",\s*"(?:arguments|parameters)"', re.MULTILINE
 )
+"""A line that starts with a call as a JSON object. The group is the tool's name."""
 _FIRST_KEY: Final = re.compile(
     r"""\[?\s*\{\s*["'](?:name|tool|tool_calls?|function|type|id|arguments)["']"""
 )
+"""The start of a JSON object whose first key is typical of a tool call."""
 _FIRST_WORD: Final = re.compile(r"[\w-]*")
 _CALL_HEAD: Final = 100
-"""So many characters tell a call from other text that begins like one."""
+"""How many characters `begins_call` waits for before it judges a doubtful line."""
 
 
 def calls_in(text: str, names: Collection[str]) -> list[Json]:
@@ -56,15 +68,19 @@ def calls_in(text: str, names: Collection[str]) -> list[Json]:
 def is_call_markup(text: str, names: Collection[str] = ()) -> bool:
     """Whether the text tries to call a tool, and so is no answer for a reader.
 
-    `names` are the offered tools. A model without any may well answer with such JSON. After a
-    sentence, a call in a code block is an example."""
+    `names` are the offered tools. If there are none, JSON that looks like a call counts as an
+    answer. So does a call in a code block after a sentence, which is taken for an example.
+    """
     prose = "".join(text.split("```")[::2])
     has_call = any(name in names for name in _CALL_LINE.findall(prose))
     return has_call or _starts_like_call(text, names)
 
 
 def begins_call(start: str, names: Collection[str]) -> bool | None:
-    """Whether a line that begins so may be a call. None if only more of the text can tell."""
+    """Whether a line that is still streaming in, and begins with `start`, may be a tool call.
+
+    Returns None if more of the text is needed to decide.
+    """
     if start.startswith(_CALL_STARTS):
         return True
     if any(mark.startswith(start) for mark in _CALL_STARTS):
@@ -90,11 +106,16 @@ def _starts_like_call(text: str, names: Collection[str]) -> bool:
 
 
 def _unframed(text: str) -> str:
+    """Remove the white space, tags and code fences at the start of the text."""
     return _FRAME.sub("", text, count=1)
 
 
 def _leading_json(text: str) -> tuple[object, str] | None:
-    """Split off an object, a list, or `name {...}`, which becomes a call's object."""
+    """Return the JSON value at the start of the text and the text after it, or None.
+
+    The value is an object or a list. `name {...}` is returned as an object with `name` and
+    `arguments`.
+    """
     named = _NAME_FIRST.match(text)
     start = named.end() if named else 0
     if not text.startswith(("{", "["), start):

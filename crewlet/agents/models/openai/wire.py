@@ -1,6 +1,7 @@
-"""The wire format of chat completions. This module does no I/O.
+"""The wire format of OpenAI's chat completions: builds requests, reads answers. No I/O.
 
-Unknown keys are ignored, because vendors add their own.
+crewlet also keeps its own messages in this format, and the modules for other APIs convert from and
+to it. Unknown keys are ignored, because vendors add their own.
 """
 
 from __future__ import annotations
@@ -26,8 +27,10 @@ from crewlet.company.sections.endpoint import ModelEndpoint
 PATH: Final = "/chat/completions"
 
 REASONING_ITEMS: Final = "reasoning_items"
-"""The key of an assistant message that holds the answer as its API gave it, if that is not chat
-completions. The calls there have no arguments: `tool_calls` has them."""
+"""The key under which an assistant message keeps the original blocks of another API's answer.
+
+The blocks of calls are stored there without their arguments, which are in `tool_calls`.
+"""
 
 IMAGES: Final = "images"
 """The key of a tool message that holds its images, each with `media_type` and base64 `data`."""
@@ -38,6 +41,10 @@ UNSIGNED: Final = "skip_thought_signature_validator"
 _LONE_HALF: Final = re.compile(
     r"(\\\\|\\ud[89ab]\w\w\\ud[c-f]\w\w)|\\ud[89a-f][0-9a-f]{2}", re.IGNORECASE
 )
+"""Matches the JSON escape of an unpaired surrogate.
+
+Group 1 matches what must stay unchanged: an escaped backslash, or a valid pair.
+"""
 _STREAMED_TEXTS: Final = (
     "content",
     "refusal",
@@ -47,6 +54,7 @@ _STREAMED_TEXTS: Final = (
     "text",
     "summary",
 )
+"""Fields whose text arrives in pieces, which are joined. Other fields are overwritten."""
 
 PASSED_BACK: Final = (
     "reasoning",
@@ -55,6 +63,7 @@ PASSED_BACK: Final = (
     "extra_content",
     REASONING_ITEMS,
 )
+"""Fields of an answer that vendors expect again in the next request."""
 
 
 class Function(Struct, frozen=True):
@@ -155,9 +164,9 @@ def signature_of(call: Json) -> str:
 
 
 def blocks_of(message: Json, calls: Sequence[Json], is_call: Callable[[Json], bool]) -> list[Json]:
-    """Return the stored blocks of an answer, with the fields of `calls` in the blocks of calls.
+    """Return an answer's original blocks, with each of `calls` merged into its call's block.
 
-    The list is empty if the message has none, or if its calls are no longer those of the blocks.
+    Returns [] if the message has no such blocks, or if the number of calls no longer matches.
     """
     blocks = message.get(REASONING_ITEMS) or ()
     rest = iter(calls)
@@ -167,6 +176,8 @@ def blocks_of(message: Json, calls: Sequence[Json], is_call: Callable[[Json], bo
 
 
 class _Assembly:
+    """Builds a whole response from the events of a stream, and tells `listener` of each piece."""
+
     def __init__(self, listener: Listener) -> None:
         self._listener = listener
         self._rest: Json = {}
@@ -228,6 +239,7 @@ class _Assembly:
             self._listener.arguments(call, call["function"].get("name", ""), as_json)
 
     def _add_detail(self, piece: Json) -> None:
+        """Add a piece of `reasoning_details`: it continues the last entry, or is a new one."""
         last = self._details[-1] if self._details else {}
         is_same = all(last.get(key) == piece.get(key) for key in ("type", "index"))
         if last and is_same and not last.get("signature") and "data" not in piece:
@@ -283,7 +295,11 @@ def _stated(choice: Any) -> Any:
 
 
 def usage_in(counts: object, prompt: str, answer: str) -> Usage:
-    """Read the counts of either API. xAI and Gemini leave reasoning out of the answer's count."""
+    """Read the token counts of chat completions or of the Responses API.
+
+    `prompt` and `answer` name the two counts in that API. xAI and Gemini leave reasoning out of the
+    answer's count, so it is added here.
+    """
     read = count_at(counts, prompt)
     written = count_at(counts, answer)
     reasoning = count_at(counts, f"{answer}_details", "reasoning_tokens")
@@ -326,17 +342,20 @@ def no_answer(found: Json, settings: Collection[str]) -> ModelError:
 
 
 def normalised(completion: Completion, names: Collection[str], nth: int) -> ModelReply | ModelError:
-    """Convert the first choice. `names` are the offered tools, `nth` numbers generated ids."""
+    """Convert the first choice to a ModelReply, or return why it is unusable.
+
+    `names` are the offered tools. A call without a usable id gets one that is made from `nth`.
+    """
     choice = completion.choices[0]
     if (error := _failure(completion)) is not None:
         return error
     text = without_thinking(_text(choice.message.content)).strip()
-    made = choice.message.tool_calls or ()
-    if not made and (written := calls_in(text, names)):
+    tool_calls = choice.message.tool_calls or ()
+    if not tool_calls and (written := calls_in(text, names)):
         text = ""
-        made = tuple(ToolCall(Function(**one)) for one in written)
+        tool_calls = tuple(ToolCall(Function(**one)) for one in written)
     calls: dict[str, Call] = {}
-    for index, one in enumerate(made):
+    for index, one in enumerate(tool_calls):
         usable = isinstance(one.id, str) and one.id and one.id not in calls
         call_id = str(one.id) if usable else f"c{nth:04}{index:04}"  # Mistral needs 9 characters
         calls[call_id] = Call(call_id, one.function.name, text_of(one.function))
@@ -345,7 +364,7 @@ def normalised(completion: Completion, names: Collection[str], nth: int) -> Mode
     if message.keys() & {"reasoning_content", "reasoning_details"}:
         message.pop("reasoning", None)  # vLLM and OpenRouter send the same text under both names
     if calls:
-        message["tool_calls"] = list(map(_passed_back, calls.values(), made, strict=False))
+        message["tool_calls"] = list(map(_passed_back, calls.values(), tool_calls, strict=False))
     is_cut = finish_of(choice.finish_reason) == "cut"
     return ModelReply(
         message=message,
