@@ -1,6 +1,7 @@
 """Read a chat post's layout, its blocks and attachments, as the text that a person sees.
 
-One walk reads every value but the known settings, so an unknown block still gives its text.
+The reader walks the JSON and takes every value except those of known settings, such as ids and
+sizes. So a kind of block that it has never seen still gives its text.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ from crewlet.sources import fields
 from crewlet.sources.fields import Payload
 
 MAX_CHARS: Final = 40_000
-"""For a post and the posts that it forwards. Slack allows a message's text as many."""
+"""The limit for one post together with those that it forwards. It is Slack's limit for a text."""
 
 MAX_VALUES: Final = 50_000
 MAX_DEPTH: Final = 32
@@ -31,7 +32,7 @@ _SETTING: Final = re.compile(
     )$""",
     re.VERBOSE,
 )
-"""How the keys end whose values a chat does not show as text."""
+"""Matches the keys whose values a chat does not show as text, by how they end."""
 
 _CAMEL_HUMP: Final = re.compile(r"(?<=[a-z])(?=[A-Z])")
 _FIRST: Final = (
@@ -39,6 +40,8 @@ _FIRST: Final = (
     *("alt_text", "text", "description", "body", "fields"),
 )
 _ORDER: Final = {key: at for at, key in enumerate(_FIRST, -len(_FIRST))} | {"footer": 1}
+"""Sorts an object's keys as a chat shows them: those of _FIRST, all others, then the footer."""
+
 _LINKS: Final = (
     ("author_name", "author_link"),
     ("title", "title_link"),
@@ -48,6 +51,8 @@ _LINKS: Final = (
     ("alt_text", "image_url"),
     ("alt_text", "url"),
 )
+"""Pairs of keys: the one with a link's label, and the one with its URL."""
+
 _MARKS: Final[Mapping[str, str]] = {
     "image_url": "[image]",
     "options": "[options]",
@@ -67,7 +72,7 @@ _REFERENCES: Final[Mapping[str, tuple[str, str]]] = {
 """The elements that a chat shows as a name: the key that has it, and its form."""
 
 _RUNS: Final = frozenset({"rich_text_section", "rich_text_quote", "rich_text_preformatted"})
-"""Their elements are pieces of one text, and may split a word."""
+"""Types whose elements are pieces of one text. They may split a word, so no space is added."""
 
 _STYLE: Final = re.compile(r"[*_~`]")
 
@@ -94,6 +99,7 @@ class LayoutReader:
         return _lines((kept, TOO_LONG)) if is_cut else kept
 
     def _counted[T](self, values: Iterable[T]) -> Iterator[T]:
+        """Yield values until the post's budget of MAX_VALUES is used up."""
         for value in values:
             self._values_left -= 1
             if self._values_left < 0:
@@ -101,6 +107,7 @@ class LayoutReader:
             yield value
 
     def _value(self, value: object, kind: str, depth: int) -> str:
+        """Return the text of any JSON value. `kind` is the `type` of the object around it."""
         if isinstance(value, str):
             return self._markup(value, kind)
         if value is None or isinstance(value, bool):
@@ -131,6 +138,7 @@ class LayoutReader:
         return _decorated(_joined(parts, kind), node, kind)
 
     def _part(self, node: Payload, key: str, kind: str, depth: int) -> str:
+        """Return the text of one key of an object. Lists, tables and options keep their shape."""
         value = node[key]
         if key == "elements" and kind in _RUNS:
             return "".join(self._each(value, kind, depth))
@@ -150,6 +158,7 @@ def _is_shown(key: str, node: Payload) -> bool:
 
 
 def _reference(node: Payload, kind: str) -> str:
+    """Return the name of a user, channel, emoji or file element; '' for any other element."""
     if "mimetype" in node:
         return f"[file] {fields.short(node, 'name')} {fields.short(node, 'permalink')}".strip()
     if kind not in _REFERENCES:
@@ -211,22 +220,24 @@ def linked(label: str, url: str) -> str:
 def beyond(text: str, layout: str) -> str:
     """Return the layout without the lines that repeat the post's text.
 
-    A line with a part of the text is dropped only at the top. Further down it may be a heading."""
+    A line that repeats only a part of the text is dropped only at the top of the layout, because
+    further down it may be a heading. A line that repeats the whole text is dropped anywhere.
+    """
     if not layout:
         return ""
-    said = _phrase(text[:MAX_CHARS])
+    text_phrase = _phrase(text[:MAX_CHARS])
     lines = layout.split("\n")
     at = 0
     for index, line in enumerate(lines):
         phrase = _phrase(line)
-        if (at := said.find(phrase, at)) < 0:
-            return "\n".join(one for one in lines[index:] if not one or _phrase(one) != said)
+        if (at := text_phrase.find(phrase, at)) < 0:
+            return "\n".join(one for one in lines[index:] if not one or _phrase(one) != text_phrase)
         at += len(phrase) - 1
     return ""
 
 
 def merged(text: str, layout: str) -> str:
-    """Return a bot's text and its layout. Bots often repeat the one in the other."""
+    """Join a bot's text and its layout, without what the one repeats of the other."""
     rest = beyond(text, layout)
     if not rest:
         return text

@@ -13,6 +13,8 @@ from crewlet.sources.layout import MAX_CHARS, LayoutReader, beyond, linked, merg
 from crewlet.sources.quoting import with_attached
 
 _ANGLE: Final = re.compile(r"<([^<>|]{1,2000})(?:\|([^<>]{0,2000}))?>")
+"""Slack's markup for mentions and links: `<target>` or `<target|label>`."""
+
 _USER: Final = re.compile(r"@([A-Z0-9_]{1,32})")
 _TEAM: Final = re.compile(r"!subteam\^([A-Z0-9_]{1,32})")
 _EVERYBODY: Final = frozenset({"!here", "!channel", "!everyone"})
@@ -24,7 +26,7 @@ _LITERAL: Final = frozenset({"text", "raw_text", "link", "markdown"})
 _FORWARD_FRAME: Final = re.compile(
     r"text|fallback|files|footer|color|(message_)?blocks|(author|channel)_.*"
 )
-"""The keys of a forwarded message that are read by themselves, or are not its content."""
+"""The keys of a forwarded message that `_forwarded` reads separately, or that are no content."""
 
 MAX_FILES: Final = 20
 
@@ -76,11 +78,15 @@ def _readable(text: str, kind: str = "") -> str:
 
 
 def _addressed(match: re.Match[str]) -> str:
+    """Return one `<...>` as text. Unlike in `_labelled`, a link always keeps its address."""
     return _labelled(match) if match[1][0] in "@#!" else linked(match[2] or "", match[1])
 
 
 def hidden_links(message: Payload) -> list[str]:
-    """Return the addresses that `plain` drops because they end with their label, like `ABC-1`."""
+    """Return the link addresses that `plain` drops because they end with their label.
+
+    For example, `<https://host/browse/ABC-1|ABC-1>` becomes just `ABC-1` there.
+    """
     links = (
         _unescaped(target)
         for target, label in _ANGLE.findall(fields.text(message, "text")[:MAX_CHARS])
@@ -90,6 +96,7 @@ def hidden_links(message: Payload) -> list[str]:
 
 
 def _labelled(match: re.Match[str]) -> str:
+    """Return one `<...>` as text: `<#C1|general>` gives `#general`, and `<!here>` gives `@here`."""
     target = match[1]
     label = match[2] or ""
     if user := _USER.fullmatch(target):
@@ -130,12 +137,17 @@ def body(message: Payload, otherwise: str) -> str:
 
 
 def _of_bot(text: str, layout: str, *, has_blocks: bool) -> str:
-    """Slack shows blocks in place of the text, which is usually their summary."""
+    """Return the content of a bot's message, from its `text` and the text of its `layout`.
+
+    Slack shows blocks in place of the text, which is usually their summary. So the text is dropped
+    if the layout has all of its words.
+    """
     is_summary = has_blocks and set(_WORD.findall(text)) <= set(_WORD.findall(layout))
     return layout if is_summary and beyond(text, layout) else merged(text, layout)
 
 
 def _entries(payload: object, *path: str) -> list[Any]:
+    """Return the value at the path as a list. A single object becomes a list of one."""
     value = fields.at(payload, *path)
     if isinstance(value, list):
         return value
@@ -143,7 +155,10 @@ def _entries(payload: object, *path: str) -> list[Any]:
 
 
 def _without_copies(blocks: list[Any], written: str) -> list[Any]:
-    """Drop the `rich_text` blocks if they only copy the text, as in each message that is typed."""
+    """Drop the `rich_text` blocks if they only repeat `written`, the message's text.
+
+    Slack sends every message that a person types in both forms.
+    """
     rich = [block for block in blocks if fields.text(block, "type") == "rich_text"]
     if not rich or not written.strip():
         return blocks
@@ -167,7 +182,11 @@ def _typed(rich: list[Any]) -> Iterator[str]:
 
 
 def _letters(text: str) -> str:
-    """A typed `&amp;` is escaped once more in the text than in its copy."""
+    """Return only the letters and digits, to compare a text with its `rich_text` copy.
+
+    Escapes are removed first, because a typed `&amp;` is escaped once more in the text than in the
+    copy.
+    """
     return "".join(_WORD.findall(re.sub(r"&(?:amp;)*+(?:[lg]t;)?", "", text)))
 
 
@@ -177,6 +196,7 @@ def _is_forwarded(entry: object) -> bool:
 
 
 def _forwarded(entry: Payload, reader: LayoutReader) -> str:
+    """Return a forwarded message as a quotation, with its author and link."""
     author = fields.name(entry, "author_name") or fields.name(entry, "author_id")
     written = fields.text(entry, "text")
     originals = fields.items(entry, "message_blocks")

@@ -129,7 +129,7 @@ def _result(company: Company, handle: str) -> SeatResult:
 
 
 class _Run:
-    """One seed. It is also the ToolSource of WRITE."""
+    """The simulation of one seed. With `tools` and `call`, it also provides the tool WRITE."""
 
     def __init__(
         self,
@@ -188,7 +188,7 @@ class _Run:
         self._ending.append(asyncio.create_task(node.stop()))
 
     async def _send(self, until: float, texts: Sequence[str]) -> None:
-        """Each seat gets at least one task."""
+        """Send tasks to the seats in turn until the time `until`, and at least one to each seat."""
         clock = asyncio.get_running_loop().time
         handles = list(self._seats)
         pause_s = min(4.0, (until - clock()) / len(handles))
@@ -203,6 +203,7 @@ class _Run:
             await asyncio.sleep(self._random.uniform(0, 2 * pause_s))
 
     async def _inject(self, until: float) -> None:
+        """Cause one random fault after another. A kill or a drain hits the busiest node."""
         clock = asyncio.get_running_loop().time
         pick = self._random
         while clock() < until:
@@ -223,7 +224,10 @@ class _Run:
                 await self._start_node()
 
     async def _choose(self, asked: ModelRequest) -> str | Step:
-        """It has no memory, so only the conversation's log keeps it from writing twice."""
+        """Play the model: call WRITE unless the conversation already has a tool result.
+
+        It remembers nothing itself. So a write is repeated if crewlet loses the conversation's log.
+        """
         await asyncio.sleep(self._random.uniform(0.5, 2))
         if self._model_is_down:
             raise ConnectionError("the simulated model is down")
@@ -241,7 +245,10 @@ class _Run:
         return ToolResult("written")
 
     async def _watch(self, call: Call, turn: Turn) -> Outcome | Stopped:
-        """Virtual time must wait for a handler's thread."""
+        """Run a turn, and note which tasks it ended.
+
+        A synchronous handler runs in a thread, and virtual time is told to wait for that.
+        """
         loop = cast(VirtualLoop, asyncio.get_running_loop())
         spec = _spec_of(self._company, turn.seat.handle)
         threads = int(bool(spec and spec.python and not is_async(load(spec.python, self._folder))))
@@ -266,19 +273,22 @@ class _Run:
                 seat.reason = event.value("reason", str, "") or seat.reason
 
     async def _check(self) -> None:
+        """Add lost tasks and repeated writes to the report."""
         broker = next(iter(self._nodes.values()))
         report = self._report
         letters = map(event_of, await broker.dead_letters(len(self._open)))
         dead = {event.id for event in letters if event is not None}
         for handle, seat in self._seats.items():
-            mine = {task for task, to in self._open.items() if to == handle}
-            left = len(mine - self._ended - dead)
+            sent = {task for task, to in self._open.items() if to == handle}
+            unfinished = len(sent - self._ended - dead)
             boxes = await broker.list(topics.inbox(handle))
-            stored = sum(box.waiting + box.in_flight for box in boxes)
-            seat.dead += len(mine & dead)
-            seat.waiting += min(left, stored)
-            if left > stored:
-                report.problems.append(f"seed {self._seed}: {handle} lost {left - stored} tasks")
+            in_inbox = sum(box.waiting + box.in_flight for box in boxes)
+            seat.dead += len(sent & dead)
+            seat.waiting += min(unfinished, in_inbox)
+            if unfinished > in_inbox:
+                report.problems.append(
+                    f"seed {self._seed}: {handle} lost {unfinished - in_inbox} tasks"
+                )
         report.writes += self._writes.total()
         for task, count in self._writes.items():
             if count > 1:

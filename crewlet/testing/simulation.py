@@ -59,6 +59,7 @@ __all__ = [
 ]
 
 Made: TypeAlias = tuple[Answer, Mapping[str, Invariant]]
+"""What a run is given: the handler, and the user's invariants by name."""
 
 TEXTS: Final = ("Say hello", "Fix the build", "What is left to do?", "Review this change")
 SHOWN: Final = 20
@@ -280,6 +281,7 @@ def _seeded_random(seed: int) -> Iterator[None]:
 
 
 def _compare(seed: int, one: _Played, other: _Played) -> None:
+    """Raise Different if two runs of one seed differ, naming the first record that does."""
     if one.outcome.digest == other.outcome.digest:
         return
     both = itertools.zip_longest(one.records, other.records)
@@ -295,9 +297,11 @@ def _compare(seed: int, one: _Played, other: _Played) -> None:
 def _compare_processes(
     this: _Play, whole: Plan, function: Callable[..., object] | None, makes: bool, cpu_s: float
 ) -> bool:
-    """Raise Different if the run depends on the hash seed. Return False if that cannot be tried.
+    """Run the plan in child processes with different hash seeds; raise Different if they differ.
 
-    The children are compared with each other, because this process may have patched the module.
+    Return False if that cannot be tried. `function` is the user's `make` if `makes`, else the
+    handler. The children are compared only with each other, because this process may have patched
+    the module.
     """
     found = hash_seeds.importable(function) if function else None
     if found is None or not this.company.source_text:
@@ -398,13 +402,17 @@ def _rerun_hint(this: Plan, minutes: float, handler: str) -> str:
 
 
 def _last_records(outcome: Outcome, named: set[str]) -> list[Record]:
-    """The records before the violation. At the end of a run they tell only of the last drill."""
+    """Return the last records before the violation, about the messages in `named` if any.
+
+    There are none for a violation at the end of a run, where they would show only the last drill.
+    """
     if any(record.kind == "over" for record in outcome.last):
         return []
     return [record for record in outcome.last if not named or record.msg in named][-SHOWN:]
 
 
 def _cause(smallest: Plan, timeline: Timeline, named: set[str]) -> list[str]:
+    """Return the lines that say which faults led to the violation."""
     drilled = bool(timeline.faults.lines)
     if drilled and not smallest.decisions and named and not timeline.has_cut(named):
         return ["no fault cut these turns"]

@@ -56,7 +56,8 @@ NOTHING: Final = Charge()
 def charge_of(constituents: Sequence[Constituent]) -> Charge:
     """Choose the work item: that of a resumed run, else that of the latest event that names one.
 
-    All events of a partition share one conversation, and a resumed turn keeps its work item.
+    `constituents` are the events of one turn, oldest first. They share one conversation. A resumed
+    run comes first, so that its turn keeps the work item that it began with.
     """
     latest_first = reversed(constituents)
     for one in sorted(latest_first, key=lambda one: _CARRIED.get(one.type) != "resume"):
@@ -116,7 +117,7 @@ def build_turn(
 ) -> Turn:
     """Build one turn from the ordered messages of a conversation and their trigger."""
     first = event_of(messages[0])
-    stated = [message.headroom for message in messages if message.headroom is not None]
+    headrooms = [message.headroom for message in messages if message.headroom is not None]
     charge = charge_of(trigger.constituents)
     pairs = zip(messages, trigger.constituents, strict=True)
     events = tuple(turn_event(one, message) for message, one in pairs)
@@ -138,7 +139,7 @@ def build_turn(
         delegation_depth=trigger.delegation.depth,
         delegation_chain=trigger.delegation.chain,
         parent_turn_id=trigger.delegation.parent_turn_id,
-        headroom=min(stated) if stated else None,
+        headroom=min(headrooms) if headrooms else None,
         attempt=max(message.delivery.count or 1 for message in messages),
         traceparent=trace.traceparent,
         deadline=deadline,
@@ -164,6 +165,7 @@ def _task_timeout_s(message: ReceivedMessage) -> float:
 
 
 def turn_event(one: Constituent, message: ReceivedMessage | None = None) -> TurnEvent:
+    """Return an event as the handler sees it. `message` adds the facts of its delivery."""
     return TurnEvent(
         id=one.id,
         type=one.type,
@@ -187,6 +189,7 @@ def turn_event(one: Constituent, message: ReceivedMessage | None = None) -> Turn
 
 
 def _position(message: ReceivedMessage, one: Constituent) -> str | None:
+    """Return the state log position behind a notification of a built-in source, else None."""
     if one.type != types.EXTERNAL_NOTIFICATION or not is_native(one.source):
         return None
     return event_of(message).value(POSITION, str, "") or None

@@ -39,7 +39,7 @@ UNCONFIRMED: Final = "the node could not confirm its session before the turn beg
 UNCONFIRMED_S: Final = 1.0
 
 RESERVE: Final = 5
-"""With this many deliveries left, a message becomes a turn instead of the answer to a run."""
+"""With this many deliveries left, a message is no longer offered to a run, and gets a turn."""
 
 ANSWER_RETRY_S: Final = 1.0
 
@@ -64,8 +64,10 @@ log = structlog.get_logger(__name__)
 
 
 class CheckSeatLease:
-    """Defers if the seat lease is unconfirmed. The result is momentary: check again after a
-    wait."""
+    """Defers the messages unless this node is sure that it still owns the seat.
+
+    The result holds only for the moment, so check again after any wait.
+    """
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
@@ -141,10 +143,11 @@ class CoalesceMessages:
         return None
 
     async def _apart(self, work: PendingTurn, fault: str) -> Nak | None:
-        """Republish all messages but the first to be handled singly, then go on with the first.
+        """Split messages that cannot be merged. Only the first stays for this turn.
 
-        The order matters: a completed turn must not rerun because a later publish failed. The
-        copies keep their event ids, so the ledger also recognises a redelivered original.
+        The others are published again, to be handled singly. That happens before the turn, so that
+        a failed publish cannot make a completed turn run again. The copies keep their event ids, so
+        the ledger also recognises a redelivered original.
         """
         handle = work.seat.handle
         (_, *tail) = work.messages
@@ -212,10 +215,11 @@ async def missing_handler(work: PendingTurn) -> str:
 
 
 class SkipCompleted:
-    """Skips messages that are in the completion ledger. If the ledger is unreadable, none are.
+    """Skips the messages that the ledger lists as completed. If it is unreadable, none is skipped.
 
-    It also sends the replies and the reflection of the completed turn, in case its node died first.
-    A ledger row is for an event or for a thread message that a turn was shown (`message_key`).
+    The completed turn's node may have died before it sent the turn's replies and its request for a
+    reflection, so those are sent again. A message counts as completed under its own id, or if a
+    turn was shown it as part of its thread (`source_key`).
     """
 
     def __init__(

@@ -38,6 +38,7 @@ TRACEBACK_CHARS: Final = 8000
 
 
 def started(attempt: Attempt, woken_by: str) -> Event:
+    """Return the event for the start of a turn."""
     turn = attempt.turn
     seat = attempt.work.seat
     item, basis = _charge(attempt)
@@ -69,7 +70,7 @@ def _charge(attempt: Attempt) -> tuple[WorkItem | None, Basis | None]:
 
 
 def broken(work: PendingTurn, turn_id: str, trace: Trace, reason: str, now: datetime) -> Event:
-    """The end of a turn after an internal error, which may have come before its start."""
+    """Return the event for a turn that an internal error ended, perhaps before it had started."""
     body = AgentTurnCompleted(
         turn_id=turn_id,
         agent_id=work.seat.agent_id,
@@ -85,6 +86,7 @@ def broken(work: PendingTurn, turn_id: str, trace: Trace, reason: str, now: date
 
 
 def stopped(attempt: Attempt, by: str, now: datetime, running: RunningTurn | None = None) -> Event:
+    """Return the event for a turn that was stopped. `by` names who stopped it."""
     turn = attempt.turn
     seat = attempt.work.seat
     body = AgentTurnStopped(
@@ -101,13 +103,17 @@ def stopped(attempt: Attempt, by: str, now: datetime, running: RunningTurn | Non
 
 
 def completed(attempt: Attempt, settlement: Settlement, now: datetime) -> Event:
+    """Return the event for the end of a turn, with its outcome, answer and spending.
+
+    A turn that has no work item, but wrote to exactly one, is charged to that one.
+    """
     seat = attempt.work.seat
     turn = attempt.turn
     outcome = settlement.settled
     reason = _noted(attempt) if isinstance(outcome, Ack) else outcome.reason
     answer = outcome.answer if isinstance(outcome, Ack) else None
     spend = attempt.context.state.spend()
-    used = "" if spend is None else str(spend)
+    spend_text = "" if spend is None else str(spend)
     item, basis = _charge(attempt)
     if item is None and len(written_to := attempt.context.state.written_to) == 1:
         item = next(iter(written_to))
@@ -135,12 +141,16 @@ def completed(attempt: Attempt, settlement: Settlement, now: datetime) -> Event:
         continues=_continued(attempt) or UNSET,
         inquiries=tuple(inquiry_state(one, answer) for one in attempt.inquiries) or UNSET,
         summary=end_in_words(seat.handle, settlement.outcome_name, reason)
-        + (used and f" ({used})"),
+        + (spend_text and f" ({spend_text})"),
     )
     return Event.new(types.AGENT_TURN_COMPLETED, at=now, trace=attempt.trace.child(), body=body)
 
 
 def inquiry_state(inquiry: Inquiry, turns_answer: str | None = None) -> InquiryState:
+    """Describe an inquiry for an event: who waits for its answer, and its result so far.
+
+    The answer is left out if it equals `turns_answer`, which the event has already.
+    """
     if (result := inquiry.result) is None:
         return InquiryState(
             callers=inquiry.callers, outcome=SUSPENDED, due=inquiry.due, awaits=inquiry.awaits
@@ -156,6 +166,7 @@ def inquiry_state(inquiry: Inquiry, turns_answer: str | None = None) -> InquiryS
 
 
 def _continued(attempt: Attempt) -> tuple[str, ...]:
+    """Return the ids of the triggers behind the long runs whose end has woken this turn."""
     ends = (event for event in attempt.turn.events if event.type in ENDS)
     return tuple(id for event in ends for id in event.metadata.get("triggers") or ())
 
@@ -163,7 +174,8 @@ def _continued(attempt: Attempt) -> tuple[str, ...]:
 def _conversation(attempt: Attempt) -> str:
     """Return the conversation under which the turn is recorded.
 
-    A turn that hears a colleague's reply counts for the asking chat, so that the chat lists it.
+    Say that a turn in a chat asked a colleague. The turn that gets the reply is recorded under that
+    chat, so that the chat's history lists it.
     """
     if attempt.context.inquiries is not None:
         return conversation_in(attempt.turn)
@@ -176,6 +188,7 @@ def _traceback(attempt: Attempt) -> str:
 
 
 def _noted(attempt: Attempt) -> str:
+    """Return the `reason` of a successful turn: its remarks and notes, each once."""
     state = attempt.context.state
     notes = [state.remark, *attempt.notes, withheld_in(state)]
     return "; ".join(dict.fromkeys(filter(None, notes)))

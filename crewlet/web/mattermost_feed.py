@@ -1,7 +1,9 @@
-"""The posts of one Mattermost account: complete each, publish it, and fetch those that were missed.
+"""Publishes the posts that one Mattermost account receives, and fetches those that it missed.
 
-Every node publishes a post under the same id, so the broker keeps one copy per account. The frames
-of two accounts differ in their mentions, so both are routed; a seat is still woken once.
+Each post is first completed with facts from the server's API. Every node publishes a post under the
+same id, so the broker keeps one copy per account. The frames of two accounts differ in their
+mentions, so both are routed; a seat is still woken once. A *gap* is a report that posts may be
+lost.
 """
 
 from __future__ import annotations
@@ -73,7 +75,11 @@ class FeedStatus(Struct, kw_only=True):
 
 
 class MattermostFeed:
-    """Publishes in order. While it is `behind`, the stored position does not advance."""
+    """Publishes posts in order, and stores how far it has come.
+
+    While missed posts are still to be fetched, live posts do not advance that position. Otherwise a
+    restart would skip the missed ones.
+    """
 
     def __init__(
         self,
@@ -133,6 +139,7 @@ class MattermostFeed:
         self.status.note = ""
 
     async def _fetch(self) -> None:
+        """Publish the posts after the stored position, except those that came live meanwhile."""
         if self._position is None:
             me = await self._api.me()
             self._account, self.status.account = identifier(me, "id"), fields.name(me, "username")
@@ -153,6 +160,7 @@ class MattermostFeed:
             log.info("mattermost_posts_fetched", url=self._url, posts=len(missed.posts))
 
     async def posted(self, frame: Payload) -> None:
+        """Publish a post that arrived on the websocket."""
         post, _ = inner(fields.obj(frame, "data"), "post")
         await self._publish_post(frame, post)
         post_id = identifier(post, "id")

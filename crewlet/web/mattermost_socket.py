@@ -121,8 +121,11 @@ class MattermostSocket:
             await self._read_frames(connection)
 
     async def _read_frames(self, connection: ClientConnection) -> None:
-        """Read until the server closes. A fetch waits for the first frame of a new connection,
-        because only that proves that the server sends all later posts."""
+        """Handle frames until the server closes, and fetch missed posts when that is due.
+
+        On a new connection, the fetch waits for the first frame. Only that frame proves that the
+        server will send all later posts, so that none falls between the fetch and the socket.
+        """
         subscribed = bool(self._connection_id)
         self.status.state = "connected" if self._feed.fetch_in_s() is None else "behind"
         self.status.note = ""
@@ -175,8 +178,7 @@ class MattermostSocket:
             self._next = number + 1
 
     def _reset_resume(self) -> None:
-        """Do not resume after a refused handshake: the server may have dropped the connection
-        id."""
+        """Start afresh on the next connection, as the server may have dropped the old id."""
         self._connection_id = ""
         self._next = 0
 

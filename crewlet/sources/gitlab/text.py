@@ -104,7 +104,10 @@ def superseded(payload: Payload) -> bool:
 
 
 def occurrence(payload: Payload) -> str:
-    """Identify a new comment, which project, group and system hooks may each deliver."""
+    """Return an id for a new comment, or '' for any other event.
+
+    Project, group and system hooks may each deliver the same comment, and the id shows that.
+    """
     comment = fields.number(payload, "object_attributes", "id")
     new = rules.kind(payload) == "note" and rules.opened(payload)
     place = rules.identity(payload)
@@ -131,17 +134,20 @@ def metadata(hook: str, payload: Payload) -> dict[str, Any]:
 
 
 def happening(metadata: Mapping[str, Any]) -> str:
-    """`merge request updated in octo/rocket!7 (reviewers: (none) → octo.qa)`."""
+    """Describe the event in one line.
+
+    For example: `merge request updated in octo/rocket!7 (reviewers: (none) → octo.qa)`.
+    """
     kind = str(metadata.get("event", ""))
     action = str(metadata.get("action", ""))
     verb = _VERBS.get(action, action) if action or kind in rules.ITEMS else ""
     words = f"{_WORDS.get(kind, kind)} {verb}".replace("_", " ").strip()
     place = str(metadata.get("repo") or metadata.get("group") or "")
-    if place and (count := metadata.get("number")):
+    if place and (number := metadata.get("number")):
         about = str(metadata.get("about", ""))
-        place += f"{_SIGNS.get(about, '#')}{count}"
-    stated = [key for key in _DETAILS if metadata.get(key)]
-    details = [f"{key.replace('_', ' ')}: {metadata[key]}" for key in stated]
+        place += f"{_SIGNS.get(about, '#')}{number}"
+    present = [key for key in _DETAILS if metadata.get(key)]
+    details = [f"{key.replace('_', ' ')}: {metadata[key]}" for key in present]
     if kind in rules.ITEMS and not action and metadata.get("state"):
         details.append(f"state: {metadata['state']}")
     if metadata.get("new_commits"):
@@ -152,6 +158,7 @@ def happening(metadata: Mapping[str, Any]) -> str:
 
 
 def _item_facts(payload: Payload) -> dict[str, Any]:
+    """Return the metadata about the issue, merge request or comment."""
     name, thing = rules.about(payload)
     attributes = fields.obj(payload, "object_attributes")
     draft = fields.flag(thing, "draft")
@@ -178,6 +185,7 @@ def _item_facts(payload: Payload) -> dict[str, Any]:
 
 
 def _change_facts(payload: Payload) -> dict[str, Any]:
+    """Return the metadata about what an update changed."""
     changes = fields.obj(payload, "changes")
     before = fields.names(changes, ["labels", "previous"], "title")
     after = fields.names(changes, ["labels", "current"], "title")
@@ -193,20 +201,21 @@ def _change_facts(payload: Payload) -> dict[str, Any]:
 
 
 def _git_facts(payload: Payload) -> dict[str, Any]:
-    what = rules.kind(payload)
-    run = fields.obj(payload, "object_attributes") if what == "pipeline" else payload
+    """Return the metadata about the branch, tag, commit or job."""
+    kind = rules.kind(payload)
+    run = fields.obj(payload, "object_attributes") if kind == "pipeline" else payload
     ref = fields.short(run, "ref")
     is_tag = ref.startswith("refs/tags/") or fields.flag(run, "tag") is True
-    plain = ref.removeprefix("refs/heads/").removeprefix("refs/tags/")
+    ref_name = ref.removeprefix("refs/heads/").removeprefix("refs/tags/")
     after = fields.short(payload, "after") or fields.short(run, "sha")
     return {
         "ref": ref,
-        "branch": "" if is_tag else plain,
-        "tag": plain if is_tag else fields.short(payload, "tag"),
+        "branch": "" if is_tag else ref_name,
+        "tag": ref_name if is_tag else fields.short(payload, "tag"),
         "sha": after,
         "created": _is_null_sha(payload, "before"),
         "deleted": _is_null_sha(payload, "after"),
-        "commit": fields.short(payload, "commit", "id") if what == "note" else "",
+        "commit": fields.short(payload, "commit", "id") if kind == "note" else "",
         "status": fields.short(run, "status") or fields.short(payload, "build_status"),
         "job": fields.short(payload, "build_name"),
     }

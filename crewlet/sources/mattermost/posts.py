@@ -44,7 +44,12 @@ _PREVIEW: Final = ("site_name", "title", "description")
 
 
 class PostReading(Struct, frozen=True, kw_only=True):
-    """A post or an event about a post. `from_human` is true for a message that a person wrote."""
+    """A post or an event about a post. `from_human` is true for a message that a person wrote.
+
+    `fault` says why the post could not be read. `facts` is its metadata. `attached` is the text of
+    the blocks and attachments of a person's post. `occurrence` identifies the event, so that
+    duplicates are dropped, and `involved` has the author of the thread.
+    """
 
     place: ChatPlace
     sender: str
@@ -166,36 +171,36 @@ def _forwarded(post: Payload, reader: LayoutReader) -> Iterator[str]:
 def of_hook(payload: Payload) -> PostReading:
     """Read an outgoing webhook or slash command. It addresses no user, so it needs a route."""
     sender = identifier(payload, "user_id") or UNKNOWN
-    post = identifier(payload, "post_id")
-    name = COMMAND if is_command(payload) else OUTGOING
-    names = [part for part in fields.short(payload, "file_ids").split(",") if part.strip()]
+    post_id = identifier(payload, "post_id")
+    event = COMMAND if is_command(payload) else OUTGOING
+    file_ids = [part for part in fields.short(payload, "file_ids").split(",") if part.strip()]
     channel = identifier(payload, "channel_id")
     text = fields.text(payload, "text")
     command = fields.short(payload, "command")
-    root = identifier(payload, "root_id")
-    direct = bool(root and _pair(fields.text(payload, "channel_name")))
+    root_id = identifier(payload, "root_id")
+    direct = bool(root_id and _pair(fields.text(payload, "channel_name")))
     facts = {
-        "event": name,
+        "event": event,
         "channel": channel,
         "channel_name": fields.short(payload, "channel_name"),
         "team": fields.short(payload, "team_domain"),
         "sender_name": fields.name(payload, "user_name"),
-        "post_id": post,
-        "root_id": root,
-        "message_id": post,
+        "post_id": post_id,
+        "root_id": root_id,
+        "message_id": post_id,
         "trigger_word": fields.short(payload, "trigger_word"),
         "command": command,
         "timestamp": _time(fields.at(payload, "timestamp")),
-        "file_ids": names[:_LISTED_FILES],
+        "file_ids": file_ids[:_LISTED_FILES],
     }
     return PostReading(
-        place=ChatPlace(channel=channel, message=post, thread=root, direct=direct),
+        place=ChatPlace(channel=channel, message=post_id, thread=root_id, direct=direct),
         sender=sender,
         from_human=True,
         text=f"{command} {text}".strip() if command else text,
         facts=fields.stated(facts),
-        occurrence=post,
-        sender_follows=bool(post),
+        occurrence=post_id,
+        sender_follows=bool(post_id),
     )
 
 
@@ -257,8 +262,8 @@ def _addressed(frame: Payload, post: Payload, sender: str) -> tuple[str, ...]:
         names += [identifier(ids, name.lower()) or f"@{name}" for name in written]
     if fields.text(data, "channel_type") in _PAIR:
         names += _pair(fields.text(data, "channel_name"))
-    own = fields.name(data, "sender_name")
-    return distinct(names, sender, own, f"@{own}")
+    sender_name = fields.name(data, "sender_name")
+    return distinct(names, sender, sender_name, f"@{sender_name}")
 
 
 def _server_mentions(data: Payload) -> list[str] | None:

@@ -46,7 +46,10 @@ def unescaped(html: str) -> str:
 
 
 def _attributes(source: str) -> dict[str, str]:
-    """A value is one word without braces, so that it cannot start a line or end a quotation."""
+    """Return a tag's attributes, with white space and `{` percent-encoded in the values.
+
+    Otherwise a value that is printed could start a line or end a quotation.
+    """
     return {
         name.lower(): "%20".join(unescaped("".join(value)).split()).replace("{", "%7B")
         for name, *value in _ATTRIBUTE.findall(source)
@@ -54,13 +57,15 @@ def _attributes(source: str) -> dict[str, str]:
 
 
 class _Page:
+    """Collects the text of a document. Call `write` for text and `tag` for tags, in order."""
+
     def __init__(self, mentions: bool) -> None:
         self._mentions = mentions
         self._pieces: list[str] = []
         self._gap = ""  # written only if more text follows
         self._bullet = ""
-        self._numbers: list[int] = []  # of each open list's next item; 0 for bullets
-        self._link = (0, "")
+        self._numbers: list[int] = []  # the next number in each open list; 0 for bullets
+        self._link = (0, "")  # the first piece and the URL of the open link
         self._code = 0  # the first piece of the open code block
         self._quotes = 0
         self._in_row = False

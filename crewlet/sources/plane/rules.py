@@ -1,7 +1,8 @@
 """Rules for Plane events: the item or page an event belongs to, and the users it addresses.
 
 Webhook version 1 sends `event`, `action` and the change in `activity`. One change may arrive twice,
-under two field names. Version 2 sends `workitem.updated` and `previous_attributes`.
+under two field names. Version 2 sends `workitem.updated` and `previous_attributes`. A parameter
+called `name` is the event type that `event` returns.
 """
 
 from __future__ import annotations
@@ -93,7 +94,7 @@ def comment(payload: Payload) -> Payload:
 def sender(name: str, payload: Payload) -> tuple[str, ...]:
     """Return the acting user. The item's creator counts only for a creation."""
     data = fields.obj(payload, "data")
-    stated = [
+    candidates = [
         uuid(payload, "activity", "actor", "id"),
         uuid(comment(payload), "actor_id"),
         uuid(comment(payload), "actor"),
@@ -101,8 +102,8 @@ def sender(name: str, payload: Payload) -> tuple[str, ...]:
         uuid(data, "updated_by"),
     ]
     if _verb(name) in _CREATED:
-        stated += [uuid(data, "created_by_id"), uuid(data, "created_by")]
-    found = fields.first(stated)
+        candidates += [uuid(data, "created_by_id"), uuid(data, "created_by")]
+    found = fields.first(candidates)
     return (found,) if found else ()
 
 
@@ -156,9 +157,9 @@ def mentions(html: str) -> tuple[str, ...]:
     """Return the users in the text's `<mention-component>` elements."""
     found: dict[str, None] = {}
     for match in _MENTION.finditer(html[:MAX_SCANNED]):
-        stated = dict(_ATTRIBUTE.findall(match[1]))
-        who = stated.get("entity_identifier", "")
-        if _UUID.fullmatch(who) and stated.get("entity_name", "user_mention") == "user_mention":
+        attributes = dict(_ATTRIBUTE.findall(match[1]))
+        who = attributes.get("entity_identifier", "")
+        if _UUID.fullmatch(who) and attributes.get("entity_name", "user_mention") == "user_mention":
             found.setdefault(who)
         if len(found) == MAX_MENTIONS:
             break

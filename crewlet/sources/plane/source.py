@@ -86,7 +86,11 @@ class Plane(Source):
 
 
 def _occurrence(event: str, identity: str, payload: Payload) -> str:
-    """Identify an event across retries and hooks. A comment or assignment also arrives twice."""
+    """Return an id that is the same for all deliveries of one event, or '' if there is none.
+
+    Plane repeats an event in retries and for each hook. It also sends a comment or an assignment
+    twice.
+    """
     comment = rules.uuid(rules.comment(payload), "id")
     at = fields.short(payload, "data", "updated_at")
     if comment and event.endswith(".created"):
@@ -135,7 +139,12 @@ def _comment(comment: Payload) -> str:
 
 
 def _has_lesson_in_code(comment: Payload) -> bool:
-    """The plain text marks no code block, and backticks before one can undo its marks."""
+    """Whether the word `remember` occurs in or between the comment's code blocks.
+
+    A comment that says `remember` can teach an agent a lesson, but pasted code must not. The
+    comment's text cannot show the difference: Plane's plain text marks no code block, and typed
+    backticks can undo the marks of one.
+    """
     blocks = fields.text(comment, "comment_html").lower().partition("<pre")[2]
     return "remember" in plane_html.text(blocks.rpartition("</pre")[0] or blocks)
 
@@ -145,7 +154,11 @@ def _words(text: str) -> list[list[str]]:
 
 
 def _plain(thing: Payload, text: str) -> str:
-    """Return a text without HTML. Plane's `_stripped` fields still contain character references."""
+    """Return the field named `text`, such as `comment`, without HTML.
+
+    Plane's `_stripped` field is used unless it is empty or the HTML has a quotation. It still
+    contains character references, which are replaced.
+    """
     stripped = fields.text(thing, f"{text}_stripped")
     html = fields.text(thing, f"{text}_html")
     if not stripped.strip() or _QUOTE.search(html):
@@ -155,7 +168,7 @@ def _plain(thing: Payload, text: str) -> str:
 
 
 def _link(data: Payload, happening: str) -> str:
-    """`workitem link created: The log https://…`."""
+    """Describe the event of a link, as in `workitem link created: The log https://…`."""
     parts = (fields.short(data, "title").strip(), fields.short(data, "url"))
     return ": ".join(filter(None, (happening, " ".join(filter(None, parts)))))
 
@@ -204,7 +217,7 @@ def _value(activity: Payload, key: str, data: Payload) -> str:
 
 
 def _happening(event: str, metadata: Mapping[str, Any]) -> str:
-    """`issue updated (state: Todo → In Progress)`."""
+    """Describe the event in one line, as in `issue updated (state: Todo → In Progress)`."""
     field = "" if event.startswith("issue_comment") else metadata.get("field", "")
     action = str(metadata.get("action", ""))
     done = "updated" if field else _VERBS.get(action, action)

@@ -47,9 +47,11 @@ _STAMP: Final = re.compile(r"[0-9]{1,20}(\.[0-9]{1,12})?")
 
 
 class SlackReading(Struct, frozen=True, kw_only=True):
-    """One event. `from_human` is true for a person's message or edit; `content` is the message.
+    """What was read from one event. `content` is its message, and `facts` its metadata.
 
-    `occurrence` is equal for all apps that receive the event, and for `message` and `app_mention`.
+    `from_human` is true for a person's message or edit. `involved` has the author of the thread.
+    `occurrence` identifies the event, so that duplicates are dropped: it is equal for all apps that
+    receive the event, and for the `message` and the `app_mention` of one post.
     """
 
     place: ChatPlace
@@ -111,6 +113,7 @@ def _is_private(kind: str, channel: str) -> bool:
 
 
 def _message(event: Payload, envelope: Payload, subtype: str) -> SlackReading:
+    """Read a new message. It addresses those it mentions, and a direct message's recipient."""
     text = fields.text(event, "text")
     sender = _sender(event)
     channel = identifier(event, "channel")
@@ -140,8 +143,8 @@ def _edited(event: Payload) -> SlackReading:
     new = fields.text(after, "text")
     is_message = fields.text(after, "subtype") in SAID and not by_bot(after)
     from_human = is_message and isinstance(old, str) and old != new and bool(new.strip())
-    names = set(called(old)) if isinstance(old, str) else set()
-    added = (name for name in called(new) if name not in names) if from_human else ()
+    mentioned_before = set(called(old)) if isinstance(old, str) else set()
+    added = (name for name in called(new) if name not in mentioned_before) if from_human else ()
     return SlackReading(
         place=_place(event, after),
         sender=sender,
@@ -242,17 +245,17 @@ def _receiver(envelope: Payload, sender: str) -> list[str]:
 def _facts(event: Payload, message: Payload) -> dict[str, Any]:
     """Return the metadata that routes filter on and handlers read."""
     channel = identifier(event, "channel")
-    own = stamp(message, "ts")
+    ts = stamp(message, "ts")
     return fields.stated(
         {
             "event": fields.short(event, "type"),
             "subtype": fields.short(event, "subtype"),
             "channel": channel or identifier(event, "item", "channel"),
             "channel_kind": fields.short(event, "channel_type"),
-            "ts": own,
+            "ts": ts,
             "thread_ts": stamp(message, "thread_ts"),
-            "message_id": f"{channel}:{own}" if channel and own else "",
-            "timestamp": moment(own) or moment(stamp(event, "event_ts")),
+            "message_id": f"{channel}:{ts}" if channel and ts else "",
+            "timestamp": moment(ts) or moment(stamp(event, "event_ts")),
             "team": identifier(event, "team"),
             "bot": True if by_bot(message) else None,
             "everybody": True if calls_everybody(fields.text(message, "text")) else None,

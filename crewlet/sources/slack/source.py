@@ -93,7 +93,10 @@ class Slack(Source):
         return without_tokens(body)
 
     def parse(self, headers: Mapping[str, str], payload: object) -> list[Parsed]:
-        """Return one result. A message without a location yields a notification and a skip."""
+        """Return one notification or skip.
+
+        A person's message that does not name its channel and time gives both.
+        """
         if not isinstance(payload, dict) or not payload:
             return [_refused("", "the payload is not a non-empty object")]
         kind = fields.text(payload, "type") or actions.form_type(payload)
@@ -161,6 +164,7 @@ def _notification(event_type: str, reading: SlackReading, subject: str, body: st
 
 
 def _verdict(reading: SlackReading, event_type: str, partition: str) -> Verdict:
+    """Return `wake` if somebody is addressed, `follow` to tell only followers, or `nothing`."""
     if event_type == actions.SLASH_COMMAND:
         return "wake" if reading.addressed else "nothing"
     if not reading.from_human or not partition:
@@ -169,14 +173,18 @@ def _verdict(reading: SlackReading, event_type: str, partition: str) -> Verdict:
 
 
 def _signed(headers: Mapping[str, str], body: bytes, configured: bytes) -> bool:
+    """Whether the signature fits `configured` or one of its comma-separated secrets."""
     content = b"v0:" + header(headers, _TIME).encode("utf-8", "replace") + b":" + body
-    stated = header(headers, "X-Slack-Signature")
-    each = dict.fromkeys((configured, *(secret.strip() for secret in configured.split(b","))))
-    matches = [signed(stated, content, secret, prefix="v0=") for secret in each]  # no early exit
+    signature = header(headers, "X-Slack-Signature")
+    candidates = dict.fromkeys((configured, *(secret.strip() for secret in configured.split(b","))))
+    matches = [
+        signed(signature, content, secret, prefix="v0=") for secret in candidates
+    ]  # no early exit
     return any(matches)
 
 
 def _fresh(headers: Mapping[str, str]) -> bool:
+    """Whether the signed time is close enough to the time at which the delivery was received."""
     sent = header(headers, _TIME)
     received = header(headers, RECEIVED)
     if not _SENT.fullmatch(sent) or not _SECONDS.fullmatch(received):

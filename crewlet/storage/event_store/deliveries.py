@@ -13,13 +13,18 @@ _ENDINGS: Final = (b"token", b"secret", b"password", b"api_key", b"private_key",
 
 _NAME: Final = b"(?:" + b"|".join(_ENDINGS) + b")"
 _JSON: Final = re.compile(rb"(" + _NAME + rb'"\s{0,9}:\s{0,9}")(?:[^"\\]|\\.)++', re.IGNORECASE)
+"""A secret in JSON, as in `"api_token": "abc"`. Group 1 is what precedes the value."""
+
 _FORM: Final = re.compile(rb"(" + _NAME + rb"=)[^&]++", re.IGNORECASE)
+"""A secret in a form, as in `token=abc`."""
+
 _PAYLOAD: Final = re.compile(rb"(?:^|&)payload=[^&]++")
 _JSON_IN_FORM: Final = re.compile(
     rb"(" + _NAME + rb"%22(?:%20|\+){0,9}(?:%3A|:)(?:%20|\+){0,9}%22)"
     rb"(?:%5C%..|(?!%22)[^&])++",
     re.IGNORECASE,
 )
+"""The same as `_JSON`, for JSON that is URL-encoded in a form: `%22` is a double quote."""
 
 
 def masked(body: bytes) -> bytes:

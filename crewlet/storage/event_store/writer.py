@@ -1,6 +1,8 @@
-"""Writes entries to their days, and handles a full disk, corrupt files and expiry.
+"""Writes events to the event store, and handles a full disk, corrupt files and expiry.
 
-One thread calls it. A failure becomes a gap and a state; it is never raised to a publisher.
+The store has one SQLite file for each day. Only one thread calls the writer. It never raises a
+failure to the publisher of an event. It notes a gap, which is a period whose events may be missing,
+and sets `trouble`. Times without a unit in their name are microseconds.
 """
 
 from __future__ import annotations
@@ -32,10 +34,13 @@ from crewlet.storage.event_store.schema import DAY, MINUTE, Entry
 RETRY_S: Final = 30.0
 TIDY_S: Final = 1.0
 OVERLAP: Final = 2 * MINUTE
+"""How long before the newest stored event a refill from the broker begins."""
+
 LONGEST_SLEEP: Final = 7 * DAY
 """A shorter jump forward looks like a laptop that slept, which has missed no event of its own."""
 MEMORY_BYTES: Final = 64 * MIB
 TURNS_KEPT: Final = 4000
+"""For how many recent turns the work item is cached."""
 
 FULL: Final = "the disk was almost full"
 GAVE_WAY: Final = "the day was deleted to leave room for mail"
@@ -45,7 +50,10 @@ log = structlog.get_logger(__name__)
 
 
 def needed(space: Space) -> int:
-    """Return the free bytes below which the store gives way: more than the broker's reserve."""
+    """Return the free bytes below which the store deletes old days.
+
+    It is more than the broker's reserve, so that history is given up before messages are refused.
+    """
     return space.reserve + min(space.total // 20, 1024 * MIB)
 
 
@@ -71,7 +79,10 @@ class Writer:
         self._tidied_s = -TIDY_S
 
     def open(self) -> None:
-        """Find out from when to refill. Call it before the first write."""
+        """Note the gap of an unclean stop, and from when to refill events from the broker.
+
+        Call it before the first write.
+        """
         killed = self._gaps.load()
         now = self._now()
         newest = self._newest(now)
@@ -108,8 +119,10 @@ class Writer:
     def write(
         self, entries: Sequence[Entry], *, durable: bool = False
     ) -> list[tuple[Sequence[Entry], str]]:
-        """Write the entries and return those that failed, with the reason. `durable` waits until
-        the disk has them."""
+        """Write the entries. Return the groups of entries that failed, each with the reason.
+
+        With `durable`, return only once the disk has the others.
+        """
         if self._clock.monotonic() - self._tidied_s >= TIDY_S:
             self.tidy()
         by_day: dict[int, list[Entry]] = {}
@@ -182,6 +195,7 @@ class Writer:
             return isinstance(error, CORRUPT)
 
     def _set_aside(self, day: int, error: BaseException) -> bool:
+        """Rename a corrupt file, so that a new one can replace it. Return whether that worked."""
         log.error("record_broken", file=str(self._days.path(day)), error=str(error))
         end = min((day + 1) * DAY - 1, max(day * DAY, self._now()))
         self._gaps.lost(day * DAY, end, f"{day_name(day)}.db was corrupt")
@@ -194,6 +208,7 @@ class Writer:
         return True
 
     def _give_up(self, day: int, error: BaseException) -> None:
+        """Mark a day's file as unusable. It is tried again after RETRY_S."""
         detail = (
             f"{self._days.path(day)} cannot be used ({error}); give it and its folder to the "
             "node's user, or move it away, with that day's history"
@@ -231,6 +246,7 @@ class Writer:
         return True
 
     def _shortage(self) -> str:
+        """Return a message about the lack of space, or "" if there is enough."""
         if isinstance(self._days, DaysInMemory):
             return "the store in memory is full" if self._days.size() > MEMORY_BYTES else ""
         space = space_of(self._days.folder)
@@ -242,7 +258,10 @@ class Writer:
         )
 
     def _give_way(self) -> bool:
-        """Delete a broken file, else the oldest day. Today's file stays."""
+        """Delete a corrupt file, else the oldest day. Return False if nothing could be deleted.
+
+        Today's file is kept, except in a store that is in memory.
+        """
         now = self._now()
         today = None if isinstance(self._days, DaysInMemory) else now // DAY
         try:

@@ -1,9 +1,10 @@
-"""Derived logs: one record for each subject, computed from other data, and copies in memory.
+"""Derived logs, whose records are computed from other data, and their copies in memory.
 
-Usage and the vectors of the search are kept this way. A lost record can be computed again.
-
-Such a log has no ledger, trim or adoption. A copy reads it again whenever it may have missed
-something, so a log that was restored or deleted needs no operator.
+Usage figures and the vectors of the search are kept this way. Such a log keeps only the newest
+record of each subject, and a lost record can be computed again. So it needs none of the care of
+other state logs: no results of operations, no trimming and no snapshots. A copy reads the whole log
+again whenever it may have missed something, so a log that was restored or deleted needs no
+operator.
 """
 
 from __future__ import annotations
@@ -45,7 +46,7 @@ AFTER_ERROR_S: Final = 2.0
 
 
 class DerivedLog:
-    """One node's access. The first call creates the stream. Every call may raise a LogError."""
+    """Reads and writes one derived log, and creates its stream if needed. May raise a LogError."""
 
     def __init__(
         self, domain: DomainSpec, logs: StateLogs, clock: Clock, max_bytes: int = MAX_BYTES
@@ -80,7 +81,7 @@ class DerivedLog:
         return state
 
     async def get(self, subject: str) -> LogEntry | None:
-        """Return the subject's record from the leader. That of a deleted row has no body."""
+        """Return the subject's current record, or None. The record of a deletion has no body."""
         if self._exists:
             with suppress(LogMissing):
                 return await self.logs.last(self.stream, subject)
@@ -106,7 +107,7 @@ class DerivedLog:
 
 
 class Table(Protocol):
-    """The rows of a copy, by subject. A body that `put` cannot read replaces the row by none."""
+    """The rows of a copy, by subject. If `put` cannot read a body, it must drop the row."""
 
     def put(self, subject: str, body: bytes) -> None: ...
 
@@ -114,13 +115,15 @@ class Table(Protocol):
 
 
 class _Held(NamedTuple):
+    """What a copy remembers of the newest record of a subject."""
+
     seq: int
     at_us: int
     deleted: bool
 
 
 class DerivedCopy:
-    """Follows a log into a table. `error` is why it does not follow now."""
+    """Keeps `table` equal to a derived log. `error` is what prevents that now, if anything."""
 
     def __init__(self, source: DerivedLog, table: Table) -> None:
         self.error: LogError | None = None
@@ -138,7 +141,7 @@ class DerivedCopy:
         self._task: asyncio.Task[None] | None = None
 
     def start(self, chores: Chores) -> None:
-        """Idempotent."""
+        """Start following the log in the background. A second call does nothing."""
         if self._task is None:
             chore = Chore(
                 f"copy {self._log.name}", self._try_follow, self._every_s, is_endless=True
@@ -152,9 +155,11 @@ class DerivedCopy:
         return self._held[subject].seq if subject in self._held else 0
 
     async def catch_up(self, within_s: float) -> bool:
-        """Wait until the table has all that was stored before this call; False if it may not.
+        """Wait until the table has every record stored before this call. Return whether it has.
 
-        Raises ReadRefused if the table has never had the whole log."""
+        After False, the table is usable but may be stale. If it has never had the whole log, raises
+        ReadRefused instead.
+        """
         error = None
         try:
             async with asyncio.timeout(within_s):
@@ -202,6 +207,7 @@ class DerivedCopy:
             raise
 
     async def _follow(self) -> None:
+        """Read the log from its start and keep following it, until records may have been missed."""
         self._unseen = set(self._held)
         self._seq = 0
         self._doubt.clear()
@@ -247,6 +253,7 @@ class DerivedCopy:
             self._table.drop(subject)
 
     async def _purge_deletions(self) -> None:
+        """Remove from the log the records of deletions that are older than DELETIONS_KEPT."""
         before = micros(self._log.clock.now() - DELETIONS_KEPT)
         for subject, held in list(self._held.items()):
             if held.deleted and held.at_us < before:

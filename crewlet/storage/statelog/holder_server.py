@@ -41,6 +41,7 @@ class HolderServer:
         self._clock = clock
 
     async def answer(self, data: bytes) -> bytes:
+        """Return the encoded reply to an encoded request. Errors become replies too."""
         try:
             encoded = msgspec.json.encode(await self._reply(data))
         except Exception as error:
@@ -95,7 +96,11 @@ class HolderServer:
 
 
 async def _reach(slot: ReplicaSlot, floor: Position) -> None:
-    """Wait for a position as a read at `session` does. The write names any other refusal itself."""
+    """Wait until the copy has applied the log up to `floor`. Raises WriteRefused if it is behind.
+
+    The wait is an empty read at the level `session`. Other refusals of that read are ignored,
+    because the write that follows reports them itself.
+    """
     if slot.replica is None:
         return
     nothing = Question(
@@ -116,6 +121,7 @@ def _named[Named: (Command[Any], Question[Any, Any])](known: Iterable[Named], na
 
 
 def _understood[T](read: Callable[..., T], *args: object) -> T:
+    """Call a decoder. Input that it cannot read makes the request unsupported."""
     try:
         return read(*args)
     except wire.UNREADABLE as error:

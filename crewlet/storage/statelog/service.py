@@ -55,11 +55,14 @@ READ_CODES: Final[dict[type[Exception], str]] = {
 
 
 class StateLogService:
-    """Costs nothing until `run` names a domain. Raises NodeRefused for an invalid register.
+    """The node's access to all state logs. It starts nothing until `run` names a domain.
 
-    `make` builds a replica that has not started. `folder` is where the copies are, if on disk.
-    A node without `has_data` runs no replica, and `holders` serve all its reads and writes. On a
-    data node they serve what its own copy refuses."""
+    `register` lists the known domains; an invalid one raises NodeRefused. `make` builds a replica
+    that has not started. `folder` is where the copies are, if on disk.
+
+    `holders` asks other nodes that have a copy. A node without `has_data` runs no replica and sends
+    them all its reads and writes. A data node sends them what its own copy refuses.
+    """
 
     def __init__(
         self,
@@ -138,7 +141,7 @@ class StateLogService:
         return None if slot is None else slot.replica
 
     def slot(self, name: str) -> ReplicaSlot | None:
-        """None if the domain is not in use, or the node has no data."""
+        """Return what holds the domain's replica across restarts; None if none runs here."""
         return self._slots.get(name)
 
     def statuses(self) -> tuple[CopyStatus, ...]:
@@ -157,7 +160,11 @@ class StateLogService:
         surface: Surface,
         freshness: Freshness = ANY_FRESHNESS,
     ) -> Answer[R]:
-        """Read at the level that the surface gives. Raises ReadRefused, Rejected and BadParams."""
+        """Answer a question. Raises ReadRefused, Rejected and BadParams.
+
+        `surface` says who asks, such as a seat or the REST API. Together with `freshness`, it
+        decides how current the answer must be.
+        """
         stream = self._domain(question.domain).stream
         chosen = resolve(
             surface,
@@ -195,8 +202,11 @@ class StateLogService:
     async def _read[A: Struct, R](
         self, question: Question[A, R], args: A, freshness: Freshness, surface: Surface
     ) -> Answer[R]:
-        """A question about replication is about the copy that is asked, so no other answers it."""
-        own: ReadRefused | None = None
+        """Ask this node's copy, and other nodes if it refuses and they may help.
+
+        A question of the surface `replication` is about this node's copy, so its refusal stands.
+        """
+        own_refusal: ReadRefused | None = None
         if (slot := self.slot(question.domain)) is not None:
             try:
                 await slot.first_attempt(START_S)
@@ -206,27 +216,32 @@ class StateLogService:
             except ReadRefused as refused:
                 if surface == "replication" or not self._may_forward(refused):
                     raise
-                own = refused
-        return await self._others().read(question, args, freshness, own)
+                own_refusal = refused
+        return await self._others().read(question, args, freshness, own_refusal)
 
     async def _write[A: Struct](
         self, command: Command[A], args: A, by: Author, op_id: str
     ) -> Written:
+        """Write through this node's copy, or other nodes if it refuses and they may help."""
         stream = self._domain(command.domain).stream
-        own: WriteRefused | None = None
+        own_refusal: WriteRefused | None = None
         if (slot := self.slot(command.domain)) is not None:
             try:
                 await slot.first_attempt(START_S)
                 if slot.replica is None:
-                    named = isinstance(slot.error, LogRefused)
-                    raise WriteRefused("broker_refused" if named else "behind", slot.reason)
+                    is_refused_by_broker = isinstance(slot.error, LogRefused)
+                    raise WriteRefused(
+                        "broker_refused" if is_refused_by_broker else "behind", slot.reason
+                    )
                 return await slot.replica.write(command, args, by=by, op_id=op_id or None)
             except WriteRefused as refused:
                 if not self._may_forward(refused):
                     raise
-                own = refused
+                own_refusal = refused
         floor = self.floors.of(stream)
-        return await self._others().write(command, args, by=by, op_id=op_id, floor=floor, own=own)
+        return await self._others().write(
+            command, args, by=by, op_id=op_id, floor=floor, own=own_refusal
+        )
 
     def _may_forward(self, refusal: LogRefusal) -> bool:
         return self.holders is not None and self.holders.may_help(refusal)

@@ -38,7 +38,7 @@ class Job(Struct, frozen=True):
 
 
 class Desks(Protocol):
-    """The calls of one process."""
+    """The calls about tasks that one node's process offers."""
 
     async def send(self, job: Job) -> bool: ...
 
@@ -48,7 +48,11 @@ class Desks(Protocol):
 
 
 class Callers:
-    """`nodes` has the latest process of each node. `ids` maps the ids of events to the tasks'."""
+    """Sends random tasks, and notes in the history what it is told about them.
+
+    `nodes` has the latest process of each node. `ids` maps the id of a task's event to the task's
+    id.
+    """
 
     def __init__(self, fleet: Fleet, seats: Sequence[str], nodes: Mapping[str, Desks]) -> None:
         self.ids: dict[str, str] = {}
@@ -77,7 +81,7 @@ class Callers:
         await self._call(lambda node: node.send(job), [host])
 
     def _draw(self) -> Job:
-        """Cancels and expiries often come at the moment when the task is due."""
+        """Draw a random task. Cancels and expiries often come just when the task is due."""
         chance = self._chance
         delay_s = chance.choice((0.0, 0.0, 1.0, 5.0, 30.0))
         cancel_in_s = chance.choice((0.0, 2.0, delay_s, delay_s + 0.01, delay_s + 3.0))
@@ -113,6 +117,7 @@ class Callers:
     async def _call[T](
         self, call: Callable[[Desks], Awaitable[T]], hosts: Sequence[Host] = ()
     ) -> T:
+        """Make a call on random nodes, of `hosts` if given, until one answers."""
         fleet = self._fleet
         while True:
             host = self._chance.choice(hosts or fleet.hosts)
@@ -127,7 +132,7 @@ class Callers:
     async def _serve[T](
         self, call: Callable[[Desks], Awaitable[T]], node: Desks, reply: asyncio.Future[T | None]
     ) -> None:
-        """In the node's process."""
+        """Run a call in the node's process. The reply is None if the call failed."""
         value = None
         try:
             with suppress(CrewletError, BrokerError):

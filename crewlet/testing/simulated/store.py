@@ -41,12 +41,15 @@ class _About(Struct):
 
 
 class StoreOffice:
-    """The broker's end: the in-memory store, the results of writes by id, and this process's
-    watches. `peek` reads without faults. `old` returns an old leader's rows, if there is one.
+    """The broker's end of one process's store calls. It runs them and notes them in the history.
 
-    `others` has the seats whose completions the history leaves out. Each gets the rows that have
-    passed its fence, and whether they were written. The next read of each key in `unanswered` times
-    out."""
+    `real` is the store. `peek` reads a key and `present` a bucket, both without faults. `old`
+    returns the stale rows of a deposed leader, if there is one. The next read of each key in
+    `unanswered` times out.
+
+    The completions of a seat in `others` go to its callback and not to the history. The callback
+    gets the seat, the rows that passed the fence, and whether they were written.
+    """
 
     def __init__(
         self, host: Host, real: MemoryStore, peek: Peek, present: Present, history: History
@@ -82,6 +85,7 @@ class StoreOffice:
     async def write(
         self, bucket: Bucket, key: str, value: bytes, revision: int, sent: float
     ) -> int:
+        """Create a key if `revision` is 0, else update it. `sent` is when the process sent this."""
         before = self.peek(bucket, key)
         try:
             if revision:
@@ -106,6 +110,7 @@ class StoreOffice:
     def _leased(
         self, key: str, value: bytes, before: Entry | None, revision: int, sent: float
     ) -> None:
+        """Note a written lease: a node's session, or the grant or release of a seat."""
         kind, _, name = key.partition(".")
         row = msgspec.json.decode(value, type=Row)
         if kind == "node":
@@ -116,6 +121,7 @@ class StoreOffice:
             self.add("grant", seat=name, fence=revision, dc=row.epoch, pos=row.session)
 
     def _session(self, name: str, row: Row, before: Entry | None, sent: float) -> None:
+        """Note a node's session. An `heir` takes over another process's, with the same seal."""
         if row.released:
             code = "self" if row.owner == self.process else "peer"
             self.history.add("session_over", node=name, dc=row.epoch, code=code)
@@ -213,6 +219,7 @@ class LinkedStore:
         return await self._connection.ask(serve, _late, read=True)
 
     def _old(self, bucket: Bucket) -> dict[str, Entry] | None:
+        """Return the bucket's stale rows if this process reads from a deposed leader, else None."""
         old = self._office.old()
         return None if old is None or not self._connection.line.mute else old.get(bucket.name, {})
 
@@ -257,6 +264,7 @@ class LinkedStore:
         await self._edge("after_complete_before_ack")
 
     async def _decided[T](self, serve: Callable[[], Awaitable[T]]) -> T:
+        """Send a write, and once more after a timeout. The office applies it only once."""
         self._numbers += 1
         once = partial(self._office.once, self._numbers, serve)
         try:
@@ -287,6 +295,7 @@ class LinkedStore:
         return listening
 
     async def _edge(self, name: str) -> None:
+        """Pass a named crash point. If the process is to end there, never return."""
         if self._host.point(name):
             await self._connection.process.create_future()
 
@@ -303,7 +312,7 @@ class Listening:
         self.there: asyncio.Future[None] = host.connection.process.create_future()
 
     def on_entry(self, entry: Entry) -> None:
-        """At the broker's end."""
+        """Send an entry from the broker's end to the process: late, twice or not at all."""
         faults = self._host.watch
         if not self.open or (self.begun and faults.gap):
             return

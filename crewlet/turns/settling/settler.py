@@ -75,9 +75,11 @@ log = structlog.get_logger(__name__)
 
 
 def reply_text(company: Company, asker: str, answer: str, work: str) -> str:
-    """Return the reply to a colleague's question. `work` is the node's line on what was pushed.
+    """Return the reply to the question of the seat `asker`.
 
-    Only a model gets that line, because a user's code may parse the answer."""
+    `work` is the node's line about what the turn pushed. It is added only for an asker whose
+    handler is a model or a program, because a user's own code may parse the answer.
+    """
     seat = company.seat(asker)
     handler = seat and company.handler_of(seat)
     work = with_subject(work)
@@ -92,7 +94,10 @@ def _is_final(work: PendingTurn, failure: Nak) -> bool:
 
 
 class TurnSettler:
-    """Turns outcomes into settlements."""
+    """Turns a handler's outcome into a `Settlement`: whether its messages are acked or return.
+
+    A FreeDefer or FreeNak returns them without using up one of their deliveries.
+    """
 
     def __init__(self, services: Services) -> None:
         self._services = services
@@ -147,6 +152,7 @@ class TurnSettler:
     async def _ended(
         self, attempt: Attempt, outcome: Ack | Abandon | Nak | Suspend, *, goes_on: bool = False
     ) -> None:
+        """Run the hooks for the end of a turn. `goes_on` says that a later turn continues it."""
         ending = Ending(
             turn=attempt.turn,
             events=tuple(map(event_of, attempt.work.messages)),
@@ -209,7 +215,11 @@ class TurnSettler:
         )
 
     async def _got_through(self, attempt: Attempt, outcome: Outcome) -> None:
-        """End the seat's outage, if any. A nak does not count as a provider success for others."""
+        """End the seat's outage, if any, because the turn reached its provider.
+
+        Unless the outcome is a nak, it also counts as evidence that the provider works for other
+        seats.
+        """
         handler = attempt.work.handler
         messages = attempt.work.messages
         await self._services.outages.provider_recovered(attempt.handle)
@@ -352,7 +362,10 @@ class TurnSettler:
         reason: str,
         inquiries: TurnInquiries | None,
     ) -> CompletedTurn | None:
-        """Record the triggers as handled, notify asking seats and log the reason as events."""
+        """Record the triggers as handled, notify asking seats and log the reason as events.
+
+        Return None if the ledger did not confirm the write.
+        """
         result = Result(ABANDONED, reason=reason)
         own = self._completed(work, turn_id, trace, f"given up: {reason}", result)
         inquiries = inquiries or self._inquiries_of_reply(work)
@@ -365,7 +378,10 @@ class TurnSettler:
         return completed
 
     async def _follow(self, attempt: Attempt) -> None:
-        """Add the seat to the conversation's followers. A failure may cost a later notification."""
+        """Add the seat to the conversation's followers.
+
+        A failure is only logged, although the seat may then miss a later notification.
+        """
         turn = attempt.turn
         handle = attempt.handle
         now = self._clock.now()

@@ -106,9 +106,11 @@ def _check_sender(connection: HTTPConnection, origins: Origins) -> None:
 
 
 class Login:
-    """Finds the grant of a request, by its bearer token, a proxy's word or its session cookie.
+    """Finds a request's grant: by its bearer token, a trusted proxy's headers or its cookie.
 
-    Each grant that it returns has the role and the seat that its holder has at that moment."""
+    A grant says who the caller is and what they may do. Each one that is returned has the role and
+    the seat that its holder has at that moment.
+    """
 
     def __init__(
         self,
@@ -128,7 +130,7 @@ class Login:
         self.cookie = f"crewlet_{hashlib.sha256(company.encode()).hexdigest()[:8]}"
 
     async def grant_of(self, connection: HTTPConnection) -> Grant:
-        """Raises Refused without a valid grant, or if the grant is over its rate."""
+        """Return the request's grant. Raises Refused if it has none, or is over its rate limit."""
         scheme, _, token = connection.headers.get("authorization", "").partition(" ")
         if scheme.lower() == "bearer" and token.strip().startswith("crewlet_"):
             grant = await self.authenticator.check(token.strip(), "token")
@@ -136,9 +138,9 @@ class Login:
             grant = await self._proxy.grant_of(connection)
         else:  # any other header may be a proxy's own login
             secret = connection.cookies.get(self.cookie, "")
-            reads = connection.scope.get("method") in ("GET", "HEAD")
+            is_read = connection.scope.get("method") in ("GET", "HEAD")
             # A browser adds the cookie by itself, so only the Origin shows which page asks.
-            if secret and not reads and "origin" not in connection.headers:
+            if secret and not is_read and "origin" not in connection.headers:
                 raise Refused("bad_origin", "with a session cookie this request needs an Origin")
             grant = await self.authenticator.check(secret, "session")
         if grant is None:
@@ -147,7 +149,11 @@ class Login:
         return await self.current(grant)
 
     async def current(self, grant: Grant, *, fresh: bool = False) -> Grant:
-        """Raises Refused: `unauthorized` if the grant has ended, else if this node cannot tell."""
+        """Return the grant with its holder's present role and seat.
+
+        Raises Refused with `unauthorized` if the grant has ended, and with another code if this
+        node cannot tell.
+        """
         found: Grant | None = self.authenticator.stored(grant)
         if found is not None and self.bindings is not None:
             found = await self.bindings.resolve(found, fresh=fresh)
@@ -157,13 +163,13 @@ class Login:
         return found
 
     async def confirmed(self, grant: Grant) -> Grant:
-        """Like `current`, for an act: it relies on no copy that may lag."""
+        """Like `current`, but without relying on a copy that may lag. Use it before a change."""
         if not await self.authenticator.confirmed(grant):
             raise unauthorized()
         return await self.current(grant, fresh=True)
 
     async def ended(self, grant: Grant) -> bool:
-        """Return True when the grant has ended, or False when this node can no longer tell."""
+        """Wait until the grant has ended (True), or this node can no longer tell (False)."""
         while True:
             with suppress(TimeoutError):
                 async with asyncio.timeout(PERSON_CHECK_S):
@@ -174,13 +180,17 @@ class Login:
                 return failure_of(error).code == "unauthorized"
 
     def count(self, grant: Grant) -> None:
+        """Count one request of the grant. Raises Refused if that exceeds its rate limit."""
         if not self.authenticator.within_rate(grant):
             why = f"{grant.name} has sent more than {PER_SECOND} requests a second; try again"
             raise Refused("too_many", why)
 
 
 async def json_body(request: Request, limit: int = BODY_BYTES) -> Any:
-    """Read a POST's body. A form on another site cannot send this content type."""
+    """Read and decode a JSON body of at most `limit` bytes. Raises Refused.
+
+    The content type must be JSON, because a form on another site cannot send that type.
+    """
     kind = request.headers.get("content-type", "").partition(";")[0].strip().lower()
     if kind != "application/json":
         raise Refused("not_json", "send the body with `Content-Type: application/json`")

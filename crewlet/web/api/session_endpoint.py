@@ -33,6 +33,7 @@ def _session(grant: Grant) -> Response:
 
 
 async def serve_session(login: Login, request: Request) -> Response:
+    """POST logs in and DELETE logs out. GET returns the caller, and may renew the session."""
     if request.method == "POST":
         return await _log_in(login, request)
     try:
@@ -58,12 +59,14 @@ async def serve_session(login: Login, request: Request) -> Response:
 
 
 async def _log_in(login: Login, request: Request) -> Response:
+    """Trade the code of a login link, which works once, for a session cookie."""
     try:
         code = msgspec.convert(await json_body(request), LoginCode).code
     except msgspec.ValidationError as error:
         raise Refused("bad_args", f"the arguments do not fit: {error}", exit=2) from None
     if (link := await login.authenticator.check(code, "link")) is not None:
-        await login.current(link)  # a node that cannot tell must not use the link up
+        # This raises if the node cannot check the link's holder, before the link is used up.
+        await login.current(link)
     found = await login.authenticator.log_in(code)
     if found is None:
         why = "this login link has expired or was used; `crewlet dashboard` prints a new one"
@@ -77,7 +80,10 @@ async def _log_in(login: Login, request: Request) -> Response:
 def set_session_cookie(
     login: Login, response: Response, grant: Grant, secret: str, page: str
 ) -> None:
-    """A proxy ends TLS, so only the page's address shows whether the browser uses https."""
+    """Set the session's cookie, and mark it Secure if the browser's URL, `page`, is https.
+
+    The request's own scheme cannot show that, because a proxy ends TLS.
+    """
     secure = page.lower().startswith("https:")
     response.set_cookie(
         login.cookie, secret, grant.session_s, secure=secure, httponly=True, samesite="strict"

@@ -45,9 +45,14 @@ if TYPE_CHECKING:
     from crewlet.web.api.oidc import Provider
 
 ATTEMPT_S: Final = 600
+"""How long a person has to sign in at the provider."""
+
 CODE_S: Final = 60.0
+"""The lifetime of the login code that the callback creates and at once trades for a session."""
 
 _PLACE: Final = re.compile(r"#/[\w/?&=%.:~+@-]{0,500}", re.ASCII)
+"""A page of the dashboard, as a URL fragment that starts with `#/`."""
+
 _PAGE: Final = (
     '<!doctype html><html lang="en"><meta charset="utf-8"><title>crewlet</title>'
     '<meta name="viewport" content="width=device-width"><meta name="color-scheme" '
@@ -70,6 +75,7 @@ _UNLESS_USED: Final = Codec[Attempt | None](
     lambda attempt: msgspec.json.encode(attempt) if attempt else b"used",
     lambda value: None if value == b"used" else msgspec.json.decode(value, type=Attempt),
 )
+"""Stores an attempt as JSON, and one that was used (None) as the bytes `used`."""
 
 ATTEMPTS: Final = StoreTable(
     Bucket("sign_ins", age_s=ATTEMPT_S, log=OWNERSHIP), "{state}", _UNLESS_USED, erasure="no_text"
@@ -77,7 +83,7 @@ ATTEMPTS: Final = StoreTable(
 
 
 class SignIn:
-    """Raises NodeRefused if Authlib is not installed."""
+    """Serves the two routes of a sign-in. Raises NodeRefused if Authlib is not installed."""
 
     def __init__(
         self,
@@ -106,7 +112,7 @@ class SignIn:
     async def _serve(
         self, step: Callable[[Request], Awaitable[Response]], request: Request
     ) -> Response:
-        """A browser gets a refusal as a page."""
+        """Run one step of a sign-in. A client that accepts HTML gets a refusal as a page."""
         try:
             if not self._bindings.company().iam:
                 raise Refused("domain_off", "signing in needs `iam: true` in the company file")
@@ -124,6 +130,7 @@ class SignIn:
             )
 
     async def _begin(self, request: Request) -> Response:
+        """Store a new attempt, and redirect the browser to the provider."""
         secret, nonce, verifier = (secrets.token_urlsafe(32) for _ in range(3))
         url = await (await self._provider()).login_url(_state(secret), nonce, verifier)
         place = request.query_params.get("to", "")
@@ -140,11 +147,12 @@ class SignIn:
         return response
 
     async def _end(self, request: Request) -> Response:
+        """Handle the provider's callback: verify the account, and give the browser a session."""
         attempt = await self._take_attempt(request)
         query = request.query_params
         if "code" not in query:
-            said = query.get("error_description") or query.get("error", "no code")
-            raise Refused("unauthorized", f"the provider refused the sign-in: {said[:200]}")
+            reason = query.get("error_description") or query.get("error", "no code")
+            raise Refused("unauthorized", f"the provider refused the sign-in: {reason[:200]}")
         provider = await self._provider()
         subject, email = await provider.account(query["code"], attempt.nonce, attempt.verifier)
         person = await self._bindings.people.sign_in(
@@ -156,28 +164,31 @@ class SignIn:
         if (session := await authenticator.log_in(code)) is None:
             raise Refused("busy", "the session could not be stored; try again", exit=1)
         log.info("signed_in", person=person.login)
-        # A redirect would belong to the provider's navigation, which carries no Strict cookie.
+        # A page that refreshes, not a redirect: a redirect would continue the navigation from the
+        # provider's site, in which the browser does not send the SameSite=Strict session cookie.
         url = f"{self._url}/{attempt.place}"
         refresh = f'<meta http-equiv="refresh" content="0; url={html.escape(url)}">'
         response = HTMLResponse(_page("Signed in", person.login, url, "Continue", refresh))
-        # The address of this page has the provider's code.
+        # This page's URL contains the provider's code, which must not leak as a referrer.
         response.headers["referrer-policy"] = "no-referrer"
         response.delete_cookie(self._cookie, httponly=True, samesite="lax")
         set_session_cookie(self._login, response, *session, self._url)
         return response
 
     async def _take_attempt(self, request: Request) -> Attempt:
-        """Use the attempt up. Of two nodes that try at once, one gets it."""
+        """Return this browser's attempt and mark it as used. Of two racing calls, one gets it."""
         state = _state(request.cookies.get(self._cookie, ""))
-        same = hmac.compare_digest(state.encode(), request.query_params.get("state", "").encode())
-        over = Refused("unauthorized", "this sign-in was used, has expired, or began elsewhere")
-        row = await ATTEMPTS.read(self._store, state) if same else None
+        is_same_browser = hmac.compare_digest(
+            state.encode(), request.query_params.get("state", "").encode()
+        )
+        refusal = Refused("unauthorized", "this sign-in was used, has expired, or began elsewhere")
+        row = await ATTEMPTS.read(self._store, state) if is_same_browser else None
         if row is None or (attempt := row.value) is None:
-            raise over
+            raise refusal
         if not await ATTEMPTS.try_write(self._store, state, None, row.revision):
-            raise over
+            raise refusal
         if self._clock.now() >= attempt.expires_at:
-            raise over
+            raise refusal
         return attempt
 
     async def _provider(self) -> Provider:

@@ -17,6 +17,8 @@ from crewlet.common.display_names import WORDS
 ROOT: Final = Path(__file__).parent.parent / "dashboard" / "static"
 
 _PART: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.+-]*")
+"""One part of a file's path. It cannot start with a dot, so `..` is refused."""
+
 _TYPES: Final = {
     ".html": "text/html",
     ".css": "text/css",
@@ -30,6 +32,7 @@ _TYPES: Final = {
 
 
 async def serve_file(request: Request) -> Response:
+    """Return a file with an ETag, or 304. `words.json` is generated and not read from disk."""
     name = request.path_params.get("name", "index.html")
     missing = Refused("not_found", f"the dashboard has no file {name[:100]!r}")
     if not all(_PART.fullmatch(part) for part in name.split("/")):

@@ -49,6 +49,11 @@ TICKETS: Final = "/artifacts/{artifact}/tickets"
 
 
 class ArtifactSite:
+    """Serves artifacts: upload, download and tickets on the API's port, and pages on a second.
+
+    A ticket is a secret URL on the second port, which shows one version of an artifact in a frame.
+    """
+
     def __init__(
         self, runner: VerbRunner, login: Login, store: Store, settings: ArtifactSettings
     ) -> None:
@@ -73,7 +78,11 @@ class ArtifactSite:
         return Extension(LOG.name, routes, _PATHS, lambda: self._hosting.files_url)
 
     async def open(self, dashboard_url: str) -> None:
-        """Idempotent. Raises NodeRefused if a port that the settings name is taken."""
+        """Start listening on the second port, unless it is open already.
+
+        If the default port is taken, any free one is used. Raises NodeRefused if a port that the
+        settings name is taken.
+        """
         if self._hosting.files_url:
             return
         host = self._settings.host
@@ -85,8 +94,8 @@ class ArtifactSite:
                 raise
             await self._server.start(self.listener, host, 0)
         host = WILDCARDS.get(host, host)
-        own = f"http://{f'[{host}]' if ':' in host else host}:{self._server.port}"
-        self._hosting.files_url = self._settings.url.rstrip("/") or own
+        local_url = f"http://{f'[{host}]' if ':' in host else host}:{self._server.port}"
+        self._hosting.files_url = self._settings.url.rstrip("/") or local_url
         self._hosting.dashboard_url = dashboard_url
 
     async def close(self) -> None:
@@ -110,25 +119,25 @@ class ArtifactSite:
 
         await self._login.grant_of(request)
         request.path_params["version"] = str(request.path_params["version"])
-        asked = decoded(path_args(request), OfFile)
+        args = decoded(path_args(request), OfFile)
         freshness = decoded(dict(request.query_params), ReadParams).freshness()
-        return self._sender.file(self._access("rest", freshness), asked, present)
+        return self._sender.file(self._access("rest", freshness), args, present)
 
     async def _ticket(self, request: Request) -> ASGIApp:
         grant = await self._login.grant_of(request)
         body = await json_body(request) if has_body(request) else {}
-        asked = decoded(write_args(request, self._endpoint("artifact.show"), body), ShowArtifact)
-        found = (await operations.show(self._access(), asked)).value
+        args = decoded(write_args(request, self._endpoint("artifact.show"), body), ShowArtifact)
+        found = (await operations.show(self._access(), args)).value
         if not (url := self._hosting.files_url):
             raise Refused("no_listener", "this node's port for artifacts is closed; see its log")
-        # The guard has checked the Origin, which knows the name that the browser uses.
+        # The Origin has the name by which the browser knows the dashboard. The guard checked it.
         parent = urlsplit(request.headers.get("origin") or self._hosting.dashboard_url)
         secret, ticket = await self._tickets.create(
             grant, found.id, found.version, f"{parent.scheme}://{parent.netloc}"
         )
         base = f"{url}/t/{secret}/"
-        own = {"url": base + quote(found.entry), "base": base, "expires": ticket.expires}
-        return json_response(200, {"id": found.id, "version": found.version, **own})
+        links = {"url": base + quote(found.entry), "base": base, "expires": ticket.expires}
+        return json_response(200, {"id": found.id, "version": found.version, **links})
 
     async def _upload(self, request: Request) -> Response:
         grant = await self._login.grant_of(request)
@@ -146,7 +155,10 @@ class ArtifactSite:
 
 
 class _FormRoute(Route):
-    """Leaves JSON to the verb's own route. The guard refuses a form from another site."""
+    """Matches only a multipart form, so that a JSON request reaches the verb's own route.
+
+    A form from another site has been refused before, by the guard's check of the Origin.
+    """
 
     def matches(self, scope: Scope) -> tuple[Match, Scope]:
         match, found = super().matches(scope)
@@ -156,7 +168,7 @@ class _FormRoute(Route):
 
 
 class _Refusing:
-    """Gives an endpoint the refusals of a domain's verb."""
+    """Wraps an endpoint, to answer a state log's errors as the route of a verb does."""
 
     def __init__(self, endpoint: Callable[[Request], Awaitable[ASGIApp]]) -> None:
         self._endpoint = endpoint
@@ -169,6 +181,7 @@ class _Refusing:
 
 
 def _described(name: str, about: str, content: dict[str, Any], **types: str) -> dict[str, Any]:
+    """Return the OpenAPI operation of a route. `types` has the type of each path parameter."""
     refusal = {"$ref": "#/components/responses/Refused"}
     return {
         "operationId": name,

@@ -19,8 +19,14 @@ from crewlet.storage.history.answers import Coverage
 from crewlet.web.live.frames import Counts, Delta, LiveSeat, Point, Snapshot
 
 FEED: Final = 400
+"""The recent events that a snapshot has."""
+
 DELTA_EVENTS: Final = 40
+"""The most events in one delta. It counts the others as `left_out`."""
+
 SERIES_S: Final = 300
+"""The length of the chart of activity, which has one point for each second."""
+
 NEW_SEATS: Final = 100
 SEEN: Final = 4_000
 """Event ids that are remembered. A publish that is retried is broadcast twice."""
@@ -30,7 +36,12 @@ ReadAlarms: TypeAlias = Callable[[], Awaitable[Sequence[Alarm]]]
 
 
 class Projection:
-    """Events move a seat between working and idle. Holds and counts come from listings."""
+    """The seats, recent events and totals that the dashboard shows, and their changes.
+
+    It has two inputs. Events move a seat between working and idle at once. A *listing*, which reads
+    the seats' states from the nodes, supplies their holds and message counts. A client gets one
+    `snapshot`, and then each `delta`.
+    """
 
     def __init__(self, node: str, company: str, seats: Iterable[LiveSeat] = ()) -> None:
         self.company = company
@@ -39,11 +50,11 @@ class Projection:
         self._node = node
         self._seq = 0
         self._seats = {seat.handle: seat for seat in seats}
-        self._changed: dict[str, None] = {}
+        self._changed: dict[str, None] = {}  # seats that changed since the last delta
         self._stepped: set[str] = set()
-        self._turned: set[str] = set()
-        self._stale: dict[str, None] = {}
-        self._pausing: set[str] = set()
+        self._turned: set[str] = set()  # seats with a turn's event since the listing began
+        self._stale: dict[str, None] = {}  # seats whose state must be read again
+        self._pausing: set[str] = set()  # seats that were paused during a turn
         self._seen: dict[str, None] = {}
         self._feed: list[EventRow] = []
         self._new: list[EventRow] = []
@@ -58,6 +69,7 @@ class Projection:
     # -- events -----------------------------------------------------------------------
 
     def apply(self, event: Event) -> None:
+        """Add an event to the spend, the feed, the chart and its seat. A duplicate is ignored."""
         row = row_of(event)
         if row is None or row.id in self._seen:
             return
@@ -83,11 +95,19 @@ class Projection:
         self._move_seat(event, row)
 
     def stepped(self, handles: Iterable[str]) -> None:
-        """A seat that was just hired writes its first entries before a listing shows it."""
+        """Note that the conversation logs of these seats have new entries.
+
+        Up to NEW_SEATS unknown handles are accepted, because a seat that was just hired writes its
+        first entries before a listing shows it.
+        """
         room = len(self._seats) + NEW_SEATS - len(self._stepped)
         self._stepped.update(islice(filter(topics.is_handle, handles), max(0, room)))
 
     def _move_seat(self, event: Event, row: EventRow) -> None:
+        """Change a seat's state by an event, or mark it to be read again.
+
+        The `detail` of a working seat lists the conversations of its running turns.
+        """
         if event.type == types.OPERATOR_ACTED:
             targets = event.value("target", str, "").split(",")
             self._stale.update((handle, None) for handle in targets if handle in self._seats)
@@ -148,6 +168,7 @@ class Projection:
                 self._changed[handle] = None
 
     def _merged(self, old: LiveSeat, new: LiveSeat, now: datetime, *, whole: bool) -> LiveSeat:
+        """Combine a seat's known state, `old`, with its state in a listing, `new`."""
         if not whole:
             new = replace(new, waiting=old.waiting, in_flight=old.in_flight, dead=old.dead)
         if new.handle in self._turned:
@@ -206,8 +227,10 @@ class Projection:
         }
         if changed or not self._sent:
             values["counts"] = self._counts()
-        news = {key: value for key, value in values.items() if self._sent.get(key, ...) != value}
-        self._sent.update(news)
+        changed_values = {
+            key: value for key, value in values.items() if self._sent.get(key, ...) != value
+        }
+        self._sent.update(changed_values)
         events = tuple(islice(reversed(new), DELTA_EVENTS))
         return Delta(
             seq=self._seq,
@@ -218,7 +241,7 @@ class Projection:
             events=events,
             left_out=arrived - len(events),
             series=self._new_points(int(now.timestamp())),
-            **news,
+            **changed_values,
         )
 
     def snapshot(self, now: datetime) -> Snapshot:
@@ -239,7 +262,10 @@ class Projection:
         )
 
     def _new_points(self, second: int) -> tuple[Point, ...]:
-        """Return the points that changed or began. Those of a node whose clock is ahead wait."""
+        """Return the chart's points that changed or began, up to the current `second`.
+
+        Points in the future, from a node whose clock is ahead, are kept until their time comes.
+        """
         first = second - SERIES_S + 1
         began = range(max(first, self._second + 1), second + 1)
         due = sorted(at for at in {*self._changed_points, *began} if first <= at <= second)

@@ -49,11 +49,13 @@ FAULTS: Final = (
 
 _ALONE: Final = ("BEGIN IMMEDIATE", "COMMIT", "ROLLBACK")
 _NESTED: Final = ("SAVEPOINT batch", "RELEASE batch", "ROLLBACK TO batch; RELEASE batch")
+"""The SQL to begin, commit and roll back a batch: on its own, or inside an open transaction."""
 
 _RAISE_MARK: Final = (
     " VALUES (?, ?, ?) ON CONFLICT DO UPDATE SET generation = excluded.generation,"
     " seq = excluded.seq WHERE (excluded.generation, excluded.seq) > (generation, seq)"
 )
+"""The end of an INSERT that stores a key's mark, unless the key has a later one."""
 
 
 class Outcome(Struct, frozen=True):
@@ -105,9 +107,11 @@ def apply_batch(
     is_late: Callable[[], bool] = lambda: False,
     last: End | None = None,
 ) -> Batch:
-    """Apply the records after the checkpoint, until MAX_ROWS have changed or `is_late`.
+    """Apply the records after the checkpoint. Stop early once MAX_ROWS have changed or `is_late()`.
 
-    `last` is the end of an earlier batch on this connection, which may spare two reads."""
+    `last` is the `end` of an earlier batch on this connection. If nothing was written since, the
+    checkpoint and the evictions are taken from it and not read again.
+    """
 
     def run(fold: Fold) -> None:
         limit = db.total_changes() + MAX_ROWS
@@ -162,7 +166,7 @@ def _undo(db: apsw.Connection, rollback: str) -> None:
 
 
 class Fold:
-    """One transaction of an applier."""
+    """Applies records within one transaction. Call `take` for each record, and then `finish`."""
 
     def __init__(
         self,
@@ -223,6 +227,7 @@ class Fold:
         self._forget(self._at_us)
 
     def finish(self) -> Batch:
+        """Store the new checkpoint and marks, and return what the transaction did."""
         for table, marks in (("log_subjects", self._on_log), ("log_touched", self._touched)):
             if rows := [(key, *mark) for key, mark in marks.items()]:
                 self._db.executemany(f"INSERT INTO {table}{_RAISE_MARK}", rows)
@@ -239,7 +244,12 @@ class Fold:
         return self._batch
 
     def _judge(self, entry: LogEntry, mark: Mark, *, again: bool) -> Mark | None:
-        """Do with a record what `verdicts.judge` says. Return its mark, or None to stop."""
+        """Apply, retain or drop a record, as `verdicts.judge` says.
+
+        Return its mark, or None if the applier must stop at it. `again` is True for a retained
+        record that is tried again. That cannot stop the applier, whose checkpoint is already past
+        it.
+        """
         record = envelope.decode(entry.body)
         if record is None and envelope.is_stray(entry.body):
             self._batch.strays.append(mark)
@@ -310,10 +320,12 @@ class Fold:
         return facts
 
     def _is_abandoned(self, generation: int) -> bool:
+        """Whether a later generation has declared this one abandoned."""
         lists = self._tables.all("SELECT abandons FROM log_generations")
         return any(generation in msgspec.json.decode(one) for (one,) in lists)
 
     def _stop(self, record: Envelope, mark: Mark, verdict: Verdict) -> None:
+        """Note in the batch why the applier cannot go past this record."""
         where = Position(self._domain.stream, *mark)
         if verdict == "halt":
             self._batch.halted = (
@@ -408,6 +420,7 @@ class Fold:
             )
 
     def _open_or_close_gate(self, body: Eviction | Generation, mark: Mark) -> None:
+        """Store the eviction or readmission of a node, or the start of a new generation."""
         self._gated = True
         if isinstance(body, Eviction):
             self._tables.execute(

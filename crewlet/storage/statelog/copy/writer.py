@@ -1,7 +1,11 @@
 """Makes one write to a state log: builds its record, appends it, and waits for its result.
 
-The result is known once this node's copy has applied the record. A write that loses a race is
-decided again.
+To *decide* a write is to work out from this node's copy which record to append, if any. The result
+is known once the copy has applied that record. A write that loses a race is decided again.
+
+An append that got no answer may still be stored later. So before a caller is told that its
+operation changed nothing, a *void* record may be needed: it makes the log ignore late records of
+that operation.
 """
 
 from __future__ import annotations
@@ -35,18 +39,28 @@ from crewlet.storage.statelog.writes import DecideAfter, Resend
 CONTEND_S: Final = 10.0
 """How long a write waits for its lock and decides again after lost races."""
 SEND_S: Final = 5.0
+"""How long one record is sent again while the broker does not answer."""
+
 ATTEMPT_S: Final = 2.0
+"""How long one such attempt waits for the broker's answer."""
+
 PAUSE_S: Final = 0.1
 APPLY_S: Final = 5.0
+"""How long a write waits for this node's copy to apply a record."""
 
 _MAX_AGE: Final = timedelta(microseconds=operation_id.MAX_AGE_US)
 
 
 class _Call:
-    """One call of `write`.
+    """The state of one call of `write`.
 
-    `unsure` holds the message ids that were sent without an answer. While one of them could still
-    take effect, the call must not be refused."""
+    `outcomes` collects what the applier did with records of this operation, whoever sent them.
+    `locked` is the path whose lock the call holds. `unsure` has the message ids that were sent
+    without an answer; while one of them could still take effect, the call must not be refused.
+    `caught_up` says that the copy has reached the log's end during this call, `confirmed` that a
+    decision to change nothing may be returned, and `used_up` that another call has voided the
+    operation.
+    """
 
     def __init__(self, op: Operation, outcomes: list[Outcome], *, fresh: bool) -> None:
         self.op = op
@@ -60,7 +74,10 @@ class _Call:
 
     @property
     def is_closed(self) -> bool:
-        """Whether a repeat may have been told, during this call, that there was no effect."""
+        """Whether another call with this operation id has appended a void during this call.
+
+        Its caller may have been told that the operation had no effect.
+        """
         voids = (one for one in self.outcomes if one.entry and one.entry.verdict == "void")
         return any(one not in self.own_voids for one in voids)
 
@@ -91,7 +108,11 @@ class Writer:
         self._locks = PathLocks()
 
     async def write(self, op: Operation, *, fresh: bool) -> Written:
-        """`fresh`: the operation id has never been sent, through any node."""
+        """Run an operation and return its outcome. Raises WriteRefused if it cannot be written.
+
+        `fresh` says that the operation id has never been sent, through any node. If an earlier send
+        of this call may still take effect, the outcome is `unknown` in place of most refusals.
+        """
         with self._applier.watching(op.id) as outcomes:
             call = _Call(op, outcomes, fresh=fresh)
             try:
@@ -116,11 +137,14 @@ class Writer:
         self._check_fit()
         if not is_ready:
             health = self._applier.health()
-            mine = f"its own write, record {self._applier.own_last}, is not applied yet"
-            apart = f"it does not follow the log: {health.problem or 'not connected'}"
-            self._refuse(Refuse("behind", mine if health.following else apart))
+            own_write_missing = (
+                f"its own write, record {self._applier.own_last}, is not applied yet"
+            )
+            not_following = f"it does not follow the log: {health.problem or 'not connected'}"
+            self._refuse(Refuse("behind", own_write_missing if health.following else not_following))
 
     async def _contend(self, call: _Call) -> Written:
+        """Decide and append until the write has an outcome, or CONTEND_S has passed."""
         op = call.op
         deadline = self._clock.monotonic() + CONTEND_S
         path, first = self._read(lambda tables: self._begin(tables, call))
@@ -163,7 +187,11 @@ class Writer:
         return self._read(lambda tables: self._decide(tables, call, None))
 
     def _decide(self, tables: Reading, call: _Call, paths: tuple[str, ...] | None) -> Decision:
-        """After another call's void the id is used up: a late request must not undo newer work."""
+        """Decide the write from the copy's rows.
+
+        Once another call has voided the operation, its id is used up and changes nothing more.
+        Otherwise a request that arrives late could undo newer work.
+        """
         decision = decisions.decide(tables, self._domain, self._node_id, call.op, paths)
         if not (call.own_voids or call.used_up or isinstance(decision, Written)):
             call.used_up = decisions.is_voided(tables, call.op)
@@ -172,10 +200,12 @@ class Writer:
         return decision
 
     async def _confirm(self, call: _Call) -> Written | None:
-        """Bring the copy to the log's end before a decision to append nothing is believed.
+        """Take one step to confirm that the write changes nothing. Return None to decide again.
 
-        If another attempt may be on its way, a void record then keeps it from taking effect. That
-        uses up the operation id, so it must not rest on rows that lag."""
+        The first call brings the copy to the log's end, because the decision may rest on old rows.
+        If another attempt may be on its way, a second call appends a void record, which keeps that
+        attempt from taking effect. The void comes second because it uses up the operation id.
+        """
         if not call.caught_up:
             end = await self._appender.barrier()
             if isinstance(end, Refuse):
@@ -215,6 +245,7 @@ class Writer:
         return self._settle(call, outcome)
 
     def _settle(self, call: _Call, outcome: Outcome) -> Written | None:
+        """Turn the outcome of an appended record into the answer. Return None to decide again."""
         op = call.op
         stream = self._domain.stream
         if outcome.entry is not None and outcome.entry.verdict == "void":
@@ -237,14 +268,17 @@ class Writer:
     async def _send(
         self, call: _Call, proposal: Proposal, message_id: str
     ) -> int | DecideAfter | None:
-        """Send the same bytes until the broker answers. Return their sequence; None if unknown."""
+        """Send the same bytes until the broker answers, and return their sequence in the log.
+
+        Return DecideAfter if another record won the race, and None if the result is unknown.
+        """
         subject = proposal.record.subject
         expect = proposal.expect
         deadline = self._clock.monotonic() + SEND_S
         waits = Backoff(PAUSE_S, SEND_S).waits()
-        while (left := deadline - self._clock.monotonic()) > PAUSE_S / 2:
+        while (left_s := deadline - self._clock.monotonic()) > PAUSE_S / 2:
             reached = self._applier.reached[1]
-            heard = len(call.outcomes)
+            outcomes_before = len(call.outcomes)
             step = None
             try:
                 ack = await self._logs.append(
@@ -253,13 +287,13 @@ class Writer:
                     proposal.data,
                     expect=expect,
                     message_id=message_id,
-                    within_s=min(ATTEMPT_S, left),
+                    within_s=min(ATTEMPT_S, left_s),
                 )
             except WrongSequence as conflict:
                 step = await self._after_conflict(expect or 0, conflict.last)
                 if isinstance(step, Refuse) and not await self._is_settled():
                     call.unsure.add(message_id)
-                if isinstance(step, Refuse) and len(call.outcomes) > heard:
+                if isinstance(step, Refuse) and len(call.outcomes) > outcomes_before:
                     return call.outcomes[-1].mark[1]
             except LogError as error:
                 if (step := self._appender.refusal_of(error)) is None:
@@ -282,6 +316,7 @@ class Writer:
         return None
 
     async def _after_conflict(self, expected: int, last: int) -> writes.Conflict:
+        """Choose the next step after the subject's last sequence was `last`, not `expected`."""
         at = self._applier.checkpoint
         first = 0
         if last < expected:
@@ -301,10 +336,12 @@ class Writer:
         return step
 
     async def _is_settled(self) -> bool:
-        """Whether this copy has heard of each record that it has sent, or the log is another one.
+        """Whether a refused append is known not to be on its way into this copy.
 
-        A deposed leader gets an append too. It may refuse it by its old state, while the new leader
-        stores it."""
+        That holds once the copy has reached the log's end, or if the log is another one. A deposed
+        leader receives an append too, and may refuse it by its old state while the new leader
+        stores it.
+        """
         end = await self._appender.barrier()
         if isinstance(end, Refuse):
             return end.code == "wrong_stream"
@@ -334,6 +371,7 @@ class Writer:
             raise WriteRefused("eviction_unknown", f"its file cannot be read: {error}") from error
 
     def _check_fit(self) -> None:
+        """Raise WriteRefused if the state of this node's copy does not allow writes."""
         if (refusal := writes.unfit(self._applier.health())) is not None:
             self._refuse(refusal)
 

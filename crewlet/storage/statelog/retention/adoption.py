@@ -26,6 +26,8 @@ from crewlet.storage.statelog.retention.transfer import Offer, SnapshotClient, T
 from crewlet.storage.statelog.sqlite import store
 
 HOLD_US: Final = 600 * 10**6
+"""How long a hold keeps the log from being trimmed, unless it is renewed."""
+
 FAILURES: Final = (CrewletError, BrokerError, *FAULTS)
 
 log = structlog.get_logger(__name__)
@@ -102,6 +104,8 @@ class Adoption:
             await self._release()
 
     async def _take(self, offer: Offer) -> None:
+        """Download one node's snapshot, check that it can follow the log, and install it."""
+
         async def progress(done: int, size: int) -> None:
             self.state = f"adopting the copy of {offer.node}: {done:,} of {size:,} bytes"
             await self._hold()
@@ -111,14 +115,14 @@ class Adoption:
         transfer = str(now_us(self._clock))
         try:
             await self._client(offer.node).fetch(transfer, path, progress)
-            inside = await self._scratch.run(store.inspect, path, self._replica.domain)
-            found = await inspect_log(self._replica.logs, self._rows, self._domain, inside)
+            checkpoint = await self._scratch.run(store.inspect, path, self._replica.domain)
+            found = await inspect_log(self._replica.logs, self._rows, self._domain, checkpoint)
             if found.verdict.action != "follow":
                 raise TransferFailed(found.verdict.detail)
             await self._swap(path)
         finally:
             path.unlink(missing_ok=True)
-        position = str(inside.position)
+        position = str(checkpoint.position)
         log.info("state_log_adopted", domain=self._domain, source=offer.node, position=position)
 
     async def _hold(self) -> None:

@@ -21,6 +21,8 @@ from crewlet.storage.statelog.surfaces import LAG_UNKNOWN
 from crewlet.storage.statelog.trim import Floor, NodePosition
 
 SILENT_US: Final = int(3 * trim.HEARTBEAT_S * 10**6)
+"""A node that has not reported its position for this long is shown as `silent`."""
+
 READ_S: Final = 6.0
 
 
@@ -70,7 +72,10 @@ async def log_status(
     stream: str,
     own: NodePosition | None,
 ) -> LogStatus:
-    """Never raises. `own` is the present position of this node, if it has a copy."""
+    """Return the state of a log and its copies. A failed read is reported in `error`.
+
+    `own` is this node's present position, if it has a copy. It replaces the last reported one.
+    """
     state: LogState | None = None
     floor: Floor | None = None
     backup: LastBackup | None = None
@@ -118,6 +123,7 @@ def _copies(
     *,
     readable: bool,
 ) -> tuple[NodeCopy, ...]:
+    """Describe each node's copy. Which nodes are evicted is taken from the furthest copy."""
     newest = trim.furthest(positions, state.identity) if state else None
     return tuple(
         NodeCopy(

@@ -27,7 +27,7 @@ FIRST_PASS_S: Final = 5.0
 """The wait before the first pass. It is short, so that a node that restarts often still trims."""
 
 Cursor: TypeAlias = Callable[[str], Awaitable[Mark | None]]
-"""Reads a domain's wake cursor; None if the domain has no wakes."""
+"""Reads up to which record a domain's wakes are published; None if it has no wakes."""
 
 log = structlog.get_logger(__name__)
 
@@ -66,7 +66,9 @@ class Trimmer:
         published = trim.floor_of(stored, state.identity)
         positions = await self._positions(domain)
         if state.first > published.explains and not any(row.seq for row in positions or ()):
-            return published  # the nodes decide whether this gap is a loss: `identity.is_unused`
+            # The log lacks records that no trim removed, and no node has reported a record. The
+            # nodes decide whether that is a loss: see `identity.is_unused`.
+            return published
         newest = trim.furthest(positions or (), state.identity)
         generation = max(published.generation, newest.generation if newest else 0)
         if sealed := _sealed(positions, newest):
@@ -75,15 +77,15 @@ class Trimmer:
         else:
             terms = await self._terms(domain, stream, positions, published, generation)
             barriers_below = await self._older_than(stream, trim.BARRIER_AGE_S)
-        saved = None
+        backed_up_seq = None
         if self._wait_for_backup is None and (
-            own := trim.only_copy(positions or (), state.identity)
+            only_copy := trim.only_copy(positions or (), state.identity)
         ):
-            saved = await self._backup(domain, published, generation)
+            backed_up_seq = await self._backup(domain, published, generation)
             if state.bytes < trim.NEARLY_FULL * self._ceiling(domain, state.max_bytes):
                 # Do not wait for a backup below the last purge. Purged text must leave the log, and
                 # a log can only be trimmed from its start.
-                terms.append(Term("backup", max(saved, own.purged)))
+                terms.append(Term("backup", max(backed_up_seq, only_copy.purged)))
         floor = trim.next_floor(
             published,
             terms,
@@ -91,7 +93,7 @@ class Trimmer:
             first=state.first,
             barriers_below=barriers_below,
         )
-        floor = replace(floor, unsaved=saved is not None and floor.seq > saved + 1)
+        floor = replace(floor, unsaved=backed_up_seq is not None and floor.seq > backed_up_seq + 1)
         if floor != stored:
             await self._rows.publish(domain, floor, revision)
         if sealed:
@@ -115,6 +117,7 @@ class Trimmer:
         floor: Floor,
         generation: int,
     ) -> list[Term]:
+        """Return each reason to keep records: their age, the nodes, a backup, unpublished wakes."""
         terms = [
             await _read("min_age", self._older_than(stream, self._min_age_s)),
             *await self._followers(domain, positions, floor, generation),
@@ -132,7 +135,10 @@ class Trimmer:
     async def _followers(
         self, domain: str, positions: list[NodePosition] | None, floor: Floor, generation: int
     ) -> list[Term]:
-        """The terms of the nodes that follow the log, or will after their adoption."""
+        """Return the terms of the nodes that follow the log, and of those that hold it.
+
+        A node that is fetching a snapshot stores a hold, which keeps all records.
+        """
         newest = trim.furthest(positions or (), floor.identity)
         evicted = newest.evicted if newest else ()
         terms = trim.node_terms(positions, evicted, floor.identity, generation)
@@ -163,7 +169,7 @@ class Trimmer:
 
 
 def _sealed(positions: list[NodePosition] | None, newest: NodePosition | None) -> str:
-    """A node that runs in the mode `seal`; empty if there is none."""
+    """Return a node that runs in the mode `seal` and is not evicted, or ""."""
     evicted = newest.evicted if newest else ()
     sealing = (row.node for row in positions or () if row.mode == "seal")
     return next((node for node in sealing if node not in evicted), "")

@@ -151,6 +151,7 @@ class SearchIndex:
     def _ranked(
         self, db: apsw.Connection, text: str, group: str, limit: int, similar: Similarities | None
     ) -> Found:
+        """Rank by words, or by words and meaning together if `similar` is given."""
         if similar is None or not (wanted := terms(text)):
             hits = by_words(db, text, group, limit).items()
             matches = [Match(id, "all" if hit.has_all else "some") for id, hit in hits]
@@ -178,6 +179,7 @@ class SearchIndex:
         return more
 
     def _changed(self, tables: Tables, limit: int) -> list[Row]:
+        """Return the id and stamp of up to `limit` objects after the cursor."""
         return tables.all(
             f"SELECT id, stamp FROM ({self.corpus.stamps}) WHERE (stamp, id) > (?, ?) "
             "ORDER BY stamp, id LIMIT ?",
@@ -281,6 +283,7 @@ class SearchIndex:
         return db
 
     def _restart(self) -> None:
+        """Make the next step begin a full pass."""
         self._cursor = _START
         self._unseen = None
         self._is_complete = False
@@ -293,6 +296,7 @@ class SearchIndex:
         self._restart()
 
     def _discard(self, error: Exception) -> None:
+        """Delete the index's file after an error. The next step starts a new one."""
         self._fault = str(error)
         self._close()
         if self._path is not None:

@@ -1,4 +1,4 @@
-"""Keeps a replica's search index up with its rows, and gives it to the questions that search."""
+"""Keeps a replica's search index up to date with its rows, and runs the questions that search."""
 
 from __future__ import annotations
 
@@ -36,7 +36,10 @@ def with_index[A: Struct, R](
     seen: list[Found] | None = None,
     similar: Similarities | None = None,
 ) -> Question[A, R]:
-    """Return a question whose `run` is its `search`. Each result is added to `seen`."""
+    """Return the question with a `run` that searches `index`, if it is one that searches.
+
+    The result of each search is also added to `seen`. `similar` adds a ranking by meaning.
+    """
     searching = question.search
     if searching is None:
         return question
@@ -54,10 +57,14 @@ def with_index[A: Struct, R](
 
 
 class Indexer:
-    """`retained` returns the number of records that the copy has retained. Such a record is applied
-    later with its old position, which only a full pass finds.
+    """Indexes changed rows in the background.
 
-    `meaning` compares a query with the documents, or returns None if it cannot do that now."""
+    `retained` returns how many records the copy has kept aside because it cannot apply them yet.
+    Such a record is applied later under its old position, behind the index's cursor. So when the
+    number falls, all rows are compared again.
+
+    `meaning` compares a query with the documents, or returns None if it cannot do that now.
+    """
 
     def __init__(
         self, domain: str, index: SearchIndex, store: Store, retained: Callable[[], int]
@@ -91,7 +98,7 @@ class Indexer:
         self._idle.clear()
 
     def replaced(self) -> None:
-        """The rows come from a snapshot now."""
+        """Note that a snapshot has replaced the rows, so that all of them are compared again."""
         self._replaced = True
         self.changed()
 
@@ -121,6 +128,7 @@ class Indexer:
         return await read(searching)
 
     async def _catch_up(self) -> None:
+        """Start indexing at once, and wait up to CATCH_UP_S for it to finish."""
         self.changed()
         self._wanted.set()
         await _within(self._idle, CATCH_UP_S)
@@ -145,7 +153,7 @@ class Indexer:
             self._idle.set()
 
     async def _step(self) -> bool:
-        """Return whether work is left."""
+        """Index some changes, and return whether work is left."""
         before, self._were_retained = self._were_retained, self._retained()
         if self._replaced or self._were_retained < before:
             self._replaced = False

@@ -35,6 +35,7 @@ _UNSPACED: Final = (
 )
 _UNSPACED_RUN: Final = re.compile(f"([{_UNSPACED}]+)")
 _TERM: Final = re.compile(r'"([^"]+)"|([^\s"]+)')
+"""A phrase in double quotes, or else a word."""
 
 _FILLER: Final = re.compile(
     r"(?:how|what|when|where|which|who|why|it|that|there)(?: s)?|whom|whose|while|can|could|should"
@@ -45,8 +46,14 @@ _FILLER: Final = re.compile(
     r"|because|again|also|all|any|both|each|few|more|most|other|own|same|some|such|no|not|only"
     r"|once|just|too|very|further"
 )
+"""English words that are too common to search for."""
+
 _NAME: Final = re.compile(r"(?<![A-Za-z0-9])[A-Za-z][a-z0-9]*+[A-Z][A-Za-z0-9]{1,60}+")
+"""A name in camel case, such as `getShippingMethod`."""
+
 _HUMP: Final = re.compile(r"(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z]{2})")
+"""The boundary between two words of such a name. `HTTPServer` splits before `Server`."""
+
 _ACRONYM: Final = re.compile(r"\b[A-Z]{2,}\b")
 _WITH_SYMBOL: Final = re.compile(
     r"(?<![\w.*])(?:[a-z][a-z0-9]{0,20}+(?:\+\+|[+#](?![\w+#]))"
@@ -71,7 +78,11 @@ def indexed(text: str) -> str:
 
 
 def name_parts(text: str) -> str:
-    """Return what else finds the names in code: `getShippingMethod` gives its words and its end."""
+    """Return extra words to index, so that names in code are found by their parts.
+
+    `getShippingMethod` gives `get shipping method shippingmethod`. The tokens of names with a
+    symbol, such as C++, are added too.
+    """
     found: list[str] = []
     for name in dict.fromkeys(_NAME.findall(text)):
         if 1 < len(words := _HUMP.split(name)) <= MAX_NAME_WORDS:
@@ -84,7 +95,10 @@ def symbol_names(text: str) -> list[str]:
 
 
 def symbol_tokens(text: str) -> list[str]:
-    """Return a token for each name with a symbol. No word begins like one."""
+    """Encode each name with a symbol as one token, since the index would drop the symbol.
+
+    A token starts with a rare letter, so that a search for the start of a word does not match it.
+    """
     return [f"\u01c2{name.encode().hex()}0" for name in symbol_names(text)]
 
 
@@ -131,9 +145,9 @@ def _tokens(text: str) -> int:
 
 def _without_filler(found: list[Term], query: str) -> list[Term]:
     """Drop English function words, unless nothing else is left. Acronyms, such as IT, stay."""
-    kept = {word.lower() for word in _ACRONYM.findall(query)}
+    acronyms = {word.lower() for word in _ACRONYM.findall(query)}
     return [
-        t for t in found if t.quoted or t.text in kept or not _FILLER.fullmatch(t.text)
+        t for t in found if t.quoted or t.text in acronyms or not _FILLER.fullmatch(t.text)
     ] or found
 
 
@@ -153,9 +167,10 @@ def pieces(term: Term) -> list[str]:
 
 
 def attempts(wanted: list[Term]) -> Iterator[tuple[Literal["all", "some"], str]]:
-    """Yield FTS5 queries from strict to loose: all words, their beginnings, any word.
+    """Yield FTS5 queries from strict to loose: all words, all words as prefixes, any word.
 
-    Each requires the quoted phrases."""
+    Each comes with whether it needs `all` or only `some` words. All require the quoted phrases.
+    """
     if not wanted:
         return
     yield "all", " ".join(_phrase(term.text) for term in wanted)
@@ -167,7 +182,7 @@ def attempts(wanted: list[Term]) -> Iterator[tuple[Literal["all", "some"], str]]
 
 
 def as_typed(query: str) -> str:
-    """Return an FTS5 query for all words in their order. The last one may be a beginning."""
+    """Return an FTS5 query for all words in their order. The last one may be a prefix."""
     text = _words(fold(query[:MAX_QUERY_CHARS]))
     last = Term(text.rpartition(" ")[2], quoted=query.rstrip().endswith('"'))
     return _phrase(text) + ("*" if _is_prefix(last) else "")

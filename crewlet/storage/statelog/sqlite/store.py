@@ -114,8 +114,11 @@ class Store:
         return await self.write(job)
 
     def _may_group(self) -> bool:
-        """Not if the thread is busy or the commit may sync the disk, as the first one in a WAL and
-        the one that ends a long WAL do."""
+        """Whether a small write may run on the event loop, in the shared transaction.
+
+        It may not while the writer's thread is busy, or if its commit could block on the disk. The
+        first commit in a WAL may do that, and so may the one that ends a long WAL.
+        """
         return self._writer_job is None and 0 < self._wal_pages < WAL_PAGES
 
     def _undone(self, error: Exception) -> None:
@@ -131,7 +134,10 @@ class Store:
         return result
 
     def _on_commit(self, db: apsw.Connection, name: str, pages: int) -> int:
-        """Replaces SQLite's automatic checkpoint, so that the event loop never makes one."""
+        """Note the WAL's length, and checkpoint a long WAL.
+
+        This replaces SQLite's automatic checkpoint, which could run on the event loop.
+        """
         self._wal_pages = pages
         if pages >= WAL_PAGES and (self._writer is None or self._writer_job):
             with contextlib.suppress(apsw.Error):  # the next commit tries again
@@ -143,7 +149,7 @@ class Store:
         if self.group.is_open:
             return self.group.run(self._connection(), lambda db: job(Reading(db)))
         if self.is_open and self._writer_job is None and self._db and not self._db.in_transaction:
-            # A commit empties the cache of every other connection.
+            # Prefer the writer's connection: each commit empties the cache of all others.
             return _in_transaction(Reading(self._db), job)
         if self._on_loop is None:
             self._check_open()
@@ -168,13 +174,16 @@ class Store:
         return size
 
     async def flush(self) -> None:
-        """Write the WAL to the disk; commits do not."""
+        """Sync the WAL to the disk, which a commit alone does not do."""
         self.group.commit()
         if isinstance(self._place, Path):
             await self._in_writer(self._sync_wal)
 
     def _sync_wal(self) -> None:
-        """SQLite holds no lock on that file, so closing it releases none."""
+        """Sync the WAL through a descriptor of our own.
+
+        Closing a descriptor drops the process's locks on that file, but SQLite has none on the WAL.
+        """
         with contextlib.suppress(FileNotFoundError), Path(f"{self._place}-wal").open("rb") as wal:
             flush_to_disk(wal.fileno())
 
@@ -261,6 +270,7 @@ class Store:
 
     @contextlib.contextmanager
     def _borrowed(self) -> Iterator[apsw.Connection]:
+        """Lend a reader's connection. It is reused unless the file was closed meanwhile."""
         with self._returned:
             self._check_open()
             db = self._idle.pop() if self._idle else self._connect_reader()

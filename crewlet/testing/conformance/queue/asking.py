@@ -1,4 +1,7 @@
-"""Cases for `ask` and `serve`: a request reaches every responder and is not stored."""
+"""Cases for `ask` and `serve`: a request reaches every responder and is not stored.
+
+The numbers of a case are the lines of tests/contract.md that it checks.
+"""
 
 from __future__ import annotations
 

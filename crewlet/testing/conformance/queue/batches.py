@@ -1,4 +1,8 @@
-"""Cases for how a batch is collected, split into partitions and ordered."""
+"""Cases for how a batch is collected, split into partitions and ordered.
+
+The numbers of a case are the lines of tests/contract.md that it checks. A message's headroom is the
+number of deliveries that it has left: 24 on its first delivery.
+"""
 
 from __future__ import annotations
 

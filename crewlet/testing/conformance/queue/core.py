@@ -1,4 +1,8 @@
-"""Cases for publishing: an event reaches each group once, and waits while there is no reader."""
+"""Cases for publishing: an event reaches each group once, and waits while there is no reader.
+
+The numbers of a case are the lines of tests/contract.md that it checks. A message's headroom is the
+number of deliveries that it has left: 24 on its first delivery.
+"""
 
 from __future__ import annotations
 

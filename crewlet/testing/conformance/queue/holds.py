@@ -1,4 +1,8 @@
-"""Cases for holds: each has a reason and applies to one mailbox on one client."""
+"""Cases for holds: each has a reason and applies to one mailbox on one client.
+
+The numbers of a case are the lines of tests/contract.md that it checks. A message's headroom is the
+number of deliveries that it has left: 24 on its first delivery.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Cases for start and stop, a queue that is not live, listeners and refused calls."""
+"""Cases for start and stop, a queue that is not live, listeners and refused calls.
+
+The numbers of a case are the lines of tests/contract.md that it checks. A message's headroom is the
+number of deliveries that it has left: 24 on its first delivery.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Cases for `list`: it returns every existing mailbox under its exact name, and nothing else."""
+"""Cases for `list`: it returns every existing mailbox under its exact name, and nothing else.
+
+The numbers of a case are the lines of tests/contract.md that it checks.
+"""
 
 from __future__ import annotations
 

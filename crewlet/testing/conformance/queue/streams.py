@@ -1,4 +1,7 @@
-"""Cases for streams: every subscriber gets all later events, and none blocks another."""
+"""Cases for streams: every subscriber gets all later events, and none blocks another.
+
+The numbers of a case are the lines of tests/contract.md that it checks.
+"""
 
 from __future__ import annotations
 

@@ -41,10 +41,13 @@ INVARIANTS: Final = (
 """tests/README.md describes each."""
 
 FLOOR_NEWS_S: Final = 60.0
-"""A node may miss a new floor for this long: a stale store, then heartbeats that time out."""
+"""How long a node may be unaware of a new floor, below which the log may be purged.
+
+It allows for stale reads of the store, followed by heartbeats that time out.
+"""
 
 TRIM_PASS_S: Final = 25.0
-"""The longest time from the rows that a trim has read, perhaps stale, to its purge."""
+"""The longest time between the state that a trim has read, which may be stale, and its purge."""
 
 _OUTCOMES: Final[dict[str, Outcome]] = {
     "applied": "done",
@@ -63,6 +66,11 @@ class Attempt(Struct):
 
 
 class Audit:
+    """Checks what the nodes do against `truth`, the log's real history.
+
+    A broken invariant is reported to `world.fail` under its name in INVARIANTS.
+    """
+
     def __init__(self, world: World) -> None:
         self.truth = Truth(world)
         self.attempts: dict[str, list[Attempt]] = {}
@@ -97,10 +105,14 @@ class Audit:
         began: tuple[float, Version],
         lag: Lag | None,
     ) -> None:
-        """Check a read. `began` is its time with the log's end then; `lag` is the node's now."""
+        """Check the answer to a read of `key`, or of all keys if that is None.
+
+        `began` is the time at which the read began, and the log's newest version at that time.
+        `lag` is the node's lag now.
+        """
         mark = answer.position.mark
         node = answer.node
-        told = f"{node} answered {key or 'all'} = {answer.value} at {mark}, {answer.level}"
+        description = f"{node} answered {key or 'all'} = {answer.value} at {mark}, {answer.level}"
         versions = [
             one
             for one in self.truth.by_mark.get(mark, ())
@@ -111,26 +123,32 @@ class Audit:
             )
         ]
         if not versions:
-            self._fail("prefix", f"{told}, which the log does not give there")
+            self._fail("prefix", f"{description}, which the log does not give there")
             return
         if all(node in one.copy.evicted for one in versions):
-            self._fail("evicted", f"{told}, although it is evicted")
+            self._fail("evicted", f"{description}, although it is evicted")
         floor = asked.min_position
         if floor is not None and mark < floor.mark and not self.truth.is_ambiguous(floor.mark):
-            self._fail("session", f"{told}, but the read had to include {floor.mark}")
+            self._fail("session", f"{description}, but the read had to include {floor.mark}")
         if asked.max_lag_seq and (lag is None or lag.records > asked.max_lag_seq):
-            self._fail("lag", f"{told}, with {lag} and the bound {asked.max_lag_seq}")
+            self._fail("lag", f"{description}, with {lag} and the bound {asked.max_lag_seq}")
         if answer.level != "consistent_prefix" and answer.lag != lag:
-            self._fail("lag", f"{told}, with {answer.lag}, but the node's is {lag}")
-        self._check_floor(node, mark, told)
+            self._fail("lag", f"{description}, with {answer.lag}, but the node's is {lag}")
+        self._check_floor(node, mark, description)
         if answer.level == "linearizable":
             self._keep(answer, key, began[0])
             since_fork = began[0] > self.truth.fork_s and began[1] in self.truth.head.history()
             if since_fork and not any(began[1] in one.history() for one in versions):
-                self._fail("stream", f"{told}, from a history that the restored log does not have")
+                self._fail(
+                    "stream", f"{description}, from a history that the restored log does not have"
+                )
 
     def _check_floor(self, node: str, mark: Mark, told: str) -> None:
-        """A node that cannot reach the log either may serve stale reads under its last floor."""
+        """Fail if a node answered although it should know that it lacks records below the floor.
+
+        A node that recently could not reach the log is excused: it may serve stale reads under the
+        last floor that it knew.
+        """
         known_s = self._time() - FLOOR_NEWS_S
         if self._world.log_missed_at_s.get(node, 0.0) >= known_s:
             return
@@ -143,6 +161,7 @@ class Audit:
                 self._fail("floor", f"{told}, long after the floor had risen to {due[-1].seq}")
 
     def _keep(self, answer: Answer[Any], key: str | None, began: float) -> None:
+        """Keep a linearizable read, one call for each key, for the check in `finish`."""
         values = {key: answer.value} if key else answer.value
         for one in (key,) if key else (*KEYS, COUNTER) if answer.complete else ():
             self._reads.append(
@@ -168,6 +187,7 @@ class Audit:
         self._fail("applied", f"{op.id} was answered {written.result} at {mark}, but did not do so")
 
     def row_written(self, key: str, value: bytes | None) -> None:
+        """Note a write of a floor, a position or a hold to the store. None is a deletion."""
         kind = key.partition(".")[0]
         now = self._time()
         if value is None:
@@ -200,7 +220,11 @@ class Audit:
                 self._fail("purge", f"a purge below {below} passed {node}, which is at {furthest}")
 
     def finish(self) -> None:
-        """Check the whole history. Writes promise nothing across a restore, which loses some."""
+        """Check at the end that refused writes had no effect, and that the history is linearizable.
+
+        Calls after a restore of the broker (`fork_s`) are left out of the second check, because a
+        restore loses writes.
+        """
         fork_s = self.truth.fork_s
         calls = [call for call in self._reads if call.ended < fork_s]
         kept = {one.op for one in self.truth.head.history()}
@@ -208,9 +232,13 @@ class Audit:
             op = self.truth.operations[op_id]
             outcomes = [one.outcome for one in attempts]
             # A repeat cannot know of an effect that a re-anchor has given up.
-            closed = outcomes[-1] in ("rejected", "unchanged", "used") and op_id in kept
-            closed = closed or set(outcomes) == {"refused"}
-            if closed and op_id in self.truth.effects and not attempts[0].began < fork_s < math.inf:
+            was_told_no_effect = outcomes[-1] in ("rejected", "unchanged", "used") and op_id in kept
+            was_told_no_effect = was_told_no_effect or set(outcomes) == {"refused"}
+            if (
+                was_told_no_effect
+                and op_id in self.truth.effects
+                and not attempts[0].began < fork_s < math.inf
+            ):
                 self._fail("refused", f"{op_id} took effect, but was answered {outcomes}")
             if op.command is not EVICT:
                 calls += _calls(op, [one for one in attempts if one.began < fork_s], fork_s)
@@ -251,7 +279,10 @@ def _calls(op: Operation, attempts: list[Attempt], fork_s: float) -> list[Call]:
 
 
 def _holds(version: Version, values: Mapping[str, int], *, complete: bool) -> bool:
-    """An incomplete copy may lack the newest records of an object, but no earlier one."""
+    """Whether a copy with these `values` agrees with a version of the log.
+
+    In an incomplete copy, each key may still have its value of an earlier version.
+    """
     if complete:
         return values == version.copy.values
     return all(

@@ -46,6 +46,7 @@ class Callers:
             self._runtime.spawn(self._read(machine, key), machine.life)
 
     def poll(self, node: str) -> None:
+        """Start a read of all keys on this node."""
         machine = self._machines[node]
         self._runtime.spawn(self._read(machine, None), machine.life)
 
@@ -106,6 +107,7 @@ class Callers:
         return ""
 
     async def _read(self, machine: Machine, key: str | None) -> None:
+        """Read at a random level of freshness."""
         roll = self._random.random()
         floor = self._written
         if roll < 0.5:
@@ -119,6 +121,7 @@ class Callers:
         await self.read(machine, key, freshness)
 
     def _pick(self, version: int) -> Machine | None:
+        """Return a random live node of at least this version, or None."""
         able = [one for one in self._machines.values() if one.life.alive and one.version >= version]
         return self._random.choice(able) if able else None
 
@@ -127,6 +130,7 @@ class Callers:
         self._runtime.later(delay_s, lambda: self._begin(op))
 
     def _begin(self, op: Operation) -> None:
+        """Start an attempt on a random node. If the node crashes, the outcome is `unknown`."""
         machine = self._pick(2 if op.command.name in NEWER else 1)
         if machine is None:
             self.busy -= 1
@@ -148,7 +152,10 @@ class Callers:
         self._runtime.spawn(attempt(), life)
 
     def _ended(self, op: Operation, event: str) -> None:
-        """A turn that runs again also repeats a write that was applied."""
+        """Decide by chance whether to repeat a write that ended as `event`.
+
+        Even an applied write is sometimes repeated, as it is when a turn runs again.
+        """
         self.busy = self.busy - 1
         self.writing = self.writing - 1
         if event == "applied" and op.command is not EVICT and self._random.random() < 0.3:

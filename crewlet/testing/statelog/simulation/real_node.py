@@ -52,7 +52,10 @@ BUILDS: Final = {
 
 
 class SlowReplica(Replica):
-    """Time passes around each job that a real node gives to a thread, so races with it occur."""
+    """A replica that pauses around each job that a real node gives to a thread.
+
+    The simulation has no threads, so without the pauses it would miss the races with those jobs.
+    """
 
     adopted: Callable[[], None]
 
@@ -89,8 +92,11 @@ class SlowReplica(Replica):
         fails: Callable[[], bool],
         groups: Callable[[], bool] = lambda: False,
     ) -> None:
-        """If `fails`, a job reports an error although it has committed. If `groups`, a small one
-        shares its commit, as it does in a file."""
+        """Patch the store so that it awaits `pause` before and after each read and write.
+
+        If `fails()` is true, a write reports an error although it has committed. If `groups()` is
+        true, a small write shares its commit with others, as it does in a real file.
+        """
         store: Any = self._store
         write = store.write
         read = store.read
@@ -181,6 +187,7 @@ class RealNode(Machine):
         await self._service.stop()
 
     def lose(self, *, everything: bool) -> None:
+        """Take the node's file back by a few commits, or empty it if `everything`."""
         del self._earlier[0 if everything else -self.world.random.randint(1, 9) :]
         self._open(self._earlier[-1] if self._earlier else b"")
 
@@ -188,7 +195,10 @@ class RealNode(Machine):
         return None if self.replica is None else self.replica.health()
 
     async def write(self, op: Operation, *, fresh: bool) -> Written:
-        """The service neither takes a fresh id from its caller nor forwards an eviction."""
+        """Write through the service, or directly through the replica for two cases.
+
+        The service cannot be told that an id is `fresh`, and it does not forward an eviction.
+        """
         if self.replica is not None and (fresh or op.command is EVICT):
             return await self.replica.write(op.command, op.args, by=op.by, op_id=op.id, fresh=fresh)
         if op.command is EVICT:
@@ -210,7 +220,7 @@ class RealNode(Machine):
             )
 
     def _open(self, content: bytes | None) -> None:
-        """A new connection, so that the process that has ended cannot change the file."""
+        """Start a new database with `content`, which the process that has ended cannot change."""
         self._file = MemoryFile()
         if content:
             self._file.db.deserialize("main", content)
@@ -252,6 +262,7 @@ class RealNode(Machine):
             raise apsw.IOError(DISK_ERROR)
 
     def _committed(self, replica: Replica, file: MemoryFile) -> None:
+        """Have the audit check the rows after a commit, and keep the file's content for `lose`."""
         at = schema.checkpoint(schema.Reading(file.db))
         health = replica.health()
         values = {str(key): value for key, value in file.db.execute("SELECT * FROM register")}

@@ -29,7 +29,11 @@ Cursor = Callable[[Store, str], Awaitable[Mark]]
 
 
 class Scenario:
-    """If the machines publish wakes, `cursor` reads their cursor and `unpublished` checks them."""
+    """Plays the world's plan on the machines, which are the simulated nodes.
+
+    Two arguments are for machines that publish wakes. `cursor` reads how far they have published.
+    `unpublished` returns (invariant, problem) while a wake is missing, else None.
+    """
 
     def __init__(
         self,
@@ -72,7 +76,7 @@ class Scenario:
         self._runtime.spawn(self._faults.inject(fault), self._life)
 
     def _trim(self) -> None:
-        """Any node may believe that it holds the singleton, so two passes can overlap."""
+        """Trim on a random node. Any node may believe that it is its job, so trims can overlap."""
         machine = self._world.random.choice(list(self._machines.values()))
         trimmer = Trimmer(
             machine.logs,
@@ -89,6 +93,7 @@ class Scenario:
         self._runtime.spawn(trim(), machine.life)
 
     async def _recover(self) -> None:
+        """Check that without faults all nodes catch up, and that writes and reads work again."""
         self._world.note("calm")
         await self._runtime.sleep(LATE_S)
         for machine in self._machines.values():
@@ -111,6 +116,7 @@ class Scenario:
                 self._world.fail("progress", f"without faults, {machine.name} refuses with {code}")
 
     def _expect(self, event: str, what: str) -> None:
+        """Fail the run unless `event`, the result of the write `what`, is a final answer."""
         ended = ("applied", "unchanged", "rejected", "too_old")
         if event not in (*ended, "refused.deleted", "refused.superseded"):
             self._world.fail("progress", f"without faults, {what} ends as {event}")
