@@ -1,4 +1,9 @@
-"""The `stream:` block of a node's settings, with cluster, leaf and TLS, and its validation."""
+"""The `stream:` block of a node's settings, with cluster, leaf and TLS, and its validation.
+
+A member is a node whose embedded broker is part of a cluster and stores messages. A leaf is a node
+whose broker stores nothing and forwards to the members. `checked` validates the settings without
+reading a file. `membership` and `leaf_link` then read the secrets and certificates.
+"""
 
 from __future__ import annotations
 
@@ -20,6 +25,7 @@ CERT: Final = "run/tls-cert.pem"
 KEY: Final = "run/tls-key.pem"
 
 CA: Final = "run/tls-ca.pem"
+"""`CERT`, `KEY` and `CA` are symlinks in the server's folder to the user's TLS files."""
 
 LEAF_SECRET_VARIABLE: Final = "CREWLET_LEAF_SECRET"  # noqa: S105 - its name
 
@@ -82,8 +88,11 @@ STORE: Final = "stream"
 
 
 def read_secret(value: str, file: str, *, key: str, variable: str) -> str:
-    """Return `value`, or else the content of `file`. Raises ConfigError, which never contains the
-    secret, if it is unreadable or malformed."""
+    """Return the secret `value`, or if that is empty, the content of `file`.
+
+    Raises ConfigError if the secret is unreadable or malformed. The error never contains the
+    secret: it names the file, its setting `key`, or the environment `variable` that gave `value`.
+    """
     secret = value or read_private(Path(file), key)
     if _SECRET.fullmatch(secret) is None:
         raise ConfigError(
@@ -310,8 +319,9 @@ def checked_cluster(cluster: ClusterSettings, replicas: int) -> None:
 
 
 def _check_leaves(cluster: ClusterSettings) -> None:
-    stated = bool(cluster.leaf_secret or cluster.leaf_secret_file)
-    if cluster.leaf_port and not stated:
+    """Raise ConfigError for a leaf port without a secret, or a secret file without a port."""
+    has_secret = bool(cluster.leaf_secret or cluster.leaf_secret_file)
+    if cluster.leaf_port and not has_secret:
         raise ConfigError(
             f"stream.cluster.leaf_port needs a secret to authenticate leaves: set "
             f"{LEAF_SECRET_VARIABLE}, or name a file with stream.cluster.leaf_secret_file"
@@ -335,18 +345,18 @@ def membership(cluster: ClusterSettings, node_id: str) -> ClusterMember:
     )
     if not cluster.leaf_port:
         return ClusterMember(node_id, cluster, secret)
-    leaves = read_secret(
+    leaf_secret = read_secret(
         cluster.leaf_secret,
         cluster.leaf_secret_file,
         key="stream.cluster.leaf_secret_file",
         variable=LEAF_SECRET_VARIABLE,
     )
-    if leaves == secret:
+    if leaf_secret == secret:
         raise ConfigError(
             "the leaf secret is the same as the cluster secret, so a leaf's host could join as a "
             f"member: give {LEAF_SECRET_VARIABLE} another value"
         )
-    return ClusterMember(node_id, cluster, secret, leaves)
+    return ClusterMember(node_id, cluster, secret, leaf_secret)
 
 
 class StreamSettings(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -421,6 +431,7 @@ def checked(settings: StreamSettings) -> StreamSettings:
 
 
 def _check_topology(settings: StreamSettings) -> None:
+    """Raise ConfigError for fields that do not fit the type of broker, or each other."""
     if settings.type == "nats" and not settings.url:
         raise ConfigError("stream.type is nats, but stream.url is empty: name the server")
     if settings.type != "nats" and settings.url:
@@ -482,6 +493,7 @@ def _check_cluster(settings: StreamSettings, cluster: ClusterSettings) -> None:
 
 
 def _check_external(settings: StreamSettings) -> None:
+    """Raise ConfigError for a wrong use of the fields for an external server (`type: nats`)."""
     given = [name for name in _EXTERNAL if getattr(settings, name)]
     if given and settings.type != "nats":
         raise ConfigError(
@@ -502,14 +514,14 @@ def _check_external(settings: StreamSettings) -> None:
 
 
 def _check_url(url: str) -> None:
-    """The URL may contain a password, so no error quotes it."""
+    """Raise ConfigError for a malformed `url`. It may contain a password, so is never quoted."""
     urls = servers(url)
     # A comma in a password leaves a URL without its host, followed by a host without a scheme.
-    cut = any(
+    has_comma_in_password = any(
         "://" in one and "@" not in one and "://" not in other and "@" in other
         for one, other in itertools.pairwise(urls)
     )
-    if cut or not all(map(_is_url, urls)):
+    if has_comma_in_password or not all(map(_is_url, urls)):
         hint = "; percent-encode the user and the password (/ is %2F, a comma %2C, # %23, ? %3F)"
         raise ConfigError(
             "stream.url must look like nats://host:4222 or tls://host:4222"
@@ -523,8 +535,8 @@ def _is_url(text: str) -> bool:
         has_address = bool(parts.hostname) and parts.port != 0
     except ValueError:
         return False
-    beyond = parts.path + parts.query + parts.fragment
-    return parts.scheme in ("nats", "tls") and has_address and "@" not in beyond
+    after_host = parts.path + parts.query + parts.fragment
+    return parts.scheme in ("nats", "tls") and has_address and "@" not in after_host
 
 
 def servers(url: str) -> list[str]:

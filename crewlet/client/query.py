@@ -35,7 +35,7 @@ class Query(Tries):
     ) -> None:
         super().__init__(targets, "", limit_s, now)
         self._refusals: dict[Target, str] = {}
-        """Each node's reason, if it has refused its latest try for now."""
+        """The reason of each node whose latest answer was a temporary failure."""
 
     def about_task(self, verb: Verb, handle: str, id: str) -> Steps[TaskStatus]:
         """Call `verb` for the task `id` of the seat `handle`, and return the task's status."""
@@ -43,7 +43,8 @@ class Query(Tries):
         self._id = id
         args = {"handle": handle, "id": id}
         if verb in ("task.cancel", "task.retry") and not self._knows_a_node():
-            # A node's wait for the seat's owner is longer than FIRST_REPLY_S.
+            # First find a node that answers, with a quick read. The verb itself may wait for the
+            # seat's owner for longer than FIRST_REPLY_S, and a call without any reply ends then.
             yield from self._rows("task.show", args, list[TaskStatus])
         return (yield from self._rows(verb, args, list[TaskStatus]))[0]
 
@@ -80,7 +81,7 @@ class Query(Tries):
         return (yield from self._rows("task.history", args, list[HistoryPage]))[0]
 
     def erase(self, handle: str, conversation: str, dry_run: bool) -> Steps[Erasure]:
-        """A node waits only a few seconds, so a longer erasure is followed by its id."""
+        """Start an erasure, and ask for it by its id until it is done or the time is up."""
         _check_seat(handle)
         check_conversation(conversation)
         args = {"handle": handle, "conversation": conversation, "dry_run": bool(dry_run)}
@@ -90,7 +91,10 @@ class Query(Tries):
         return result
 
     def _missed(self, target: Target, miss: Miss) -> None:
-        """A node may take seconds to refuse, so a last try that is cut short says nothing new."""
+        """Note a failed try. If time ran out during it, report the node's previous reason.
+
+        A node may take seconds to fail, so a last try that is cut short says nothing new.
+        """
         refusal = self._refusals.pop(target, "")
         if miss.cause is Cause.FAILING:
             self._refusals[target] = miss.reason
@@ -99,6 +103,7 @@ class Query(Tries):
         super()._missed(target, miss)
 
     def _rows[T](self, verb: Verb, args: Mapping[str, Any], shape: type[list[T]]) -> Steps[list[T]]:
+        """Try the nodes until one answers `verb`, and return its rows. Raises if none does."""
         self._refusals.clear()
         while target := (yield from self._next_target()):
             rows = yield from self._ask(target, verb, args, self._try_s(), shape)

@@ -1,4 +1,8 @@
-"""Reads the stream of a task, and goes on from its cursor at any node if a connection ends."""
+"""Reads the stream of a task. If a connection ends, it continues from its cursor at any node.
+
+The caller does the I/O: it makes the connection that `next_try` returns, and gives each row to
+`take`. If the connection ends before the task does, it calls `next_try` again.
+"""
 
 from __future__ import annotations
 
@@ -34,12 +38,13 @@ class Reading(Tries):
         self._handle = handle
         self._cursor = checked_cursor(after)
         self._target: Target | None = None
-        """The node of the current try, until that has missed."""
+        """The node of the current try. None once that try has failed."""
         self._has_tried = False
 
     def next_try(self) -> Steps[Ask]:
-        """Return the next connection to make. Raises if the time has ended."""
+        """Return the next connection to make. Raises if the call's time is up."""
         if self._target is not None and self._left_s() > 0:
+            # The last stream ended early and without an error.
             self._missed(self._target, Miss(Cause.FAILING, "the node is stopping"))
         if self._has_tried and self._left_s() <= 0:
             raise self._with_id(self._timeout())
@@ -47,14 +52,18 @@ class Reading(Tries):
         self._target = yield from self._next_target()
         if self._target is None:
             raise self._with_id(self._timeout())
-        # The node's own limit is the whole call's, also if no node has replied yet.
+        # The node may stream for the rest of the call's whole time limit.
         left_s = max(self._began + self._limit_s - self._now(), 0.001)
         left_s = min(left_s, LONGEST_STREAM_S)
         args = {"handle": self._handle, "id": self._id, "after": self._cursor, "timeout_s": left_s}
         return Ask(self._target.transport, "task.stream", args, left_s + GRACE_S)
 
     def take(self, row: Any) -> Piece | None:
-        """Take a row of the current try, or the Miss that ends it."""
+        """Take a row of the current try, and return its piece of the task's output.
+
+        Return None for a keep-alive (a row of None), and for a Miss or a malformed row, both of
+        which end the try.
+        """
         if (target := self._target) is None:
             return None
         try:

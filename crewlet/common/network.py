@@ -22,6 +22,7 @@ from urllib.parse import urlsplit
 from crewlet.common import disk
 
 _OF_LIBRARIES: Final = ("SSL_CERT_FILE", "REQUESTS_CA_BUNDLE")
+"""The variables from which Python libraries take their file of trusted certificates."""
 _OF_PROGRAMS: Final = (*_OF_LIBRARIES, "CURL_CA_BUNDLE", "GIT_SSL_CAINFO", "NODE_EXTRA_CA_CERTS")
 
 TRUST_FILES: Final = (*_OF_PROGRAMS, "PIP_CERT")
@@ -132,7 +133,7 @@ def describe(error: BaseException) -> str:
 
 
 def tls_context() -> ssl.SSLContext:
-    """Trust the public authorities, the system's, and those that TRUST_VARIABLES name.
+    """Return a context that trusts the public authorities, the system's, and TRUST_VARIABLES.
 
     SSL_CERT_FILE replaces the first two, as it does for OpenSSL. The first call reads the files.
     """
@@ -142,6 +143,7 @@ def tls_context() -> ssl.SSLContext:
 
 @lru_cache(maxsize=4)
 def _context(only: str, named: tuple[Path, ...]) -> ssl.SSLContext:
+    """Build the context. `only` is a file that replaces the default authorities, or ''."""
     # Not `create_default_context`: since Python 3.13 it refuses roots that curl and browsers
     # accept, such as those of some proxies, whose Basic Constraints are not marked critical.
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -168,10 +170,11 @@ def _context(only: str, named: tuple[Path, ...]) -> ssl.SSLContext:
 
 
 def trust_for_programs(env: Mapping[str, str]) -> dict[str, str]:
-    """Return the variables that `env` lacks for any program to trust a private authority.
+    """Return the variables to add to `env` so that any program trusts a private authority.
 
-    Each program reads its own variable, and most take it in place of the public authorities. So
-    all name one file, which has both kinds. Without a private authority, nothing is added.
+    Each program reads its own variable, and most then trust only that file. So all the variables
+    name one merged file, with the public and the private authorities. Without a private authority,
+    nothing is added.
     """
     missing = [name for name in _OF_PROGRAMS if not env.get(name)]
     merged = _merged_file(_named(env)) if missing else None
@@ -179,7 +182,7 @@ def trust_for_programs(env: Mapping[str, str]) -> dict[str, str]:
 
 
 def trust_in_libraries() -> None:
-    """Give the trust to libraries that open their own connections, and read only variables."""
+    """Set this process's variables so that libraries with their own connections trust the same."""
     added = trust_for_programs(os.environ)
     os.environ.update({name: added[name] for name in _OF_LIBRARIES if name in added})
 
@@ -210,6 +213,7 @@ def _paths(env: Mapping[str, str]) -> Iterator[Path]:
 
 
 def _named(env: Mapping[str, str]) -> tuple[Path, ...]:
+    """Return the certificate paths that the user has set in `env`, without our merged file."""
     return tuple(dict.fromkeys(path for path in _paths(env) if not _is_merged(path)))
 
 
@@ -221,11 +225,13 @@ def _default_stores() -> list[Path]:
 
 
 def _is_merged(path: str | Path) -> bool:
+    """Whether the path is that of a file from `_merged_file`."""
     return Path(path).name.startswith("crewlet-authorities-")
 
 
 @lru_cache(maxsize=4)
 def _merged(named: tuple[Path, ...]) -> bytes:
+    """Return the default and the `named` certificates as PEM, or b'' if none is private."""
     if not named and not any(any(Path(folder).glob("*")) for folder in _ANCHORS):
         return b""
     found = (one for path in (*_default_stores(), *named) for one in certificates_in(path))
@@ -233,7 +239,10 @@ def _merged(named: tuple[Path, ...]) -> bytes:
 
 
 def _merged_file(named: tuple[Path, ...]) -> Path | None:
-    """It is compared at each use, because a cache may be emptied while the node runs."""
+    """Return a file in the user's cache with `_merged`. None if none is needed or can be written.
+
+    The file is checked at each call, because a cache may be emptied while the node runs.
+    """
     if not (content := _merged(named)):
         return None
     digest = hashlib.sha256(repr(named).encode()).hexdigest()[:16]
@@ -250,9 +259,9 @@ def _merged_file(named: tuple[Path, ...]) -> Path | None:
 
 
 def proxy_for(url: str, env: Mapping[str, str]) -> tuple[str, str] | None:
-    """Return the variable that names the proxy for `url` and the proxy's URL; None for none.
+    """Return the variable that names the proxy for `url`, and the proxy's URL. None without one.
 
-    httpx2 builds no client if one entry of NO_PROXY is an IPv6 network, so it must not read them.
+    This is not left to httpx2, which fails if an entry of NO_PROXY is an IPv6 network.
     """
     target = urlsplit(url)
     host = target.hostname or ""
@@ -268,6 +277,7 @@ def proxy_for(url: str, env: Mapping[str, str]) -> tuple[str, str] | None:
 
 
 def _variable(prefix: str, env: Mapping[str, str]) -> tuple[str, str]:
+    """Return the name and value of `PREFIX_proxy`. The lower-case variable wins."""
     name = f"{prefix}_proxy" if f"{prefix}_proxy" in env else f"{prefix.upper()}_PROXY"
     return name, env.get(name, "").strip()
 

@@ -26,6 +26,7 @@ them by their shape."""
 _SECRET_NAME: Final = re.compile(r"(SECRET|TOKEN|PASSWORD|PASSWD|(^|_|API)KEY|TOKEN_BEDROCK)$")
 _BARE_KEY: Final = re.compile(r"(^|_)KEY$")
 _SECRET_KEY: Final = re.compile(r"(API|SECRET|ACCESS|PRIVATE|AUTH|MASTER|SIGNING|ENCRYPTION)_KEY$")
+"""Names that end in `_KEY` and are surely secrets, unlike `SORT_KEY`."""
 _SETTINGS_PART: Final = re.compile(
     r"[A-Za-z][a-z]{,13}([A-Z][a-z]{2,13}|At|By|Id|On){,3}\d{,5}|[A-Z]{1,14}|\d{1,10}|\w{,3}"
 )
@@ -52,7 +53,11 @@ def register(secrets: Iterable[str]) -> None:
 
 
 def register_names(names: Iterable[str]) -> None:
-    """Note the variables that the company names. Their values need not look random."""
+    """Note the variables that the company file refers to.
+
+    If the name of such a variable suggests a secret, its value counts as one even if it does not
+    look random.
+    """
     _used_names.update(names)
     _changes["registered"] += 1
 
@@ -84,6 +89,7 @@ def is_secret(name: str, value: str) -> bool:
 
 
 def _looks_random(value: str) -> bool:
+    """Whether some part of the value is neither a word nor a short number."""
     return not all(map(_SETTINGS_PART.fullmatch, re.split(r"[-_./:~#,\s]+", value)))
 
 
@@ -96,7 +102,8 @@ def node_secrets() -> set[str]:
 def known_secrets(*, with_doubtful: bool = False) -> list[str]:
     """The registered values and those of variables that hold a secret, longest first.
 
-    A log loses nothing by a needless mask, so it also hides the `doubtful` value of any `_KEY`.
+    `with_doubtful` adds the value of every `_KEY` variable, even if it looks like a setting. That
+    suits a log, which loses nothing by a needless mask.
     """
     variables = ((name, os.environ.get(name, "")) for name in filter(is_secret_name, os.environ))
     named = {value for name, value in variables if with_doubtful or is_secret(name, value)}
@@ -115,7 +122,7 @@ def redacted(text: str, secrets: Iterable[str] | None = None) -> str:
 
 
 def redacted_for_storage(text: str) -> str:
-    """Like `redacted`, for text that is stored and so cannot be restored.
+    """Like `redacted`, for text that is stored, where a needless mask destroys data for good.
 
     A plain word stays if only a variable's name suggests it, as in POSTGRES_PASSWORD=postgres.
     """
@@ -125,13 +132,18 @@ def redacted_for_storage(text: str) -> str:
 
 
 def _is_certain(secret: str) -> bool:
+    """Whether a value is surely a secret.
+
+    It is if it was registered, is not a plain word, or is in a secret variable that the company
+    file refers to.
+    """
     if secret in _registered or not _WORD.fullmatch(secret):
         return True
     return any(os.environ.get(name) == secret for name in filter(is_secret_name, _used_names))
 
 
 def redacted_data(data: Any, verbatim: Collection[str] = ()) -> Any:
-    """`redacted_for_storage` for each text in JSON values, but for the fields in `verbatim`."""
+    """Apply `redacted_for_storage` to each string in JSON data. Fields in `verbatim` stay as is."""
     match data:
         case str():
             return redacted_for_storage(data)

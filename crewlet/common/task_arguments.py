@@ -18,7 +18,7 @@ MAX_NAME: Final = 200
 MAX_ID: Final = 200
 
 LONGEST_STREAM_S: Final = 10 * 365 * 24 * 3600
-"""It stands for no time limit, because JSON has no infinity."""
+"""The time limit of a stream that should have none. JSON cannot express infinity."""
 
 MAX_WAIT_S: Final = 30 * 24 * 3600
 """The longest `delay_s`, and the longest `expires_s`."""
@@ -31,6 +31,7 @@ MAX_DELAYED_BYTES: Final = 64 * 1024
 when it starts."""
 
 LISTED: Final = ("waiting", "running", "delayed", "failed")
+"""The states by which a list of tasks can be filtered."""
 MAX_PAGE: Final = 1000
 
 MAX_EXCHANGES: Final = 200
@@ -100,7 +101,10 @@ def _check_limit(limit: object, most: int) -> None:
 
 
 def task_text(value: object) -> str:
-    """Text is kept, and data becomes JSON, as in an answer. Raises NodeRefused."""
+    """Return a task's text: a str as it is, and other data as JSON. Raises NodeRefused.
+
+    A value that JSON writes as a string, such as a UUID, gives that string without quotes.
+    """
     if value is None:
         raise NodeRefused("a task's text is None: give a str, or data that JSON can hold")
     encoded = _encoded("text", value)
@@ -133,14 +137,17 @@ def check_id(id: object) -> None:
 
 
 def checked_cursor(after: object) -> str:
-    """Return a cursor that is safe to pass on. Text that is no cursor gets the whole draft."""
+    """Return the cursor `after` of a task's stream. Raises NodeRefused if it is not a str.
+
+    A malformed one is replaced by `0`, with which the stream sends all text so far.
+    """
     if not isinstance(after, str):
         raise NodeRefused(f"`after` is the `cursor` of a piece, not {type(after).__name__}")
     return after if re.fullmatch(r"[0-9a-f.]{0,64}", after) else "0"
 
 
 def seconds(name: str, value: float) -> float:
-    """Return the time limit in the argument `name`. Raises ValueError."""
+    """Return `value` as a time limit. Raises ValueError, naming the argument, unless it is > 0."""
     with suppress(TypeError, ArithmeticError):
         if value > 0:
             return float(value)
@@ -148,6 +155,7 @@ def seconds(name: str, value: float) -> float:
 
 
 def _encoded(name: str, value: object) -> bytes:
+    """Return the argument `name` as JSON. Raises NodeRefused if it cannot be encoded."""
     if isinstance(value, bytes | bytearray | memoryview):  # the seat would read base64
         raise NodeRefused(f"a task's {name} is a str, not bytes: decode it")
     try:

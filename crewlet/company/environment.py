@@ -11,10 +11,11 @@ from collections.abc import Collection, Mapping
 from typing import Final
 
 _REFERENCE: Final = re.compile(r"\$(?:\$|\{([^}]*)(\}?))")
+"""`$$` or `${NAME}`. Group 1 is the name. Group 2 is the closing brace, or '' if it is missing."""
 _NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 
 VARIABLE: Final = "the environment variable"
-"""Begins each problem with a variable's value."""
+"""The first words of each message about a variable's value."""
 
 APP_REFERENCE: Final = re.compile(r"\$\{github_apps\.([^}]*)\}")
 """Stands for the token of a GitHub App. It is not expanded here, because the token expires."""
@@ -56,6 +57,7 @@ def expand(
 
 
 def _checked_app(match: re.Match[str], apps: Collection[str] | None) -> str:
+    """Return a reference to an app's token unchanged. Raise Missing if it is not valid here."""
     if apps is None:
         raise Missing(
             "an app's token is renewed, so it fits only into `tokens.github`, a workspace's "

@@ -33,7 +33,9 @@ RETIRED: Final = {
 """Patterns of names, and the day from which their vendor refuses them at the latest."""
 
 _FAMILY: Final = re.compile(r"\b(claude|gpt|gemini)-(?:[a-z]+-)?(\d)(?!\d)(?:[.-](\d)(?!\d))?")
+"""The family, major and minor version in a name such as `claude-sonnet-4-5` or `gpt-5.1`."""
 _THINKS_FROM: Final = {"claude": (5, 0), "gpt": (5, 0), "gemini": (2, 5)}
+"""The first version of each family that reasons without being asked to."""
 
 
 def retired_on(model: str) -> date | None:

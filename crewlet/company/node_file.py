@@ -429,13 +429,14 @@ def read_node_settings(
 
 
 def _settings(record: SectionValues, env: Mapping[str, str], report: Report) -> NodeSettings:
+    """Build the settings from the file's values, and report those that do not fit together."""
     api = record.block("api")
     node = record.record("node") or SectionValues(Mark(), "")
     broker = _stream(record, node.lines("roles"), env, report)
-    name = _written_id(node, env, report)
-    if _is_clustered(broker) and not name:
+    node_id = _written_id(node, env, report)
+    if _is_clustered(broker) and not node_id:
         report.add(node.at("id")[0], "node.id", _NEEDS_ID)
-    keeps_default_id = _is_clustered(broker) and name == NODE_ID
+    keeps_default_id = _is_clustered(broker) and node_id == NODE_ID
     dashboard = _dashboard(record.record("dashboard"), report)
     artifacts = record.block("artifacts")
     if why := _artifacts_url_fault(artifacts.line("url"), dashboard):
@@ -445,7 +446,7 @@ def _settings(record: SectionValues, env: Mapping[str, str], report: Report) -> 
         artifacts=artifacts.onto(ArtifactSettings()),
         stream=broker,
         api=api.onto(ApiSettings()),
-        node=node.onto(NodeIdentity(), id=name or NODE_ID, keeps_default_id=keeps_default_id),
+        node=node.onto(NodeIdentity(), id=node_id or NODE_ID, keeps_default_id=keeps_default_id),
         lease=_lease(record, report),
         dashboard=dashboard,
         retention=record.block("retention").onto(RetentionSettings()),
@@ -465,6 +466,7 @@ def _dashboard(block: SectionValues | None, report: Report) -> DashboardSettings
 
 
 def _artifacts_url_fault(url: str, dashboard: DashboardSettings | None) -> str:
+    """Return what is wrong with `artifacts.url`, or ''."""
     if url and (urlsplit(url).path.strip("/") if _is_address(url) else True):
         return "write a scheme and a host without a path, such as https://files.example.com"
     if url and dashboard and urlsplit(url.lower())[:2] == urlsplit(dashboard.url.lower())[:2]:
@@ -482,6 +484,7 @@ def _is_address(url: str) -> bool:
 def _stream(
     record: SectionValues, roles: tuple[str, ...], env: Mapping[str, str], report: Report
 ) -> StreamSettings:
+    """Return the checked `stream` settings, or the defaults if the file already has problems."""
     block = record.record("stream")
     values = {} if block is None else _stream_values(block, env)
     if report or report.skipped:
@@ -500,15 +503,15 @@ def _stream_values(block: SectionValues, env: Mapping[str, str]) -> dict[str, An
     values = dict(block.values)
     cluster = block.record("cluster")
     leaf = block.record("leaf")
-    leaves = env.get(LEAF_SECRET_VARIABLE, "")
+    leaf_secret = env.get(LEAF_SECRET_VARIABLE, "")
     if cluster is not None:
         values["cluster"] = {
             **_nested(cluster, "tls"),
             "secret": "" if cluster.line("secret_file") else env.get(SECRET_VARIABLE, ""),
-            "leaf_secret": "" if cluster.line("leaf_secret_file") else leaves,
+            "leaf_secret": "" if cluster.line("leaf_secret_file") else leaf_secret,
         }
     if leaf is not None:
-        values["leaf"] = {**leaf.values, "secret": "" if leaf.line("secret_file") else leaves}
+        values["leaf"] = {**leaf.values, "secret": "" if leaf.line("secret_file") else leaf_secret}
     return values
 
 
@@ -548,7 +551,7 @@ def _lease(record: SectionValues, report: Report) -> Timing:
 
 
 def _is_clustered(settings: StreamSettings) -> bool:
-    """Whether the node's server joins others. Servers of one name cannot join."""
+    """Whether the node's broker joins others. It then needs a node id of its own as its name."""
     peers = () if settings.cluster is None else settings.cluster.peers
     return settings.leaf is not None or len(peers) > 1
 

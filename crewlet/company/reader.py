@@ -42,11 +42,17 @@ def is_filter(name: str) -> bool:
 
 
 class SectionValues:
-    """The valid values of one mapping and their positions, by canonical key.
+    """The valid values of one YAML mapping, by the main spelling of each key.
 
-    `table` names its keys, such as `role`. `texts` are the keys of the shape `text`. `removed`
-    marks a named table that was given as `none`. `variables` holds the environment variables that
-    the values of a key of the shape `mapping` refer to.
+    The getters (`line`, `number`, `record` and so on) return an empty value or the default for a
+    key that is missing or invalid.
+    - `mark`, `path`: where the mapping is, as a position in the file and as in `roles[0].contact`.
+    - `table`: the name of the section that defines its keys, such as `role`.
+    - `marks`: the position of each key's value, even of an invalid one.
+    - `typed`: each scalar value as written, before variables are expanded.
+    - `texts`: the keys of the shape `text`.
+    - `removed`: whether the file gives `none` in place of this named table.
+    - `variables`: for a key of the shape `mapping`, the environment variables that its values use.
     """
 
     def __init__(self, mark: Mark, path: str, table: str = "") -> None:
@@ -104,9 +110,10 @@ class SectionValues:
         return value if isinstance(value, _Named) else {}
 
     def onto[S: Struct](self, defaults: S, **fields: object) -> S:
-        """Return `defaults` with `fields`, and with each other field that a key of its name states.
+        """Return a copy of `defaults` in which each key of the file sets the field of the same
+        name.
 
-        A text loses the white space at its ends.
+        `fields` override both. A value of the shape `text` is stripped of white space.
         """
         stated = {
             key: self.line(key).strip() if key in self.texts else value
@@ -144,6 +151,10 @@ class SectionReader:
         self._report = report
 
     def record(self, table: Table, section: str, path: str = "") -> SectionValues:
+        """Read `table` by the keys of `section`, and add each problem to the report.
+
+        `path` locates the table in messages, as in `roles[0]`.
+        """
         keys = self._sections[section]
         record = SectionValues(table.mark, path, section)
         for word, node in table.entries:
@@ -166,6 +177,7 @@ class SectionReader:
         return record
 
     def _unknown(self, word: Text, section: str, path: str) -> None:
+        """Report an unknown key, with a hint at what was probably meant."""
         keys = self._sections[section]
         known = [*keys, *(each for key in keys.values() for each in key.spellings)]
         hint = nearest(word.text, known) or f"; known here: {', '.join(keys)}"
@@ -178,6 +190,7 @@ class SectionReader:
         )
 
     def _entry(self, record: SectionValues, name: str, key: Key, node: Node) -> None:
+        """Store one key's position in `record`, and its value if that is valid."""
         record.marks[name] = node.mark
         path = joined(record.path, name)
         if isinstance(node, Text):
@@ -196,6 +209,7 @@ class SectionReader:
                 record.texts.add(name)
 
     def _value(self, node: Node, key: Key, path: str) -> object | None:
+        """Convert a node to the key's shape. None means that there is no usable value."""
         match key.shape, node:
             case "table", Table():
                 return self.record(node, key.of, path)
@@ -344,6 +358,7 @@ class SectionReader:
             record.values[name] = value
 
     def _scalar(self, node: Text, key: Key, path: str) -> object | None:
+        """Expand the variables in a scalar and convert it. Return None if either fails."""
         self._warn_of_typing(node, path, free=key.shape in ("line", "text") and not key.choices)
         if (
             key.shape == "line"
@@ -372,7 +387,11 @@ class SectionReader:
         return None
 
     def _warn_of_typing(self, node: Text, path: str, *, free: bool = True) -> None:
-        """`free` means that the value may be any text, so that a `#` may be meant as its part."""
+        """Warn of a value that a `#` comment cut short, and of doubtful non-ASCII characters.
+
+        The first warning is only for `free` text, because only there may the `#` be meant as part
+        of the value.
+        """
         if node.cut and free:
             self._report.warn(node.mark, path, typos.CUT)
         if node.plain and not node.text.isascii() and (doubt := typos.text_doubt(node.text)):
@@ -392,6 +411,7 @@ class _Fault:
 
 
 def _converted(value: str, node: Text, key: Key) -> object:
+    """Return the expanded `value` in the key's shape, or a _Fault that says why it does not fit."""
     match key.shape:
         case "secret":
             return _secret(value, node)
@@ -414,6 +434,10 @@ def _converted(value: str, node: Text, key: Key) -> object:
 
 
 def _doubt(converted: object, value: str, node: Text, key: Key) -> str:
+    """Return a warning for a valid value that is probably a mistake, or ''.
+
+    For example, `10.000` is read as ten, but its writer may mean ten thousand.
+    """
     if isinstance(converted, Secret):
         return typos.secret_doubt(value)
     # Without a zero at the end, three decimals are likely meant, as in a price of 3.125.
@@ -439,6 +463,7 @@ def _misread(node: Text, wanted: str) -> str:
 
 
 def _unset(node: Text) -> str:
+    """Return an error message if YAML reads the node as 'no value', or else ''."""
     if not node.plain:
         return ""
     if not node.text:
@@ -452,6 +477,7 @@ def _unset(node: Text) -> str:
 
 
 def _canonical(word: str, keys: Section) -> str | None:
+    """Return the main spelling of the key `word`, or None if the section has no such key."""
     if word in keys:
         return word
     return next((name for name, key in keys.items() if word in key.spellings), None)
@@ -490,6 +516,7 @@ def _example(name: str, key: Key) -> str:
 
 
 def _segment(word: str) -> str:
+    """Return a key as a part of a path in a message: quoted, unless it is a short plain word."""
     return word if re.fullmatch(r"[\w-]{1,40}", word) else shown(word)
 
 

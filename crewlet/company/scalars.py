@@ -17,6 +17,7 @@ NOTHING: Final = frozenset({"null", "Null", "NULL", "~"})
 _INTEGER: Final = re.compile(r"[+-]?[0-9]{1,18}")
 _NUMBER: Final = re.compile(r"[+-]?[0-9]{1,18}(\.[0-9]{1,18})?([eE][+-]?[0-9]{1,3})?")
 _BIDI: Final = frozenset("\u061c\u200e\u200f\u202a\u202b\u202c\u202d\u202e\u2066\u2067\u2068\u2069")
+"""The invisible characters that change the direction of text, and so can disguise a value."""
 _INVISIBLE: Final = frozenset({"Cc", "Cs", "Zl", "Zp"})
 
 

@@ -13,7 +13,8 @@ from crewlet.company.sections.models import PROVIDER_KEYS
 
 _DRAFT: Final = "http://json-schema.org/draft-07/schema#"
 _REFERENCE: Final = {"type": "string", "pattern": r"\$\{[A-Za-z_][A-Za-z0-9_]*\}"}
-# Editors read `007` as a number and `yes` as a boolean; the reader takes both as typed.
+"""A text with a `${NAME}` reference, which may stand in for a value of any type."""
+# Any text. Editors read `007` as a number and `yes` as a boolean, but crewlet reads both as text.
 _TYPED: Final = {"type": ["string", "number", "boolean"]}
 _NONE: Final = {"const": "none"}
 
@@ -31,6 +32,7 @@ def node_schema() -> Schema:
 
 
 def _schema(sections: Mapping[str, Section], top: str, title: str) -> Schema:
+    """Return the schema whose root is the section `top`. The other sections are its definitions."""
     inner = {name: _section(keys) for name, keys in sections.items() if name != top}
     _exactly_one_handler(inner)
     if "model" in inner:
@@ -49,7 +51,7 @@ def _section(keys: Section) -> Schema:
         },
     }
     required = [name for name, key in keys.items() if key.required and not key.spellings]
-    either = [
+    one_spelling_each = [
         {"oneOf": [{"required": [word]} for word in (name, *key.spellings)]}
         for name, key in keys.items()
         if key.required and key.spellings
@@ -57,7 +59,7 @@ def _section(keys: Section) -> Schema:
     return (
         schema
         | ({"required": required} if required else {})
-        | ({"allOf": either} if either else {})
+        | ({"allOf": one_spelling_each} if one_spelling_each else {})
     )
 
 

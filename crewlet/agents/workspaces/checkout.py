@@ -4,7 +4,8 @@ A linked `git worktree` would share branches and objects for writing, so one tur
 work of all.
 
 A turn can write to `.git`. So before the node runs git here, it *reclaims* the tree: it writes the
-git configuration anew (`Tree.reclaim`).
+git configuration anew (`Tree.reclaim`). What the node must remember about a checkout is in files
+beside its folder, such as `NAME.refusal`.
 """
 
 from __future__ import annotations
@@ -61,7 +62,7 @@ from crewlet.turns.contract.branch import NAMED_FILES, Branch, MergeRecord
 
 MAX_COMMITS: Final = 50
 MAX_FILES: Final = 200
-"""The most that `changes_since` names."""
+"""`changes_since` lists at most MAX_COMMITS commits and MAX_FILES files."""
 
 SAVED: Final = ".saved"
 """The suffix of a checkout that was put away."""
@@ -120,9 +121,10 @@ class Behind(GitFailed):
 
 
 class Checkout:
-    """Use it only while no process of a turn runs in it.
+    """The checkout at `path`. Use it only while no process of a turn runs in it.
 
-    Methods raise GitFailed, Damaged, SeatBlocked and OSError. `env` has the git credentials.
+    `env` has the git credentials, `base` names the base branch, and `Tree` explains `one_host`.
+    Methods raise GitFailed, Damaged, SeatBlocked and OSError.
     """
 
     def __init__(
@@ -155,8 +157,9 @@ class Checkout:
         """Whether the checkout then contained that commit of the base."""
 
     async def create(self, fetched: Fetched) -> list[str]:
-        """Make the checkout, and return what the turn must know. The folder appears when
-        complete.
+        """Make the checkout, and return notes for its turn.
+
+        It is built under another name and then renamed, so a crash leaves no half-made checkout.
         """
         path = self.path.with_suffix(".new")
         new = Checkout(path, self.clone, self.origin, self._env, self._one_host, fetched.base)
@@ -217,13 +220,13 @@ class Checkout:
             if await work.was_rewritten(found.head, f"--glob={PUSHED}*"):
                 copy = copy_name(branch, found.head)
                 await tree.git("update-ref", HEADS + copy, found.head)
-            whole = await tree.fetch_lfs(upstream.target)
+            has_lfs_files = await tree.fetch_lfs(upstream.target)
             moved = await self._leave_merged(work, upstream)
             head = await self._head()
         else:
             move = await self._move_for(found, upstream)
             lacks_lfs = is_empty and LFS not in await self.clone.attributes(upstream.target)
-            whole = move == "stay" or lacks_lfs or await tree.fetch_lfs(upstream.target)
+            has_lfs_files = move == "stay" or lacks_lfs or await tree.fetch_lfs(upstream.target)
             moved = move != "stay" and await self._move(move, upstream.target)
             head = upstream.target if moved else found.head
         if head and is_empty:
@@ -240,7 +243,7 @@ class Checkout:
             notes.append(outdated_note(fetched.base, work.merge.head))
         if moved and self._exempt:
             notes.append(attributes.note_on(self._exempt))
-        if not whole:
+        if not has_lfs_files:
             notes.append("The server lacks some LFS files, which are only pointers here.")
         await self._fill_submodules(tree)
         return notes + list(self.unfilled.values())
@@ -252,7 +255,10 @@ class Checkout:
         return MergedWork(self._tree.git_dir, fetched.merged, base)
 
     async def _leave_merged(self, work: MergedWork, upstream: Upstream) -> bool:
-        """Move to the target with the work that was never pushed. Return whether it has moved."""
+        """Move a checkout whose branch was merged to the target, and rebase unpushed work onto it.
+
+        Return whether it has moved.
+        """
         await self.commit_edits(UNFINISHED)
         target = upstream.target
         new = await work.rebased("HEAD", target, target, f"--glob={PUSHED}*")
@@ -316,7 +322,7 @@ class Checkout:
         return await self._head()
 
     def note_refusal(self, said: str) -> None:
-        """Keep why the last push has failed, for `branch`. It is '' after a push that worked."""
+        """Store git's message about a failed push, for `branch` to report. '' clears it."""
         if said:
             self._refusal_file.write_bytes(said.encode(errors="replace"))
         else:
@@ -332,9 +338,11 @@ class Checkout:
         return self.path.with_suffix(".refusal")
 
     async def unpushed(self, *, with_copies: bool = False) -> str:
-        """Describe the work that exists only here; empty if there is none.
+        """Describe the work that exists only here, as in `2 changed files, 1 commit`, or return ''.
 
-        The node's copies of amended commits must be kept, but no turn has to push them."""
+        The node keeps a copy of a branch that was amended after its merge. No turn has to push such
+        a copy, so it counts only `with_copies`, as when the checkout is about to be deleted.
+        """
         tree = await self._reclaimed()
         has_submodules = await self._index.has_submodules(tree)
         found = (
@@ -346,7 +354,11 @@ class Checkout:
         return ", ".join(counted(number, noun) for number, noun in found if number)
 
     async def _unpushed_commits(self, tree: Tree, *, with_copies: bool) -> int:
-        """Other branches rarely matter, and git would read the commit of each."""
+        """Count the local commits that the repository lacks.
+
+        They are first compared only with the checkout's branch and the base. That usually gives 0,
+        and spares git from reading the commit of every other remote branch.
+        """
         copies = () if with_copies else (f"--exclude={HEADS}{copy_glob(self.origin.branch)}",)
         local = ("--exclude=refs/remotes/*", *copies, "--all")
         count = ("rev-list", "--count", *local, "--not", f"--glob={PUSHED}*")
@@ -356,9 +368,10 @@ class Checkout:
         return int(await tree.git(*count, "--remotes", "--alternate-refs"))
 
     async def branch(self, env: Mapping[str, str] | None = None) -> Branch:
-        """Return what is on the branch, and what is only here.
+        """Return what is on the repository's branch, and what is only in this checkout.
 
-        A turn can write the checkout's refs. They only say whether to ask the repository again.
+        A turn can forge the checkout's refs, so the branch's commits come from the bare clone. The
+        checkout's refs only decide whether to fetch that clone again first.
         """
         unpushed = await self.unpushed()
         name = self.origin.branch
@@ -477,7 +490,7 @@ class Checkout:
             await tree.git("clean", "--quiet", "-ffd")  # a merge leaves a removed submodule behind
         tree = await self._reclaimed()  # and the old URL of one that has moved
         await self._fill_submodules(tree)
-        for name in self.unfilled:  # their old files must make nothing pass
+        for name in self.unfilled:  # outdated files must not let a check pass
             await asyncio.to_thread(remove_tree, self.path / name)
         return await self._copy_to_clone(head)
 
@@ -487,7 +500,10 @@ class Checkout:
         return has_new_rules or LFS in await self.clone.attributes(base)
 
     async def replay(self, base: str, head: str, commits: Split) -> tuple[str, str]:
-        """Like `merge`, for `replay.replay`. Return the new commit, and what it leaves out."""
+        """Like `merge`, but apply the commits with `replay.replay`.
+
+        Return the new commit, and what it leaves out.
+        """
         left_out = await replay(self._tree, base, head, commits)
         return await self._copy_to_clone(head), left_out
 
@@ -558,8 +574,9 @@ class Checkout:
         path.rename(self.path)
 
     def delete(self) -> None:
-        """Delete the checkout. It is renamed first, so that a half-deleted one never
-        passes for it.
+        """Delete the checkout, and the node's files beside it.
+
+        The folder is renamed first, so that a half-deleted one is never taken for a checkout.
         """
         doomed = self.path.with_suffix(".new")
         remove_tree(doomed)
@@ -591,6 +608,7 @@ class Checkout:
         return tree
 
     def _reclaim(self, tree: Tree) -> None:
+        """Reclaim the git folder, and point it to the bare clone's objects again."""
         branches = filter(None, (self.origin.branch, self._base))
         config = {f"branch {quoted(b)}": {"remote": "origin", "merge": HEADS + b} for b in branches}
         if self.origin.is_direct:
@@ -605,6 +623,7 @@ class Checkout:
             (tree.git_dir / "shallow").write_bytes(b"".join(end + b"\n" for end in sorted(ends)))
 
     async def _upstream(self, fetched: Fetched) -> Upstream:
+        """Describe the commits that the checkout may follow: base, branch and pull request."""
         known = fetched.refs
         branch = self.origin.branch
         base = known.get(HEADS + fetched.base, "")
@@ -695,6 +714,7 @@ class Checkout:
         return self.path.with_suffix(".moving")
 
     async def _lacks(self, head: str, upstream: Upstream) -> Distance:
+        """Count the commits of the base, the branch and the pull request that `head` lacks."""
         had = [head] if head else []
         return Distance(
             base=await self._count(upstream.base, *had),

@@ -1,7 +1,8 @@
 """Runs git for the node, without hooks, prompts, or credentials in its arguments.
 
-In the node's folders, only the commands that reach a server read the user's settings. None of
-those commands checks out, ignores, commits or merges a file.
+The user's git settings could change how files are checked out, ignored, committed or merged. So in
+the node's folders they apply only to commands that reach a server, which do none of that, and which
+may need the user's proxy or credential helper.
 """
 
 from __future__ import annotations
@@ -55,7 +56,9 @@ _VARIABLES: Final = {
 _DROPPED: Final = re.compile(
     r"GIT_(\w*DIR\w*|WORK_TREE|INDEX_FILE|NAMESPACE|TRACE\w*|CURL\w*|DEFAULT_HASH)"
 )
+"""Variables that git never inherits: they would redirect it, or trace its requests."""
 _PERSONAL: Final = re.compile(r"XDG_CONFIG_HOME|GIT_(?!EXEC_PATH|LFS_|SSH|SSL_|ASKPASS)\w+")
+"""Variables that carry the user's settings. Without `personal`, `_IMPERSONAL` replaces them."""
 _IMPERSONAL: Final = {"HOME": os.devnull, "GIT_CONFIG_NOSYSTEM": "1", "GIT_ATTR_NOSYSTEM": "1"}
 _UNREAD_FILE: Final = "error: unable to read sha1 file of "
 """After this error, `git checkout` leaves the file out and may still end with 0."""
@@ -67,10 +70,12 @@ _REFUSED: Final = re.compile(
     r"|does not exist|Authorization error|mismatched algorithms"
     r"|denied|read.only|not (allowed|authorized|granted)"
 )
+"""Words of a failure that waiting does not cure, such as a wrong token or a wrong URL."""
 _DAMAGED: Final = re.compile(
     r"object file .* is empty|is corrupt|bad (tree )?object|bad config line|line in \S*packed-refs"
     r"|not our ref|unable to read [0-9a-f]{40}|Could not read [0-9a-f]{40}"
 )
+"""Words with which git reports a corrupt repository."""
 
 
 class GitFailed(Exception):
@@ -93,9 +98,11 @@ async def git(
     settings: Sequence[str] = (),
     personal: bool = False,
 ) -> str:
-    """Run one command and return its output. Raises GitFailed, or SeatBlocked without git.
+    """Run one command and return its stripped output. Raises GitFailed, or SeatBlocked without git.
 
-    With `personal`, or without a `git_dir`, the user's settings apply."""
+    `git_dir` is the repository and `tree` its work tree. `settings` are `name=value` for `git -c`.
+    With `personal`, or without a `git_dir`, the user's own git settings apply.
+    """
     ended = await run_git(
         git_dir, *args, tree=tree, env=env, stdin=stdin, settings=settings, personal=personal
     )
@@ -126,7 +133,8 @@ async def run_git(
     )
     ended = await run(variables)
     if ended.code and "certificate" in ended.stderr:
-        # Only now, because the variable would override `http.sslCAInfo` in git's configuration.
+        # Try again with the node's certificate authorities. The first try goes without them,
+        # because GIT_SSL_CAINFO would override `http.sslCAInfo` in git's configuration.
         trust = network.trust_for_programs(variables)
         if "GIT_SSL_CAINFO" in trust:
             ended = await run(variables | trust)
@@ -153,12 +161,13 @@ def git_variables(git_dir: Path | None, tree: Path | None, *, personal: bool) ->
 
 
 def failure(command: str, lines: Sequence[str], code: int | None = None) -> GitFailed:
+    """Return the error for the git `command` that printed `lines`, with secrets hidden."""
     start = " ".join(redacted("\n".join(lines)).split())[:300]
     return GitFailed(f"git {command}: {start}", message_of(lines), code)
 
 
 def message_of(lines: Iterable[str]) -> str:
-    """Return what git or a server has said, without secrets, rules and reports of progress."""
+    """Return what git or a server printed, without secrets, separators and progress lines."""
     bare = (re.sub(r"^((remote|error|fatal):\s*)+", "", line.strip()) for line in lines)
     worded = (line for line in bare if re.search(r"\w", line) and not _PROGRESS.match(line))
     text = redacted_for_storage("\n".join(worded))
@@ -176,13 +185,17 @@ def bare_options(repo: Path) -> list[str]:
 
 
 def folder_of(url: str) -> Path | None:
-    """Return the folder of a repository on this machine."""
+    """Return the folder of a repository on this machine, or None for a remote one."""
     path = url.removeprefix("file://")
     return Path(path) if path.startswith("/") else None
 
 
 def fetch_failed(url: str, error: GitFailed) -> SeatBlocked:
-    """A refusal and damage on this machine need a person. Anything else is an outage."""
+    """Return the error that holds a seat after a failed fetch of `url`.
+
+    It has a `fix` if a person must act: for a refusal, a partial clone or a damaged local
+    repository. Without one it is an outage, which may end by itself.
+    """
     if "promisor remote" in error.said:
         whole = "git config --unset remote.origin.partialclonefilter; git fetch --refetch origin"
         fix = f"run `{whole}` there, or name its server as `workspace.repo`"

@@ -16,6 +16,7 @@ from crewlet.errors import SeatBlocked
 
 _LEFTOVER: Final = re.compile(r".*\.lock|packed-refs\.new|tmp_(pack|idx|rev)_\w+")
 _LOOSE_OBJECTS: Final = re.compile(r"[0-9a-f]{2}")
+"""The folders `objects/00` to `objects/ff`. They hold many files, and are not searched."""
 
 log = structlog.get_logger(__name__)
 
@@ -47,7 +48,8 @@ def _remove(git_dir: Path, repository: Path) -> None:
 def _git_in(repository: Path) -> int:
     """Return the pid of a git that works in the repository, or 0.
 
-    It goes by the process's folder, because git closes most lock files while it holds them.
+    It looks at each git's working folder, GIT_DIR and arguments. Open files would not tell, because
+    git closes most lock files while it holds the lock.
     """
     for process in psutil.process_iter():
         with suppress(psutil.Error, OSError):

@@ -1,6 +1,10 @@
 """Gives a checkout the refs of its bare clone, as lines of `packed-refs`.
 
-`git fetch` would write two files for each branch into each checkout.
+`git fetch` would write two files for each branch into each checkout. So `lend` writes the refs
+before a turn, and `take_back` drops most of them after it.
+
+A turn can write to the git folder. "Reclaim" below means `Tree.reclaim`, which removes the links
+that it may have put there.
 """
 
 from __future__ import annotations
@@ -27,7 +31,11 @@ _MAX_LOG_BYTES: Final = 1024 * 1024
 
 
 def lend(git_dir: Path, refs: Mapping[str, str], *, branch: str, base: str, default: str) -> None:
-    """Replace the remote refs by `refs`. The folder must be reclaimed. Raises OSError."""
+    """Replace the checkout's remote refs by `refs`. Reclaim the folder first. Raises OSError.
+
+    `branch` is the checkout's own, `base` the one it starts from, and `default` the repository's
+    default. The local `base` branch moves along, unless a turn has changed it or checked it out.
+    """
     head = os.fsdecode((git_dir / "HEAD").read_bytes()).strip()
     local = f"refs/heads/{base}"
     remote = ORIGIN + base
@@ -104,7 +112,10 @@ def tips(git_dir: Path, branch: str) -> tuple[str, ...]:
 
 
 def _rewrite(git_dir: Path, change: Callable[[dict[str, str]], dict[str, str]]) -> None:
-    """Change the file under git's own lock. Without a header, git sorts and peels by itself."""
+    """Apply `change` to `packed-refs`, under git's own lock.
+
+    The file gets no header line, so git does not assume that it is sorted or has peeled tags.
+    """
     lock = git_dir / "packed-refs.lock"
     file = lock.open("xb")
     try:

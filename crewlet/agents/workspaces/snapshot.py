@@ -1,6 +1,9 @@
-"""Keeps what `workspace.setup` does to a checkout out of its commits.
+"""Keeps what `workspace.setup` does to a checkout out of the seat's commits.
 
-The snapshot lies beside the checkout, so a script that a crash has cut short is undone too.
+For example, `npm install` adds `node_modules` and may rewrite the lock file. The node takes a
+snapshot before the script runs. Restoring it puts the lock file back and has git ignore
+`node_modules`. The snapshot is stored beside the checkout, so it can also be restored after a crash
+in the middle of the script.
 """
 
 from __future__ import annotations
@@ -20,7 +23,10 @@ SNAPSHOT: Final = ".snapshot"
 
 
 class Snapshot:
-    """The state of a reclaimed tree and its submodules. Raises GitFailed, Damaged and OSError."""
+    """The saved state of a tree and its submodules. Call `Tree.reclaim` before each method.
+
+    The methods raise GitFailed, Damaged and OSError.
+    """
 
     def __init__(self, tree: Tree, branch: str) -> None:
         self._tree = tree
@@ -33,7 +39,10 @@ class Snapshot:
             await self._of_submodule(tree).take()
 
     async def restore(self) -> list[str]:
-        """Have git ignore the new files, and put the others back. Return those that had changed."""
+        """Put changed files back, and have git ignore new ones. Without a snapshot, do nothing.
+
+        Return the paths of the files and submodules that had changed.
+        """
         if not self._top.nested.exists():
             return []
         changed = await self._top.restore()
@@ -51,7 +60,7 @@ class Snapshot:
 
 
 class _OfTree:
-    """The head, the index and the files of one tree. The node puts a submodule on no branch."""
+    """The saved HEAD, index and files of one tree. A submodule has no `branch`."""
 
     def __init__(self, tree: Tree, folder: Path, branch: str = "") -> None:
         self._tree = tree
@@ -66,7 +75,10 @@ class _OfTree:
             tree, env={**tree.env, "GIT_INDEX_FILE": str(self._files)}
         )
         self.nested = self._folder / "nested"
-        """Lists the repositories inside the tree. It is written last, and deleted first."""
+        """A file that lists the repositories inside the tree.
+
+        It is written last and deleted first, so it exists only while the snapshot is complete.
+        """
 
     async def take(self) -> None:
         remove_tree(self._folder)
@@ -96,6 +108,7 @@ class _OfTree:
 
 
 def _names(entries: list[str], letters: str) -> list[str]:
+    """Return the names of the status entries whose state in the work tree is one of `letters`."""
     return [entry[3:] for entry in entries if entry[1] in letters]
 
 

@@ -33,6 +33,7 @@ LFS: Final = "filter=lfs"
 Config: TypeAlias = Mapping[str, Mapping[str, str]]
 
 _REDIRECTS: Final = ("config", "config.worktree", "commondir", "objects/info/alternates")
+"""The files of a git folder that can point git to other programs or folders."""
 _KEPT: Final = re.compile(
     r"(?im)^\t(ignorecase|precomposeunicode|filemode|symlinks|hookspath)"
     r' = "?([\w./-]+)"?$'
@@ -60,6 +61,7 @@ _SAME_FOR_EACH_GIT: Final = {
 """Settings pinned so that a turn's git, which may read other settings, agrees with the node's."""
 
 _WRITE_FILES: Final = ("checkout", "checkout-index", "cherry-pick", "merge", "reset")
+"""The git commands that write files of the work tree, and so may download LFS files."""
 _LFS_MISSING: Final = re.compile(r"\[4(04|10)\]|remote missing object")
 
 
@@ -70,7 +72,8 @@ class Damaged(Exception):
 class Tree(Struct, frozen=True, kw_only=True):
     """A checkout or one of its submodules. `env` has the credentials for `url`.
 
-    With `one_host`, the node's git reaches no host that a file of the tree names.
+    `name` and `email` are the author of its commits. With `one_host`, LFS talks only to the server
+    of `url`, even if a file of the tree names another.
     """
 
     path: Path
@@ -110,7 +113,7 @@ class Tree(Struct, frozen=True, kw_only=True):
         return True
 
     async def commit_of(self, ref: str) -> str:
-        """Return '' if there is no such commit."""
+        """Return the commit that `ref` names, or '' if there is none."""
         try:
             return await self.git("rev-parse", "--quiet", "--verify", f"{ref}^{{commit}}")
         except GitFailed:
@@ -141,13 +144,17 @@ class Tree(Struct, frozen=True, kw_only=True):
         return True
 
     async def changed_files(self, but: Iterable[str] = ()) -> int:
+        """Count the changed and untracked entries of `git status`, except the paths in `but`."""
         # `dirty` keeps git from running in a submodule, under that submodule's configuration.
         status = ("status", "--porcelain", "--untracked-files=normal", "--ignore-submodules=dirty")
         left_out = (f":(exclude,literal){name}" for name in but)
         return len((await self.git(*status, "--", *left_out)).splitlines())
 
     async def status(self, untracked: str = "-uall") -> list[str]:
-        """Each entry is two letters, a space and a name. A nested repository's ends in a slash."""
+        """Return the entries of `git status --porcelain`: two letters, a space and a name.
+
+        The name of a nested repository ends in a slash.
+        """
         flags = ("-z", "--branch", untracked, "--no-renames", "--ignore-submodules=all")
         return (await self.git("status", "--porcelain", *flags)).split("\0")[1:-1]
 
@@ -161,7 +168,11 @@ class Tree(Struct, frozen=True, kw_only=True):
         await self.git(*staging, stdin=os.fsencode("\0".join(names)))
 
     def reclaim(self, more: Config) -> None:
-        """Remove links and pipes from the git folder, and write its configuration anew."""
+        """Make the git folder safe for the node's git, after a turn may have written to it.
+
+        This removes links and pipes from it, and replaces its configuration with the node's own
+        plus `more`. Raises Damaged if the folder is gone.
+        """
         if self.git_dir.is_symlink() or not self.git_dir.is_dir():
             raise Damaged("its .git folder is gone")
         _keep_plain_files(self.git_dir)
@@ -251,6 +262,7 @@ def pattern_of(name: str) -> str:
 
 
 def quoted(text: str) -> str:
+    """Quote a text as git reads it in its configuration."""
     return '"' + text.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n") + '"'
 
 
@@ -263,6 +275,7 @@ def _config_text(config: Config) -> str:
 
 
 def _keep_plain_files(folder: Path) -> None:
+    """Delete all below `folder` that is neither a file nor a folder, and open up the folders."""
     for parent, folders, files in os.walk(folder, onerror=_raise):
         for name in (*folders, *files):
             path = Path(parent, name)

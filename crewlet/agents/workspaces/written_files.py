@@ -1,4 +1,8 @@
-"""Finds the files that a command has written, and frees those with which it filled a disk."""
+"""Finds the files that a command has written, and frees those with which it filled a disk.
+
+A command may both edit source files and run away, for example with an endless log. The aim is to
+free the space and keep the edits.
+"""
 
 from __future__ import annotations
 
@@ -23,10 +27,10 @@ HEAD_BYTES: Final = 1024**2
 """A large file that git does not ignore keeps its start, where edits would be."""
 
 EDITS_BYTES: Final = 4 * 1024**2
-"""Of small new files, the oldest stay: a command edits first, and then runs away."""
+"""How many bytes of small new files are kept. The oldest stay: edits usually come first."""
 
 _LEAST_BYTES: Final = 4096
-"""An empty file still takes an inode."""
+"""The least size that a file counts with, because even an empty one takes an inode."""
 
 Kind = Literal["disposable", "untracked", "tracked", "history"]
 
@@ -46,6 +50,7 @@ class Written(Struct, frozen=True):
 
 
 def written_since(since_ns: int, roots: Iterable[Path]) -> list[Written]:
+    """Return the files and folders below `roots` that have changed since the time `since_ns`."""
     found = (file for root in roots for file in _walk(root) if file.changed_ns >= since_ns)
     return list(islice(found, MAX_FILES))
 
@@ -70,10 +75,10 @@ def unlinked_bytes(roots: Iterable[Path]) -> int:
 def bulk_of(
     files: Sequence[Written], kind_of: Callable[[Written], Kind], taken: int
 ) -> list[Written]:
-    """Choose the files to free, of a command that has `taken` so many bytes.
+    """Choose which of a command's `files` to free. The command has `taken` so many bytes in all.
 
-    A runaway writes many files that are alike, or a few huge ones. So a group of like files goes
-    if it has a fifth of those bytes, and the rest stays.
+    A runaway writes many files that are alike, or a few huge ones. So the files are grouped by
+    root, kind and whether they are large. Only a group with a fifth of those bytes loses files.
     """
     groups: defaultdict[tuple[Path, Kind, bool], list[Written]] = defaultdict(list)
     for file in files:
@@ -87,6 +92,11 @@ def bulk_of(
 
 
 def _without_work(group: list[Written], kind: Kind) -> list[Written]:
+    """Return the files of a group that are unlikely to be the agent's work.
+
+    These are all large disposable files, the largest of other large files, and small new files
+    beyond EDITS_BYTES. Small tracked files and git's history always stay.
+    """
     match kind, group[0].is_large:
         case "disposable", True:
             return group
@@ -101,9 +111,10 @@ def _without_work(group: list[Written], kind: Kind) -> list[Written]:
 
 
 def free(file: Written, *, keep_head: bool) -> None:
-    """Delete or cut a file, or delete an empty folder. Raises OSError.
+    """Delete a file or an empty folder. With `keep_head`, cut a file to HEAD_BYTES instead.
 
-    The inode is compared, because another command may have put a link on the way to it.
+    Raises OSError, also if the path has another inode by now: another command may have put a link
+    on the way to it.
     """
     path = file.root / file.name
     folder = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY)

@@ -1,4 +1,8 @@
-"""Stores, lists and deletes dead letters."""
+"""Stores, lists and deletes dead letters: messages that a mailbox has given up on.
+
+They are all in one stream. Each has the message's body, and headers that say where it failed and
+why. A dead letter's id is its sequence in that stream.
+"""
 
 from __future__ import annotations
 
@@ -68,6 +72,7 @@ class DeadLetters:
         return [letter for one in reversed(stored) if (letter := _letter(one)) is not None]
 
     async def last(self) -> Place | None:
+        """Return the place of the newest dead letter, or None if there is none."""
         state = await self._state()
         if not state["messages"]:
             return None
@@ -82,13 +87,21 @@ class DeadLetters:
                     yield letter
 
     async def _first_after(self, place: Place) -> int:
-        """A stream that was recreated, or has lost its end, gives out the same positions again."""
+        """Return the first sequence that may have been stored after `place`.
+
+        The time is asked too, because a stream that was recreated or has lost its end gives out the
+        same sequences again.
+        """
         later = place.at + timedelta(microseconds=1)
         by_time, _ = await self._history.page(names.DLQ, topics.ALL_DEAD_LETTERS, later, 1)
         return min([place.position + 1, *(one.sequence for one in by_time)])
 
     async def heads(self, limit: int, topic: str) -> Sequence[LetterHead]:
-        """The newest `limit`, newest first. It reads back in growing steps until it has enough."""
+        """Return the newest `limit` dead letters without their bodies, newest first.
+
+        With a `topic`, only its dead letters count. They may be far apart, so the search starts
+        further back each time until it has enough.
+        """
         state = await self._state()
         if limit <= 0 or not state["messages"]:
             return []

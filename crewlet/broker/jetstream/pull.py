@@ -1,6 +1,12 @@
 """Pulls from the durable consumer of a shared mailbox.
 
-A shared mailbox is one that several consumers may read, so JetStream keeps its state.
+A shared mailbox is one that several readers may read, so JetStream keeps its state.
+
+A pull is one request for up to N messages. The server sends them as they come, and a status message
+if the pull ends with fewer. Most of this module deals with ending a pull early: a message that is
+sent to a reader who has gone stays in flight until the ack window ends. So the client unsubscribes
+and then waits for a barrier, a round trip that proves that all sent messages have arrived. If that
+is uncertain, it has the lost deliveries requeued (`Pull.mend`).
 """
 
 from __future__ import annotations
@@ -126,7 +132,7 @@ class Pull:
         self._subject = f"$JS.API.CONSUMER.MSG.NEXT.{stream}.{consumer}"
         self._route: Route | None = None
         self._inbox = ""
-        self._number = 0
+        self._number = 0  # of the current pull; it ends the pull's reply subject
         self._wanted = self._most = 0
         self._arrived: list[Delivery] = []
         self._end: asyncio.Future[str] | None = None
@@ -136,18 +142,18 @@ class Pull:
         """The last fetch brought messages, so the next pull is written at once. Pulls of idle
         mailboxes share one write at the end of the loop iteration."""
         self._budget = budget or PullBudget()
-        self._backlog = True
+        self._backlog = True  # whether messages are probably waiting in the mailbox
         self._max_bytes = MOST_BYTES
         self._max_batch = 0
         self._refusals = 0
         self._recovery = recovery
         self._expiry_s = expiry_s
-        self._broken = False
+        self._broken = False  # whether deliveries may have been lost on their way here
         self._leaves = leaves
         self._runs_out = replicated and mailbox.topic != topics.INBOUND  # its ack window is short
-        self._young_until = 0.0
-        self._over_there = asyncio.Event()
-        self.distant = replicated or leaves
+        self._young_until = 0.0  # until then, to unsubscribe may lose a message
+        self._over_there = asyncio.Event()  # set when the server has ended the current pull
+        self.distant = replicated or leaves  # if so, a barrier does not prove that all arrived
         self.fetching = False
         self.released = False
         self.abandoned = False
@@ -261,6 +267,7 @@ class Pull:
     # -- inside ----------------------------------------------------------------------------
 
     def _end_if_silent(self, number: int) -> None:
+        """End the pull `number` if it is still the current one and the server has not ended it."""
         if number == self._number and not self._over_there.is_set():
             self._ended("")  # as after a timeout, so that a barrier keeps what is on its way
 
@@ -383,6 +390,7 @@ class Pull:
             self._end.set_result(reason)
 
     async def _take_route(self) -> None:
+        """Unsubscribe from the pulls' inbox, wait for the barrier, and note a possible loss."""
         await self._grown()
         route = self._route
         self._route = None
@@ -441,6 +449,7 @@ class Pull:
         asyncio.get_running_loop().call_later(LATE_S, self._over, number, reason)
 
     def _over(self, number: int, reason: str) -> None:
+        """Note that the server has ended the pull `number`, unless a later pull has begun."""
         if number == self._number:
             self._over_there.set()
             self._ended(reason)
@@ -464,6 +473,7 @@ def _delivery(mailbox: Mailbox, message: NatsMessage) -> Delivery:
 
 
 def _reason(message: NatsMessage) -> str:
+    """Return why a status message ends a pull: `deleted`, `404`, `408`, or its code and text."""
     code = status(message)
     text = message.headers.get("Description", "").lower()
     if code == "409" and any(phrase in text for phrase in _DELETED):

@@ -43,7 +43,12 @@ log = structlog.get_logger(__name__)
 
 
 class Seen:
-    """The newest messages that a client knows in the stream: one by its time, one by its id."""
+    """The newest messages that a client knows in the stream.
+
+    `delivered` is the last sequence that a watch received; its `receipt` has the time when it was
+    stored. `written` is the last sequence that this client wrote, with the id `write_id`. After a
+    rewind, these sequences are missing or have another time or id.
+    """
 
     def __init__(self) -> None:
         self.delivered = 0
@@ -164,7 +169,10 @@ class RewindDetector:
         self._checking = None
 
     async def _try(self) -> bool:
-        """True if the store may go on."""
+        """Check once, and repair after a rewind.
+
+        Return False if the check must be repeated: it failed, or a new doubt arose meanwhile.
+        """
         self._connection.check_live()
         doubts = self._doubts
         api = self.api
@@ -190,7 +198,10 @@ class RewindDetector:
 
 
 class CheckedApi(Api):
-    """The store's requests between two rewinds. Raises StoreUnavailable once it is `outdated`."""
+    """The API for the store's requests. It holds them during a check, and notes what is `seen`.
+
+    After a rewind it is `outdated` and raises StoreUnavailable, and a new one takes its place.
+    """
 
     def __init__(self, detector: RewindDetector, api: Api) -> None:
         super().__init__(api.connection)

@@ -33,10 +33,12 @@ SILENCE_S: Final = 5.0
 """Two missed heartbeats: well within the 20 s that a session outlives its last renewal."""
 
 HEARTBEAT: Final = "100"
+"""The status code of a heartbeat message."""
 
 BEGIN_S: Final = 5.0
 CLOSE_S: Final = 1.0
 AGAIN_S: Final = (0.05, 0.3)
+"""The range of the random pause before another attempt to create the consumer."""
 
 UNHEARD_S: Final = 30
 """The server deletes a consumer that has had no subscriber for this long."""
@@ -53,14 +55,18 @@ class _Pass:
         self.name = f"watch_{secrets.token_hex(8)}"
         self.route: Route | None = None
         self.seen = 0
+        """The number of the last delivery. Deliveries count from 1."""
         self.present: int | None = None
         """Number of deliveries that make up the initial values; None until it is known."""
         self.held: list[Entry] | None = []
-        """The initial values, collected so that they are passed on together."""
+        """The initial values, collected so that they are passed on together. None after that."""
 
 
 class JetStreamWatch:
-    """See crewlet.broker.coordination.store.Watch."""
+    """Calls the listener `heard` with each value and each change of the keys under `prefix`.
+
+    Implements crewlet.broker.coordination.store.Watch.
+    """
 
     def __init__(self, api: Api, log_of: Log, bucket: Bucket, prefix: str, heard: Heard) -> None:
         self._connection = api.connection
@@ -71,14 +77,14 @@ class JetStreamWatch:
         self._heard = heard
         self._head = len(names.keys_of(bucket, ""))
         self._open = True
-        self._made = ""
+        self._made = ""  # when the bucket's stream was created
         self._reported = Reported()
         self._pass: _Pass | None = None
-        self._left: list[_Pass] = []
+        self._left: list[_Pass] = []  # replaced consumers that are not deleted yet
         self._task: asyncio.Task[None] | None = None
-        self._trouble = ""
+        self._trouble = ""  # the last error in creating a consumer
         self._caught_up = asyncio.Event()
-        self._last_s = 0.0
+        self._last_s = 0.0  # the loop's time of the last delivery or heartbeat
         self._timer: asyncio.TimerHandle | None = None
 
     async def begin(self) -> None:
@@ -133,6 +139,7 @@ class JetStreamWatch:
             self._task = asyncio.create_task(self._establish())
 
     def _leave(self) -> None:
+        """Stop listening to the current consumer, and list it for deletion."""
         if self._pass is not None:
             self._left.append(self._pass)
             self._pass = None
@@ -141,6 +148,7 @@ class JetStreamWatch:
                 self._connection.drop(one.route)
 
     async def _establish(self) -> None:
+        """Create a consumer, and retry until there is one or the watch is closed."""
         while self._open and self._pass is None and self._live():
             try:
                 await self._make()
@@ -151,22 +159,23 @@ class JetStreamWatch:
                 await asyncio.sleep(random.uniform(*AGAIN_S))  # noqa: S311
 
     async def _make(self) -> None:
-        stream, made = await self._log_of(self._bucket)
-        if made != self._made:
-            self._made = made
+        """Create one consumer, and note how many initial values it will deliver."""
+        stream, created_at = await self._log_of(self._bucket)
+        if created_at != self._made:
+            self._made = created_at
             self._all_gone()
         one = self._pass = _Pass(stream)
         inbox = self._connection.new_inbox()
         one.route = self._connection.route(inbox, lambda message: self._deliver(one, message))
         self._last_s = asyncio.get_running_loop().time()
         pattern = names.keys_beginning(self._bucket, self._prefix)
-        question = {
+        request = {
             "stream_name": stream,
             "action": "create",
             "config": _consumer(one.name, pattern, inbox),
         }
         try:
-            info = await self._api.call(f"CONSUMER.CREATE.{stream}.{one.name}.{pattern}", question)
+            info = await self._api.call(f"CONSUMER.CREATE.{stream}.{one.name}.{pattern}", request)
         except BaseException:
             if self._pass is one:
                 self._leave()
@@ -203,6 +212,7 @@ class JetStreamWatch:
     # -- what is heard ---------------------------------------------------------------------
 
     def _deliver(self, one: _Pass, message: NatsMessage) -> None:
+        """Handle a message of the consumer `one`. A gap in the numbers replaces the consumer."""
         if self._pass is not one:
             return
         self._last_s = asyncio.get_running_loop().time()
@@ -232,6 +242,7 @@ class JetStreamWatch:
             self._tell_all(one)
 
     def _tell_all(self, one: _Pass) -> None:
+        """Pass on the initial values that were held back, and let `begin` return."""
         held = one.held
         one.held = None
         for entry in held or ():
@@ -246,6 +257,7 @@ class JetStreamWatch:
             self._say(Entry(key, b"", revision, gone=True))
 
     def _hear(self, one: _Pass, message: NatsMessage, revision: int) -> None:
+        """Turn a delivery into an entry. Hold it back while the initial values are incomplete."""
         key = message.subject[self._head :]
         if not key.startswith(self._prefix):
             return
@@ -257,6 +269,7 @@ class JetStreamWatch:
             one.held.append(entry)
 
     def _tell(self, entry: Entry) -> None:
+        """Pass an entry to the listener, unless it would tell the listener nothing new."""
         if not self._open or self._reported.is_outdated(entry):
             return  # closed by its listener, or an old value from a replica that lags
         if entry.gone and entry.key not in self._reported.revisions:

@@ -1,4 +1,9 @@
-"""One node's client of the in-memory broker."""
+"""One node's client of the in-memory broker.
+
+It imitates the JetStream client, also in an outage. As there, a seat's mailbox that is attached
+under a lease (an epoch above 0) goes to `LeasedMailboxes`. Any other is shared, and the server
+keeps its state.
+"""
 
 from __future__ import annotations
 
@@ -44,7 +49,7 @@ class MemoryClient:
         self._live = False
         self._attachments: dict[int, MemoryAttachment] = {}
         self._in_flight: dict[Mailbox, set[int]] = {}
-        self._incarnations: dict[Mailbox, int] = {}
+        self._incarnations: dict[Mailbox, int] = {}  # how often each mailbox was abandoned
         self._subscriptions: list[MemorySubscription] = []
         self._served: list[MemoryServed] = []
         self._requests: dict[asyncio.Future[None], None] = {}
@@ -202,10 +207,10 @@ class MemoryClient:
         box = self._broker.find(mailbox)
         if box is None:
             return 0
-        ours = self._in_open_fetches(mailbox)
+        left_alone = self._in_open_fetches(mailbox)
         if only is not None:
-            ours |= self._in_flight.get(mailbox, set()) | (set(box.outstanding) - set(only))
-        return box.reclaim({at for at in box.outstanding if at in keep or at in ours})
+            left_alone |= self._in_flight.get(mailbox, set()) | (set(box.outstanding) - set(only))
+        return box.reclaim({at for at in box.outstanding if at in keep or at in left_alone})
 
     async def outstanding(self, mailbox: Mailbox) -> frozenset[int]:
         """Positions that were delivered and are not settled, including requeued ones."""

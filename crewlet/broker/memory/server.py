@@ -104,7 +104,10 @@ class MemoryServer:
         self.down = False
 
     def ensure(self, mailbox: Mailbox) -> bool:
-        """Create the mailbox if it is missing. It starts empty, also in a retaining namespace."""
+        """Create the mailbox if it is missing, and return whether it was created.
+
+        It starts empty, even if earlier messages of its topic are retained.
+        """
         if not mailbox.group:
             raise ValueError(f"a mailbox on {mailbox.topic} needs a group")
         self._log.of(mailbox.topic)  # raises for an invalid namespace

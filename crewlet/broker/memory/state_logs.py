@@ -77,6 +77,11 @@ class StoredLog:
         now_us: int,
         duplicates_first: bool = False,
     ) -> Appended:
+        """Add a record, unless `message_id` is that of a recent one.
+
+        With `expect`, raise WrongSequence unless that is the subject's last sequence (0 for none).
+        If both apply, `duplicates_first` says that the duplicate wins.
+        """
         if not matches(self.spec.subjects, subject):
             raise ValueError(f"{subject} is not a subject of the log {self.spec.stream}")
         if len(body) > self.spec.max_record_bytes:
@@ -106,9 +111,11 @@ class StoredLog:
         return Appended(entry.seq)
 
     def index_after(self, seq: int) -> int:
+        """Return the index in `entries` of the first record after the sequence `seq`."""
         return bisect_right(self.entries, seq, key=lambda entry: entry.seq)
 
     def purge(self, below: int, subject: str) -> None:
+        """Delete the records before the sequence `below`: those of `subject`, or all for ''."""
         self.check_unsealed()
         self.entries = [
             one for one in self.entries if one.seq >= below or subject not in ("", one.subject)
@@ -165,7 +172,7 @@ class MemoryLogs:
         return deepcopy(self.get(stream))
 
     def restore(self, copy: StoredLog) -> None:
-        """Replace a log by a backup. It has the backup's identity, and its followers doubt."""
+        """Replace a log by a backup, with the backup's identity, and interrupt its followers."""
         self._logs[copy.spec.stream] = restored = deepcopy(copy)
         restored.restarted()
         self.interrupt(copy.spec.stream)
@@ -176,7 +183,7 @@ class MemoryLogs:
         self.interrupt(stream)
 
     def interrupt(self, stream: str = "") -> None:
-        """Make the followers of one log, or of all, doubt, as after a lost delivery."""
+        """End the followers of one log, or of all, as a lost delivery would. Each calls `doubt`."""
         for follower in self.followers:
             if stream in ("", follower.stream):
                 follower.interrupt()
@@ -187,7 +194,11 @@ class MemoryLogs:
 
 
 class MemoryFollower:
-    """Reports records in a later iteration of the loop than the one that stored them."""
+    """Implements `crewlet.broker.logs.Follower`.
+
+    It calls `heard` in a later iteration of the loop than the one that stored the records. The
+    first call has no records, and only gives the number that are pending.
+    """
 
     def __init__(
         self, logs: MemoryLogs, stream: str, after: int, heard: Heard, doubt: Callable[[], None]

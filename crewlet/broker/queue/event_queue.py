@@ -29,6 +29,7 @@ from crewlet.events import Event
 log = structlog.get_logger(__name__)
 
 BOX: Final = "mail"
+"""The runtime names a consumer by seat and box. Here each mailbox is a seat with this one box."""
 SHARED: Final = 0
 """The epoch of a shared mailbox, which has no owner and whose readers compete."""
 
@@ -56,8 +57,8 @@ class EventQueue(Publisher):
         self._runtime: SeatRuntime | None = None
         self._live = False
         self._paused = False
-        self._known: dict[Mailbox, None] = {}
-        self._early_holds: dict[Mailbox, dict[str, None]] = {}
+        self._known: dict[Mailbox, None] = {}  # the mailboxes that have a consumer here
+        self._early_holds: dict[Mailbox, dict[str, None]] = {}  # on those that have none yet
         self._attaching = asyncio.Lock()  # orders holds against a mailbox's first attachment
         self._running = 0
         self._no_handlers = asyncio.Event()
@@ -194,6 +195,8 @@ class EventQueue(Publisher):
         await runtime.attach(str(mailbox), BOX, consumed)
 
     def _counted(self, handler: Handle) -> Callable[[Partition], Awaitable[Outcome]]:
+        """Wrap a handler for the runtime, and count its running calls for `wait_for_handlers`."""
+
         async def run(partition: Partition) -> Outcome:
             self._running += 1
             self._no_handlers.clear()
@@ -257,6 +260,10 @@ class EventQueue(Publisher):
         return before is not None and reason in before.holds
 
     async def _brake(self, topic: str, group: str, signal: signals.Brake) -> BoxState | None:
+        """Send a signal that stops or resumes delivery to the mailbox's consumer.
+
+        Return the consumer's state before the signal, or None if this client has no such consumer.
+        """
         runtime = self._check_live()
         mailbox = Mailbox(topic, group)
         if mailbox not in self._known:

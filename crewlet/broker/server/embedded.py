@@ -38,13 +38,13 @@ from crewlet.broker.settings import ClusterMember, LeafLink, Sync, link_files
 from crewlet.errors import BrokerRefused
 
 FRESH_S: Final = 0.05
-"""How long events rely on one measurement of the free space."""
+"""How long `recent_space` reuses one measurement of the free disk space."""
 
 log = structlog.get_logger(__name__)
 
 USER: Final = "crewlet"
 READY_S: Final = 60.0
-"""A starting server is given up after this long without work."""
+"""A starting server is given up after it has made no progress for this long."""
 
 TERM_S: Final = 3.0
 """A stopping server is killed after this long without work. A kill loses nothing, but the next
@@ -97,9 +97,9 @@ class EmbeddedServer:
         self._lock = StoreLock(folder)
         self._program: Path | None = None
         self._child: asyncio.subprocess.Process | None = None
-        self._lifeline: int | None = None
+        self._lifeline: int | None = None  # macOS: the child ends when this pipe closes
         self._port = -1
-        self._listened = 0
+        self._listened = 0  # the pid of the last child that got as far as listening
         self._up = False
         self._stopped = False
         self._booting: asyncio.Task[None] | None = None
@@ -108,7 +108,7 @@ class EmbeddedServer:
         self._space = Space(0, 0)
         self._measured_at = -math.inf
         self._failures = 0
-        self._error = ""
+        self._error = ""  # why the server is down, or must be restarted
         self._full = self._was_low = False
         self._full_since = 0.0
         self.on_moved = on_moved
@@ -153,12 +153,15 @@ class EmbeddedServer:
 
     @property
     def recent_space(self) -> Space:
-        """`space` for each event. It reuses a fresh measurement that left the reserve untouched."""
+        """Like `space`, but cheap enough to call for each event.
+
+        It reuses a measurement that is younger than FRESH_S, unless that found the space low.
+        """
         is_fresh = time.monotonic() - self._measured_at < FRESH_S
         return self._space if is_fresh and not self._space.low else self.space
 
     def trouble(self) -> Trouble | None:
-        """Return why the server cannot take new messages now."""
+        """Return why the server cannot take new messages now, or None if it can."""
         space = self.space
         self._report_space(space)  # a refusal between two checks of the monitor is logged too
         if self._full or space.low:
@@ -237,6 +240,7 @@ class EmbeddedServer:
             raise
 
     async def _claim_store(self) -> None:
+        """Check that the store fits this server's role, cluster member or alone, and mark it so."""
         member = self._plan.member
         if member is not None and (mark := store_mark.mark_of(member)):
             store_mark.check_member(self._folder, mark)
@@ -307,6 +311,7 @@ class EmbeddedServer:
             self._lifeline = None
 
     async def _ready(self, child: asyncio.subprocess.Process) -> int:
+        """Wait until the child listens, and return its port. Raises BrokerRefused."""
         progress = Progress(child.pid, READY_S, "broker_server_recovering")
         while not progress.is_stuck():
             if child.returncode is not None:
@@ -403,7 +408,7 @@ class EmbeddedServer:
         log.critical("broker_disk_full", folder=str(self._folder), note=note)
 
     async def _wait_for_space(self) -> None:
-        """A server cannot start on a full disk."""
+        """Wait while the disk is full, because a server cannot start on a full disk."""
         if space_of(self._folder).full:
             self._log_full()
         while space_of(self._folder).full:  # noqa: ASYNC110 - free space has no notification
@@ -439,7 +444,10 @@ class EmbeddedServer:
         return False
 
     async def _end_child(self) -> None:
-        """A server that is still recovering has nothing to save, and is killed at once."""
+        """Stop the child with SIGTERM, and kill it if it gets stuck.
+
+        A child that has not listened yet has nothing to save, and is killed at once.
+        """
         ready = self._child is not None and self._child.pid == self._listened
         child = self._child
         self._child = None

@@ -20,9 +20,11 @@ ANSWER_S: Final = 2.0
 
 
 async def refuse_namesake(member: ClusterMember, own_url: str = "") -> None:
-    """Raise NodeRefused if one of the member's peers has its name.
+    """Raise NodeRefused if one of the member's running peers has its name.
 
-    If its own server runs, `own_url` is that server's address for clients."""
+    Once the member's own server runs, `own_url` is its address for clients. The list of peers
+    includes that server, which is recognised by its id and skipped.
+    """
     settings = member.settings
     own = await _greeting(own_url.removeprefix("nats://"), None) if own_url else {}
     if own_url and not own:  # a server that is slow to greet must not be refused because of itself

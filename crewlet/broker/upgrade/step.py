@@ -1,4 +1,4 @@
-"""A step of the migration, and what it may use."""
+"""One step of the migration of a company's stored data to a new release, and what it may use."""
 
 from __future__ import annotations
 
@@ -34,7 +34,10 @@ class Upgrade:
     async def each[T](
         self, items: Sequence[T], work: Callable[[T], Awaitable[object]], *, at_once: int = 1
     ) -> None:
-        """Do the work for each item, and count them for the log. The first error ends it."""
+        """Await `work` for each item, `at_once` at a time. The first error ends all of it.
+
+        `done` and `total` count the items, for the log of the migration's progress.
+        """
         self.total += len(items)
         left = iter(items)
 

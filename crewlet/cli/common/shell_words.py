@@ -27,6 +27,7 @@ _PART: Final = re.compile(
     """,
     re.VERBOSE | re.DOTALL,
 )
+"""One piece of a line: a gap, or a quoted or plain piece of a word. An operator does not match."""
 _COMMENT: Final = re.compile(r"#.*")
 _ESCAPE_IN_QUOTES: Final = re.compile(r'\\(?:\n|([$`"\\]))')
 
@@ -68,6 +69,7 @@ def _is_gap(part: re.Match[str]) -> bool:
 
 
 def _word(parts: list[re.Match[str]]) -> str:
+    """Join the pieces of one word without their quotes, and expand a leading `~`."""
     word = "".join(map(_unquoted, parts))
     if _begins_unquoted(parts):
         return os.path.expanduser(word)  # noqa: PTH111 - a Path would also tidy the slashes
@@ -91,6 +93,7 @@ def _unquoted(part: re.Match[str]) -> str:
 
 
 def _refusal(character: str) -> str:
+    """Return the message for a character at which `_PART` does not match."""
     if character == "\\":
         return "incomplete line: trailing backslash"
     if character in "'\"":

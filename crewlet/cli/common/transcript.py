@@ -16,7 +16,9 @@ from crewlet.cli.common.terminal import visible_lines
 POLL_S: Final = 0.3
 
 _OWN_NOTE: Final = re.compile(r"[a-z_]+: \{|draft: |read_up_to: ")
+"""The start of a note that the node wrote for its own bookkeeping."""
 _RESULT: Final = re.compile(r"row (\d+): ")
+"""The start of a result's row. Group 1 is the position of the `begun` row that it ends."""
 
 
 def entries_of(data: Path, turn_id: str) -> Iterator[Mapping[str, Any]]:
@@ -36,14 +38,15 @@ def entries_of(data: Path, turn_id: str) -> Iterator[Mapping[str, Any]]:
 def without_bookkeeping(lines: Sequence[Mapping[str, Any]]) -> Iterator[Mapping[str, Any]]:
     """Leave out the node's notes, tool definitions, and the second record of a successful write.
 
-    A Python handler logs no `call` rows, so its writes stay.
+    A model's write is logged twice: as a `call` row, and as a `begun` row with its `succeeded` row.
+    The pair is left out. A Python handler logs no `call` rows, so its pairs stay.
     """
-    shown = {one["text"].partition(" ")[0] for one in lines if one["kind"] == "call"}
-    shown.add("post_answer")  # the row `end` has the answer
+    tools_with_call_row = {one["text"].partition(" ")[0] for one in lines if one["kind"] == "call"}
+    tools_with_call_row.add("post_answer")  # the row `end` has the answer
     repeats = {
         one["position"]
         for one in lines
-        if one["kind"] == "begun" and one["text"].partition(" ")[0] in shown
+        if one["kind"] == "begun" and one["text"].partition(" ")[0] in tools_with_call_row
     }
     hidden: set[int] = set()
     for line in lines:
@@ -56,7 +59,7 @@ def without_bookkeeping(lines: Sequence[Mapping[str, Any]]) -> Iterator[Mapping[
 
 
 def entry_text(entry: Mapping[str, Any]) -> str:
-    """A heading and the indented text, so that no text can pass for an entry."""
+    """Return an entry's heading and its text, indented so that it cannot imitate another entry."""
     heading = " ".join(filter(None, map(entry.get, ("kind", "tool", "status"))))
     body = textwrap.indent(visible_lines(entry["text"]).rstrip(), "    ")
     return f"{' '.join(visible_lines(heading).split())}\n{body}\n"

@@ -1,4 +1,8 @@
-"""Writes the throwaway company of a task: one seat's handler, models and role, and nothing else."""
+"""Writes the temporary company in which an evaluation's task runs.
+
+It copies the handler, models and role of the seat under test from the user's company file. The rest
+is fixed, so the seat cannot reach the user's repository, tools or integrations.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +24,7 @@ HANDLE: Final = "dev"
 _OF_COMPANY: Final = ("name", "mission", "vision", "policies", "timezone", "models")
 _OF_ROLE: Final = ("name", "goal", "backstory", "responsibilities")
 _OF_NODES: Final = ("CREWLET_", "OTEL_", "NOTIFY_SOCKET")
-"""With these variables, the throwaway node could join the real fleet or report as one of it."""
+"""Variables that are withheld: with them, the node could join the real fleet or report as it."""
 
 _REST: Final = """\
 project: ENG
@@ -48,6 +52,7 @@ class Candidate:
         self._top = read_yaml(self._company.source_text, Report(str(file)))
 
     def company_text(self, budget_usd: float) -> str:
+        """Return the temporary company's file, in which the seat has the handle HANDLE."""
         top = _entries(self._top)
         role = self._role()
         lines = [f"{key}: {self._flow(top[key])}" for key in _OF_COMPANY if key in top]
@@ -58,14 +63,20 @@ class Candidate:
         return "\n".join(lines) + "\n"
 
     def environment(self) -> dict[str, str]:
-        """The node's variables. They have what it needs of `.env`, so no key goes into a file."""
+        """Return the temporary node's variables.
+
+        They include what its file needs from the user's `.env`, so that no key is written to disk.
+        """
         use_env_file(self._company, self._folder)
         named = set(re.findall(r"\$\{(\w+)", self.company_text(0)))
         needed = {k: v for k, v in env_file.variables(self._folder).items() if k in named}
         return {k: v for k, v in os.environ.items() if not k.startswith(_OF_NODES)} | needed
 
     def _role(self) -> dict[str, Node]:
-        """A file in JSON may have all its roles on one line, so the names decide among those."""
+        """Return the YAML entries of the seat's role, found by its line in the file.
+
+        A file in JSON may have all its roles on one line. Then the handle or the name decides.
+        """
 
         def likeness(role: dict[str, Node]) -> tuple[bool, bool, bool]:
             texts = {key: one.text for key, one in role.items() if isinstance(one, Text)}
@@ -91,7 +102,10 @@ class Candidate:
 
 
 def _chosen(company: Company, handle: str | None) -> Seat:
-    """By default the first seat that manages no other, which is the worker of `crewlet init`."""
+    """Return the `agent` or `program` seat to test. Raises Failed if there is no such seat.
+
+    Without a `handle`, it prefers the first that manages no other: the worker of `crewlet init`.
+    """
     handlers = ((seat, company.handler_of(seat)) for seat in company.agents())
     seats = {seat.handle: seat for seat, one in handlers if one and (one.agent or one.program)}
     if not seats:

@@ -1,4 +1,7 @@
-"""Plays one task on a node of its own, through the verbs that a person's commands use."""
+"""Runs one task of an evaluation on a temporary node, and collects the result.
+
+It drives the node with the same requests that a person's commands send.
+"""
 
 from __future__ import annotations
 
@@ -28,14 +31,18 @@ START_S: Final = 300.0
 
 STOP_S: Final = 60.0
 
-# Codes of `crewlet why`.
+# Codes of `crewlet why`: the seat is at work (_BUSY), has failed or waits for a person (_ENDED),
+# or cannot work at all (_HELD).
 _BUSY: Final = frozenset({"working", "starting", "slot", "run", "mail"})
 _ENDED: Final = frozenset({"retry", "question", "approval", "loop_guard", "stuck"})
 _HELD: Final = frozenset({"setup", "provider", "budget"})
 
 
 def play(candidate: Candidate, task: Task, folder: Path, budget_usd: float) -> Result:
-    """Raises Failed if the seat cannot work, as without a key or at the end of the budget."""
+    """Have the `candidate` seat do `task` in a new company in `folder`, and return how it did.
+
+    Raises Failed if the seat cannot work, for example without a key or at the end of the budget.
+    """
     repository.create(folder / "app", task.files)
     (folder / COMPANY_FILE).write_text(candidate.company_text(budget_usd), encoding="utf-8")
     with _node(folder, candidate.environment()):
@@ -46,6 +53,7 @@ def play(candidate: Candidate, task: Task, folder: Path, budget_usd: float) -> R
 
 @contextmanager
 def _node(folder: Path, env: Mapping[str, str]) -> Iterator[None]:
+    """Run `crewlet up` in `folder` during the block, which begins once the node is ready."""
     (folder / "node.yaml").write_text("api: {port: 0}\ndashboard: {port: 0}\n")
     data = folder / DEFAULT_DATA
     log = folder / "node.log"
@@ -74,7 +82,7 @@ def _node(folder: Path, env: Mapping[str, str]) -> Iterator[None]:
 
 
 def _is_ready(data: Path) -> bool:
-    """The project and the space are declared shortly after the node has started."""
+    """Whether the node has its project and page space. It creates them shortly after its start."""
     read = StateCall(data, False, {}).read
     try:
         return bool(read("work.projects")["projects"] and read("page.spaces")["spaces"])
@@ -92,6 +100,10 @@ class _Trial:
         self._page_id = ""
 
     def run(self) -> None:
+        """Create the page and the work items, give the seat its task, and wait for the end.
+
+        If the task has a second part (`then`), that follows as a comment on the seat's item.
+        """
         task = self._task
         self._ask("seat.pause", handle="lead")
         page = {"space": "docs", "title": PAGE_TITLE, "body": task.page}
@@ -153,6 +165,7 @@ class _Trial:
         )
 
     def _found(self, answer: str) -> Found:
+        """Collect what the seat has left behind: branches, items, questions and the page."""
         items = self._read("work.ls", {"state": "all"})["items"]
         questions = [one["text"] for one in self._ask("todo") if one["kind"] == "question"]
         for item in (one for one in items if one["questions"]):
@@ -184,7 +197,10 @@ class _Trial:
 
 
 def _held_text(code: str, text: str) -> str:
-    """Leave out the commands that `why` advises, because their node is about to end."""
+    """Return the message for a seat that cannot work, from a code and text of `crewlet why`.
+
+    The commands that `why` advises are left out, because the temporary node is about to end.
+    """
     if code == "budget":
         return "the rest of the budget is too small for the next request; raise --budget"
     return f"the seat cannot work: {text.partition('; to try now')[0]}"

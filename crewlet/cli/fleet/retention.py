@@ -1,4 +1,9 @@
-"""`crewlet retention`: the state logs, their capacity, evictions and the re-anchor."""
+"""`crewlet retention`: shows and manages the state logs, which hold the tracker and the pages.
+
+Each node applies a log to its own copy. The trim deletes old records that the copies no longer
+need, up to a position called the floor. To evict a node is to stop waiting for its copy. To
+re-anchor a log is to make one node's copy its new start, after the broker lost data.
+"""
 
 from __future__ import annotations
 
@@ -35,6 +40,7 @@ _GATES: Final = columns_of("log node outcome position")
 
 
 def token(position: Mapping[str, Any] | None) -> str:
+    """Format a position in a log as `STREAM@GENERATION:SEQ`, or None as ''."""
     return "{stream}@{generation}:{seq}".format_map(position) if position else ""
 
 
@@ -88,7 +94,7 @@ def status(data: Path, out: Output) -> None:
 
 
 def _vectors(data: Path) -> dict[str, Row]:
-    """Return the line about the vectors of each log that has them."""
+    """Return, by log, the status line that says how many documents have search vectors."""
     lines: dict[str, Row] = {}
     for one in map(json.loads, ask(data, "search.status")):
         text = "unknown"
@@ -147,6 +153,7 @@ def re_anchor(log: str, dry_run: bool, yes: bool, data: Path, out: Output) -> No
 
 
 def _plan_text(plan: Mapping[str, Any]) -> str:
+    """Describe what a re-anchor would keep, give up and replace."""
     kept = f"the copy of {plan['node']}, up to {token(plan['keeps'])} of {plan['keeps_until']}"
     given_up = f"{counted(plan['records'], 'record')} in the log"
     lines = {

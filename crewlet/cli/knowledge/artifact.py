@@ -40,7 +40,7 @@ version_option = click.option("--version", type=int, metavar="N", help="Default:
 
 
 def _rows(out: Output, rows: Any, columns: Any) -> None:
-    """Print times to the second in a table."""
+    """Print rows. In a table, their time `at` is cut to whole seconds."""
     if out.format == "table":
         rows = ({**row, "at": f"{row['at'][:19]}Z"} for row in rows)
     out.rows(map(encode, rows), columns)
@@ -120,6 +120,10 @@ def get(
 
 
 def _to_save(files: list[Json], folder: Path, *, force: bool) -> list[Json]:
+    """Return the files that `folder` lacks or has with other content.
+
+    Raises Failed if one would be written outside it, or would replace a file without `force`.
+    """
     wanted = []
     for file in files:
         target = folder / file["path"]
@@ -133,6 +137,7 @@ def _to_save(files: list[Json], folder: Path, *, force: bool) -> list[Json]:
 
 
 def _fetched(call: StateCall, artifact: Json, file: Json) -> bytes:
+    """Download one file of an artifact, part by part."""
     which = {"artifact": artifact["id"], "version": artifact["version"], "path": file["path"]}
     parts: list[bytes] = []
     offset: int | None = 0
@@ -211,7 +216,11 @@ def _read(paths: tuple[Path, ...]) -> Mapping[str, bytes]:
 
 
 def _sent(call: StateCall, path: str, data: bytes) -> Json:
-    """A small file travels with the version, and a larger one before it, in parts."""
+    """Return a file's entry for `artifact.publish`.
+
+    A small file's bytes are in the entry. A larger one is uploaded now, and the entry lists its
+    parts.
+    """
     from crewlet.features.artifacts.files.names import MAX_FILES, PART_BYTES
 
     if len(data) <= PART_BYTES // MAX_FILES:

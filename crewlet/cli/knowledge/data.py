@@ -208,14 +208,16 @@ def import_file(
     stores = {one["store"]: one for one in call.read("data.ls")["stores"]}
     present = stores.get(store.lower(), {"columns": {}, "row_count": 0})
     sheet = _sheet(file, present["columns"], given(options))
-    held = {}
+    stored_rows = {}
     if present["row_count"] and any(row.id for row in sheet.rows):
         reader = StateCall(call.data, False, {})
-        held = {row["id"]: row["values"] for row in _selected(reader, {"store": store})["rows"]}
-    importing.keep_held_ids(sheet, held)
+        stored_rows = {
+            row["id"]: row["values"] for row in _selected(reader, {"store": store})["rows"]
+        }
+    importing.keep_held_ids(sheet, stored_rows)
     for line in (*sheet.notes, f"columns: {_described(sheet.columns)}"):
         note(visible(line))
-    if overwritten := importing.count_overwritten(sheet, held):
+    if overwritten := importing.count_overwritten(sheet, stored_rows):
         note(f"this overwrites {counted(overwritten, 'row')} of {store}; --no-key appends instead")
     if dry_run:
         Output("jsonl").rows((encode({"id": r.id or None, **r.values}) for r in sheet.rows), ())
@@ -223,8 +225,8 @@ def import_file(
     why = importing.lack_of_room(sheet, store, present["row_count"])
     if why and "op_id" not in call.options:
         raise Failed(f"{why}\nnothing was imported", REFUSED)
-    asks = overwritten and not yes and sys.stdin.isatty()
-    if asks and not click.confirm("Overwrite them?", err=True):
+    must_confirm = overwritten and not yes and sys.stdin.isatty()
+    if must_confirm and not click.confirm("Overwrite them?", err=True):
         raise Failed("nothing was imported", REFUSED)
     reply = _write_rows(call, store, sheet)
     reply = {name: reply.get(name) for name in ("store", "row_count", "outcome", "position")}
@@ -233,6 +235,7 @@ def import_file(
 
 
 def _sheet(file: BinaryIO, present: Json, options: Json) -> Sheet:
+    """Parse the file to import. `present` has the types of the store's existing columns."""
     from crewlet.features.artifacts.tables.reading import (
         MAX_FILE_BYTES,
         NO_KEY,
@@ -255,7 +258,10 @@ def _sheet(file: BinaryIO, present: Json, options: Json) -> Sheet:
 
 
 def _write_rows(call: StateCall, store: str, sheet: Sheet) -> Json:
-    """The ids of all writes derive from one, so a repeat with `--op-id` adds no row twice."""
+    """Write the sheet's rows in batches, and return the last reply.
+
+    Each batch's operation id derives from one id, so a repeat with `--op-id` adds no row twice.
+    """
     from crewlet.features.artifacts.tables.importing import batches
     from crewlet.storage.statelog.operation_id import new_op_id
 

@@ -73,13 +73,16 @@ def import_skills(data: Path, out: Output, folder: Path, encoding: str) -> int:
         if local.left_out:
             rows.append(_refused(local.path.name, local.left_out) | {"action": "skipped"})
             continue
-        twin = first.setdefault(local.name, local)
-        problem = local.problem or (f"{twin.path} has the same name" if twin is not local else "")
+        first_of_name = first.setdefault(local.name, local)
+        problem = local.problem or (
+            f"{first_of_name.path} has the same name" if first_of_name is not local else ""
+        )
         rows.append(_refused(local.path.resolve().name, problem) if problem else _put(data, local))
     return _finish(terminal, out, rows)
 
 
 def _put(data: Path, local: LocalSkill) -> Row:
+    """Upload the files of one skill, and return its row of the report."""
     actions: list[str] = []
     for file, text in local.texts.items():
         try:
@@ -101,6 +104,7 @@ def _refused(name: str, why: str) -> Json:
 
 
 def _finish(terminal: Terminal, out: Output, rows: list[Row]) -> int:
+    """Print the report, and return the exit code: OK, PARTIAL if some were refused, or REFUSED."""
     counts = Counter(row["action"] for row in rows)
     summary = ", ".join(f"{action} {count}" for action, count in sorted(counts.items()))
     terminal.say(f"crewlet: {summary or 'there are no skills'}")
@@ -131,6 +135,7 @@ def export_skills(data: Path, out: Output, folder: Path, force: bool) -> int:
 
 
 def _export(data: Path, folder: Path, skill: Json, force: bool) -> Row:
+    """Write one skill's files below `folder`, and return its row of the report."""
     if skill["problem"]:
         return _refused(skill["name"], skill["problem"])
     texts = {folder / skill["name"] / file: text for file, text in _texts(data, skill)}

@@ -1,4 +1,7 @@
-"""Draws the answer of `history.turn` as text."""
+"""Draws one turn, as the query `history.turn` returns it, as text.
+
+Its steps form a tree: the turn, then its phases, then each phase's model and tool calls.
+"""
 
 from __future__ import annotations
 
@@ -18,6 +21,7 @@ Json: TypeAlias = Mapping[str, Any]
 COLUMNS: Final = tuple(Column(name) for name in ("step", "at", "took", "tokens", "usd"))
 
 LABEL: Final = 70
+"""The most characters of a step's label."""
 TEXT_LINES: Final = 20
 
 _DRAWN_AS_LINES: Final = frozenset(
@@ -31,6 +35,7 @@ _DRAWN_AS_LINES: Final = frozenset(
         "turn_completed",
     }
 )
+"""Events that get no line of their own, because a turn's or a phase's line stands for them."""
 
 
 @dataclass(frozen=True)
@@ -45,6 +50,7 @@ class Line:
 
 
 def drawn(answer: Json) -> str:
+    """Return the turn's facts, its input, the tree of its steps, and its answer or traceback."""
     turn = answer["summary"]
     facts = {
         "turn": turn["id"],
@@ -80,21 +86,24 @@ def _text(title: str, text: str, *, last: bool = False) -> str:
 
 
 def _tree(answer: Json) -> Line:
+    """Return the turn's line. An event goes below its phase, or else directly below the turn."""
     turn = answer["summary"]
     spans = {phase["span_id"] for phase in answer["phases"]}
-    inside: dict[str, list[Line]] = {}
+    events_by_span: dict[str, list[Line]] = {}
     for row in answer["events"]:
         if row["type"] not in _DRAWN_AS_LINES:
             span = row["parent_span_id"] if row["parent_span_id"] in spans else ""
-            inside.setdefault(span, []).append(Line(row["summary"], row["at"]))
-    phases = [_phase(phase, inside.pop(phase["span_id"], [])) for phase in answer["phases"]]
-    below = _in_order([*phases, *inside.get("", [])])
+            events_by_span.setdefault(span, []).append(Line(row["summary"], row["at"]))
+    phases = [_phase(phase, events_by_span.pop(phase["span_id"], [])) for phase in answer["phases"]]
+    below = _in_order([*phases, *events_by_span.get("", [])])
     return Line(
         f"turn {turn['seat']}", turn["started_at"], turn["duration_s"], turn["spend"], below
     )
 
 
 def _phase(phase: Json, events: Sequence[Line]) -> Line:
+    """Return a phase's line, with its model calls, its tool calls and `events` below it."""
+    # The numbers sort the tool calls of round N, counted from 1, after the Nth model call.
     rounds = [
         (2 * at + 1, _timed(f"chat {each['model']}", each["error_kind"], each, _spend_of(each)))
         for at, each in enumerate(phase["rounds"])
@@ -116,6 +125,7 @@ def _timed(label: str, failure: str | bool, item: Json, spend: Json | None) -> L
 
 
 def _failure(kind: str | bool) -> str:
+    """Return the end of a label. `kind` names the error, or is True for one without a name."""
     return "" if not kind else " FAILED" if kind is True else f" FAILED: {kind}"
 
 
@@ -124,12 +134,18 @@ def _spend_of(one_round: Json) -> Json:
 
 
 def _in_order(lines: Sequence[Line]) -> Sequence[Line]:
+    """Sort the lines by time. If any of them has no time, keep the given order."""
     if not all(line.at for line in lines):
         return lines
     return sorted(lines, key=lambda line: datetime.fromisoformat(line.at or "").timestamp())
 
 
 def _rows(line: Line, began: datetime, branch: str, indent: str) -> Iterator[Row]:
+    """Yield the table rows of a line and of all lines below it.
+
+    `began` is the turn's start. `branch` goes before this line's label, and `indent` before the
+    branches of its children.
+    """
     label = line.label if len(line.label) <= LABEL else line.label[: LABEL - 3] + "..."
     offset = line.at and datetime.fromisoformat(line.at).timestamp() - began.timestamp()
     tokens = line.spend and line.spend["input_tokens"] + line.spend["output_tokens"]

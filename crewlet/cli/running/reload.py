@@ -43,7 +43,10 @@ def stamps(folder: Path, files: Sequence[Path], data: Path) -> dict[Path, tuple[
 
 
 def _entries(folder: Path, data: Path) -> Iterator[str]:
-    """The data folder has the agents' checkouts, whose edits must not restart the node."""
+    """Yield the folders and files below `folder`, but not hidden ones or installed packages.
+
+    The `data` folder is left out too: the agents' edits in it must not restart the node.
+    """
     for root, folders, files in os.walk(folder):
         yield root
         if "pyvenv.cfg" in files and Path(root) != folder:
@@ -67,7 +70,10 @@ class Reloader:
         self._stopped = False
 
     def run(self) -> int:
-        """Return the exit code of the last node. A node that fails waits for the next change."""
+        """Run the node until a signal or a drain stops it, and return its last exit code.
+
+        A node that has failed starts again at the next change of a file.
+        """
         for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
             if signal.getsignal(number) is not signal.SIG_IGN:
                 signal.signal(number, self._pass_on)
@@ -88,6 +94,7 @@ class Reloader:
     def _next_change(
         self, child: subprocess.Popen[bytes], before: dict[Path, tuple[int, int]]
     ) -> Path | None:
+        """Wait for a file that differs from the stamps `before`. None if it is time to stop."""
         while not self._stopped:
             was_running = child.returncode is None
             if child.poll() == OK:  # by `crewlet drain`

@@ -57,6 +57,7 @@ _NO_SUCH_JOB: Final = (3, 113)
 """Exit codes of `launchctl`."""
 
 _PASSWORD: Final = re.compile(r"(?i)(_proxy(?:=|</key>\s*<string>)(?:\w+://)?|://)\S*@")
+"""The `user:password@` of a URL or a proxy variable in a service's file. Group 1 precedes it."""
 
 _ON_WSL: Final = (
     "WSL ends soon after its last terminal, and the node with it. In %UserProfile%\\.wslconfig, set"
@@ -95,6 +96,7 @@ class Service:
 
     @property
     def name(self) -> str:
+        """`crewlet-FOLDER-DIGEST`. The digest tells apart companies in folders of the same name."""
         words = re.sub(r"[^a-z0-9]+", "-", self.data.parent.name.lower()).strip("-")[:30]
         digest = hashlib.sha256(os.fsencode(self.data)).hexdigest()[:6]
         return "-".join(filter(None, ("crewlet", words, digest)))
@@ -111,6 +113,7 @@ class Service:
         return Path.home() / "Library/Logs" / f"{self.name}.log"
 
     def text(self, argv: list[str], folder: Path) -> str:
+        """Return the systemd unit or launchd plist that runs `argv` in `folder`."""
         from crewlet.cli.running.service_variables import carried
 
         variables = carried()
@@ -172,8 +175,8 @@ class Service:
         if syscalls.MACOS:
             job = self._launchctl("print").stdout
             return re.search(r"last exit code = \d|last terminating signal", job) is not None
-        asked = _run("systemctl", "--user", "is-active", self.file.name, also_good=(3,))
-        return asked.returncode != 0
+        state = _run("systemctl", "--user", "is-active", self.file.name, also_good=(3,))
+        return state.returncode != 0
 
     def log_tail(self) -> list[str]:
         journal = ("journalctl", "--user-unit", self.file.name, "-o", "cat", f"-n{LOG_LINES}")
@@ -199,21 +202,23 @@ def _wait_until(condition: Callable[[], bool]) -> bool:
 
 
 def _quoted(word: str) -> str:
+    """Quote a word for a systemd unit, in which `%` would begin a specifier."""
     return '"' + re.sub(r'["\\]', r"\\\g<0>", word).replace("%", "%%") + '"'
 
 
 def _run(*argv: str, also_good: tuple[int, ...] = ()) -> subprocess.CompletedProcess[str]:
+    """Run a command. Raises Failed unless its exit code is 0 or one of `also_good`."""
     try:
         done = subprocess.run(
             argv, capture_output=True, errors="replace", timeout=WAIT_S, check=False
         )
-        said = done.stderr.strip() or f"exit {done.returncode}"
+        reason = done.stderr.strip() or f"exit {done.returncode}"
         if done.returncode in (0, *also_good):
             return done
     except (OSError, subprocess.TimeoutExpired) as error:
-        said = getattr(error, "strerror", "it did not end")
+        reason = getattr(error, "strerror", "it did not end")
     hint = "docs/guide/deploying.md has other ways to run a node"
-    raise Failed(visible(f"`{shlex.join(argv)}` failed ({said}); {hint}"), FAILED)
+    raise Failed(visible(f"`{shlex.join(argv)}` failed ({reason}); {hint}"), FAILED)
 
 
 @click.command(epilog=examples("service install", "service install acme.yaml --dry-run"))
@@ -270,7 +275,11 @@ def uninstall(data: Path, out: Output) -> None:
 
 
 def _install(service: Service, text: str) -> None:
-    """If the node exits, put back what was installed before. One that is only slow stays."""
+    """Write `text` as the service's file, start the service and wait for its node to answer.
+
+    If the node exits, the service that was installed before is put back. If it is only slow, the
+    new service stays. Both cases raise Failed.
+    """
     earlier = service.file.read_text("utf-8", "replace") if service.file.exists() else ""
     if earlier:
         service.stop()
@@ -287,6 +296,7 @@ def _install(service: Service, text: str) -> None:
 
 
 def _has_started(service: Service) -> bool:
+    """Whether the service's node answers yet. Raises Failed if it has exited."""
     if service.has_exited():
         raise _with_log(service, "the service was not installed, because its node exited")
     with suppress(Failed):
@@ -302,6 +312,7 @@ def _with_log(service: Service, problem: str) -> Failed:
 
 
 def _restore(service: Service, earlier: str) -> None:
+    """Undo a failed install. `earlier` is the text of the service's file before it, or ''."""
     if not service.file.exists():
         return
     with suppress(Failed):  # the first failure is the one to report
@@ -331,6 +342,10 @@ def _note_differences(company: Path) -> None:
 
 
 def _check_without_the_shell(company: Path) -> None:
+    """Raise Failed if the company needs a variable that only this shell has.
+
+    The service would not get it, and would fail where `crewlet up` works.
+    """
     from crewlet.agents.secrets import default_keys
     from crewlet.cli.running.service_variables import carried
     from crewlet.company import FileRefused, env_file, load_company

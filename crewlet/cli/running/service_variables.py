@@ -27,11 +27,14 @@ _OF_SESSION: Final = re.compile(
     r"|(DBUS|XPC|TMUX|WSL|LESS|HIST|VIRTUAL_ENV)\w*|XDG_\w+(?<!_HOME)|SSH_(CLIENT|CONNECTION|TTY)"
     r"|EDITOR|VISUAL|PAGER|CREWLET_DATA"
 )
-"""The service manager sets these, or they matter only in a terminal."""
+"""Variables that the service manager sets itself, or that matter only in a terminal."""
 
 
 def carried() -> dict[str, str]:
-    """Return the variables for the service's file. Keys belong in `.env` instead."""
+    """Return the shell's variables to write into the service's file, with absolute paths.
+
+    API keys and tokens are left out: they belong in `.env`.
+    """
     listed = {*child_environment("basic"), *toolchains.VARIABLES}
     found = {
         name: value for name, value in _lasting().items() if name in listed or _is_setting(name)
@@ -42,7 +45,10 @@ def carried() -> dict[str, str]:
 
 
 def left_out() -> list[str]:
-    """Return the names of all others, because a user's own handler or tool may read any."""
+    """Return the names of the shell's variables that a service will not get.
+
+    The user is told of them, because their own handler or tool may read any.
+    """
     return sorted(_lasting().keys() - carried().keys())
 
 
@@ -51,7 +57,11 @@ def _is_setting(name: str) -> bool:
 
 
 def _lasting() -> dict[str, str]:
-    """launchd gives its jobs the sockets of each login, such as that of the SSH agent."""
+    """Return the shell's variables, except those that belong to this terminal or login.
+
+    A path with `com.apple.launchd` is a socket of this login, such as the SSH agent's. launchd
+    gives its jobs the current one by itself.
+    """
     return {
         name: value
         for name, value in sorted(env_file.inherited().items())

@@ -27,15 +27,19 @@ _INTERNAL_ERROR: Final = -32603
 
 
 class Relay:
-    """The client sees one session. Without a node, each request is answered with the reason."""
+    """Passes JSON-RPC lines between standard input and output and the node's socket.
+
+    The client sees one session, even across a restart of the node. While there is no node, each
+    request is answered with an error that says why.
+    """
 
     def __init__(self, data: Path) -> None:
         self._data = data
         self._selector = selectors.PollSelector()  # epoll refuses a file as standard input
         self._node: socket.socket | None = None
         self._request: Iterator[bytes] | None = None
-        self._handshake: dict[str, bytes] = {}
-        self._open: dict[str, dict[str, Any]] = {}
+        self._handshake: dict[str, bytes] = {}  # the client's opening lines, by method
+        self._open: dict[str, dict[str, Any]] = {}  # unanswered requests, by their id as JSON
         self._from_client = bytearray()
         self._from_node = bytearray()
 
@@ -65,7 +69,10 @@ class Relay:
         self._selector.register(node, selectors.EVENT_READ)
 
     def _repeat_handshake(self, node: socket.socket) -> None:
-        """The client already has the answer, so the new one is dropped."""
+        """Replay the client's handshake to a restarted node.
+
+        The node's answer is dropped, because the client got one from the earlier node.
+        """
         for method, line in self._handshake.items():
             node.sendall(line)
             if method == "initialize":
@@ -84,6 +91,7 @@ class Relay:
             raise Failed(f"the client sent a request of more than {MAX_LINE_BYTES >> 20} MiB")
 
     def _send(self, line: bytes) -> None:
+        """Pass one line of the client to the node. A request first reconnects, if necessary."""
         message = _decoded(line)
         method = message.get("method")
         try:
@@ -108,6 +116,7 @@ class Relay:
                     line = line[self._node.send(line, socket.MSG_DONTWAIT) :]
 
     def _read_node(self) -> None:
+        """Pass the node's lines to the client. If the node has gone, fail the open requests."""
         assert self._node is not None
         data = b""
         with suppress(ConnectionError):
@@ -141,7 +150,10 @@ def _decoded(line: bytes) -> dict[str, Any]:
 
 
 def _refuse(request: dict[str, Any], reason: str) -> None:
-    """A failed call is a result, so that the assistant's model reads the reason."""
+    """Answer the client's request with the error `reason`.
+
+    For a tool call it is a result with `isError`, so that the client shows it to its model.
+    """
     answer: dict[str, Any] = {"error": {"code": _INTERNAL_ERROR, "message": reason}}
     if request.get("method") == "tools/call":
         content = [{"type": "text", "text": reason}]

@@ -1,4 +1,7 @@
-"""The lines of `crewlet doctor` about a repository on GitHub or Gitea."""
+"""The lines of `crewlet doctor` about a repository on GitHub or Gitea, the forge.
+
+Each line is a tuple of the state, the name of the check, what was found, and the fix.
+"""
 
 from __future__ import annotations
 
@@ -33,6 +36,7 @@ MAX_PEOPLE: Final = 20
 
 
 async def forges(company: Company, *, offline: bool) -> AsyncIterator[Line]:
+    """Yield the findings for each HTTP repository into which the node merges work."""
     merging = (one for one in company.workspaces.values() if one.merges and one.is_http)
     for spec in {(one.repo, one.token, one.base, one.forge): one for one in merging}.values():
         check = f"forge {spec.repo}"
@@ -49,7 +53,10 @@ async def forges(company: Company, *, offline: bool) -> AsyncIterator[Line]:
 
 
 async def _protecting_vendor(spec: WorkspaceSpec, token: str) -> str:
-    """Return '' unless a forge says that the base is closed. A token for git may lack the API."""
+    """Return the forge's vendor if it says that the base branch takes no pushes, or else ''.
+
+    An API error also gives '', because a token that works for git may have no access to the API.
+    """
     with suppress(PostFailed):
         if address := await detect(spec.repo, token, SystemClock()):
             async with connect(address, token, SystemClock()) as forge:
@@ -60,6 +67,7 @@ async def _protecting_vendor(spec: WorkspaceSpec, token: str) -> str:
 
 
 async def _with_forge(company: Company, spec: WorkspaceSpec, token: str, check: str) -> list[Line]:
+    """Return the findings for a workspace with `forge`, or one failure if its API refuses."""
     address = address_of(spec.forge, spec.repo, company.posting.urls.get(spec.forge, ""))
     try:
         async with connect(address, token, SystemClock()) as forge:
@@ -75,6 +83,7 @@ async def _with_forge(company: Company, spec: WorkspaceSpec, token: str, check: 
 async def _reads(
     company: Company, forge: Forge, spec: WorkspaceSpec, check: str
 ) -> AsyncIterator[Line]:
+    """Yield what the API shows of the token's rights, the base's rules, CI and the people."""
     repository = await forge.repository()
     base = spec.base or repository.default_branch
     await forge.try_reads(base)
@@ -109,7 +118,12 @@ async def _reads(
 
 
 def _tokens_role(person: Seat, vendor: str, repository: Repository, check: str) -> Line:
-    """No forge tells whose account it is. One that was made for the node is rarely an admin."""
+    """Return the finding for a person's role that has the same login as the node's token.
+
+    That is fine if it is the person's own account, and a mistake if it was made for the node. No
+    forge tells which. So this warns unless the login equals the person's handle or name, or is an
+    admin, which an account for the node rarely is.
+    """
     login = person.account(f"{vendor}_login")
     why = f"the role {person.name} has the token's login, {login}"
     if is_namesake(person, login):
@@ -122,6 +136,7 @@ def _tokens_role(person: Seat, vendor: str, repository: Repository, check: str) 
 
 
 async def _logins(company: Company, forge: Forge, check: str) -> AsyncIterator[Line]:
+    """Warn if no person of the company has a login at the forge, and of each who may not push."""
     vendor = forge.address.vendor
     key = f"{vendor}_login"
     people = [seat for seat in company.seats if not seat.is_agent and seat.account(key)]
@@ -135,6 +150,7 @@ async def _logins(company: Company, forge: Forge, check: str) -> AsyncIterator[L
 
 
 async def _without_role(company: Company, forge: Forge, check: str) -> AsyncIterator[Line]:
+    """Warn of the repository's members who have no role in the company."""
     own = await forge.me()
     people = People(company, forge)
     members = await forge.possible_writers() or ()
@@ -151,7 +167,11 @@ async def _without_role(company: Company, forge: Forge, check: str) -> AsyncIter
 
 
 def _shared_token(company: Company, token: str, check: str) -> Iterator[Line]:
-    """Only a hidden marker tells the node's posts from those of a person with the same account."""
+    """Yield a failure for each tool server that has the node's own token.
+
+    The node marks its posts, to tell them from those of a person with the same account. An agent's
+    post through such a server has no marker, and would count as that person's.
+    """
     servers = (server for seat in company.agents() for server in seat.tools)
     sharing = (
         server.name

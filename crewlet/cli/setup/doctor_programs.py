@@ -34,7 +34,11 @@ _REFUSAL: Final = b"HTTP/1.1 400 Only a test\r\ncontent-length: 0\r\nconnection:
 
 
 class _Endpoint:
-    """`was_asked` counts only a request with tools. The others are a program's side work."""
+    """A fake model endpoint that refuses every request.
+
+    `was_asked` says whether the program's main request has arrived, which is one with tools.
+    Requests without tools are its side work, and do not count.
+    """
 
     was_asked = False
 
@@ -48,6 +52,7 @@ class _Endpoint:
 
 
 async def try_budgets(company: Company, folder: Path) -> AsyncIterator[Finding]:
+    """Yield a finding for each seat with an agent program, if the company has budgets."""
     for seat in company.agents() if company.budgets else ():
         handler = company.handler_of(seat)
         if handler is None or (program := handler.program) is None:
@@ -64,6 +69,7 @@ async def try_budgets(company: Company, folder: Path) -> AsyncIterator[Finding]:
 async def _try_budget(
     company: Company, handle: str, handler: HandlerSpec, folder: Path, scratch: Path
 ) -> Finding:
+    """Run one turn of the seat on a temporary node, and see if its request passes the budget."""
     endpoint = _Endpoint()
     async with await asyncio.start_server(endpoint.serve, "127.0.0.1", 0) as server:
         url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
@@ -90,7 +96,11 @@ async def _try_budget(
 async def _redirected(
     company: Company, handle: str, handler: HandlerSpec, url: str, repository: Path
 ) -> Company:
-    """A program with a checkout has more tools, so it gets one of an empty repository."""
+    """Return a copy of the company in which the seat's program talks to the fake endpoint `url`.
+
+    A program with a checkout has more tools, and so a larger request. Such a seat therefore gets a
+    checkout of an empty repository, which is created at `repository`.
+    """
     assert handler.program is not None
     key = Secret("no-key-for-this-test")
     program = replace(handler.program, base_url=url, key=key, detach=False)

@@ -1,6 +1,7 @@
-"""Has each seat go through a turn's own preparation, on a node that is thrown away.
+"""For `crewlet doctor`: has each seat prepare a real turn, on a temporary node.
 
-A script stands in for models, programs and the user's code, so nothing is paid for or pushed.
+That finds a wrong token, a failing `setup` or a missing tool before real work does. A script stands
+in for models, programs and the user's code, so nothing is paid for or pushed.
 """
 
 from __future__ import annotations
@@ -57,7 +58,7 @@ from crewlet.turns.contract.workspace import Workspace
 from crewlet.turns.hooks import Call, TurnHooks
 
 TURN_S: Final = 7200.0
-"""Beyond the limits of the fetch, `setup` and the check, which give the better message."""
+"""The wait for a turn. The fetch, `setup` and the check time out first, with better messages."""
 SHOWN_CHARS: Final = 300
 SHOWN_LINES: Final = 10
 
@@ -78,16 +79,21 @@ async def try_turns(
     offline: bool,
     node_data: Path | None = None,
 ) -> None:
-    """Call `add` with each finding. With `offline`, neither `setup` nor `check` runs."""
+    """Try a turn of each seat, and call `add` with each finding.
+
+    With `offline`, neither `setup` nor `check` runs. `node_data` is the real node's data folder.
+    Some tests fail only because of an unusual folder name in that path, so the temporary node gets
+    the same names. A failure is then tried again without them, to see whether they are the cause.
+    """
     workspaces = dict(_workspaces(company, offline))
     tried = _scripted(company, workspaces, offline)
     names = unusual_names(node_data) if node_data else []
     depends_on_path = dict(_running_scripts(workspaces)) if names else {}
-    doubted: list[Finding] = []
+    failed_with_names: list[Finding] = []
 
     def add_unless_doubted(found: Finding) -> None:
         is_doubted = found.state == "failed" and found.check in depends_on_path
-        (doubted.append if is_doubted else add)(found)
+        (failed_with_names.append if is_doubted else add)(found)
 
     probe = _Probe(company, add_unless_doubted)
     async with _node(tried, folder, node_data, names, probe.setup) as node:
@@ -107,7 +113,7 @@ async def try_turns(
             again.append(await _turn(node, probe, handle, workspaces[handle]))
         return any((one.state, one.check) == ("ok", check) for one in again)
 
-    for found in doubted:
+    for found in failed_with_names:
         note(f"the {found.check} has failed; trying whether the data folder's path is the cause")
         # In this order, a test that fails every second time does not seem to follow the path.
         if node_data is None or not await passes(found.check, []):
@@ -124,7 +130,10 @@ async def try_turns(
 async def try_tool_servers(
     company: Company, folder: Path, node_data: Path, *, offline: bool
 ) -> list[Finding]:
-    """Try them while no node runs. A temporary one makes the checkouts that they need."""
+    """Try the seats' tool servers while no node runs.
+
+    If a server needs a checkout, a temporary node makes one.
+    """
     seats = [
         seat
         for seat in company.agents()
@@ -141,6 +150,7 @@ async def try_tool_servers(
 
 
 def _scripted(company: Company, workspaces: Mapping[str, WorkspaceSpec], offline: bool) -> Company:
+    """Return the company for the temporary node: cut off from the outside, with `workspaces`."""
     tried = cut_off(company, lambda spec: spec.agent is None)
     apps = {} if offline else company.posting.apps
     return replace(tried, workspaces=workspaces, posting=replace(tried.posting, apps=apps))
@@ -170,7 +180,11 @@ def _blaming_the_path(found: Finding, data: Path, folder: Path) -> Finding:
 async def _node(
     tried: Company, folder: Path, node_data: Path | None, names: list[str], *added: Feature
 ) -> AsyncIterator[Node]:
-    """It has the bases of `node_data`, and the folders `names` in the path of its own data."""
+    """Run a temporary node of the company `tried`, with the `added` features.
+
+    The path of its data folder contains the folders `names`. It uses the same base branches as the
+    real node, whose data folder is `node_data`.
+    """
     with temporary_data(names) as data, standing_in(ScriptedModel(lambda request: "OK")):
         if node_data is not None:
             copy_bases(node_data, data)
@@ -195,7 +209,10 @@ async def _app(node: Node, name: str) -> Finding:
 
 
 def _workspaces(company: Company, offline: bool) -> Iterator[tuple[str, WorkspaceSpec]]:
-    """Of seats with equal keys, only the first is tried with them."""
+    """Yield each distinct workspace to try, with the first seat that has it.
+
+    With `offline`, only repositories on this machine are tried, without `setup` and `check`.
+    """
     seen: list[WorkspaceSpec] = []
     for handle, spec in company.workspaces.items():
         if spec in seen or not (spec.repo and has_checkout(company, handle)):
@@ -208,6 +225,7 @@ def _workspaces(company: Company, offline: bool) -> Iterator[tuple[str, Workspac
 
 
 async def _turn(node: Node, probe: _Probe, handle: str, spec: WorkspaceSpec | None) -> Finding:
+    """Send the seat a task, and return whether its turn could start."""
     if spec is not None and (spec.setup or spec.check or not spec.is_local):
         note(f"preparing a fresh checkout for {handle}, which may take minutes")
     sent = await node.send(handle, "This only tests the set-up.")
@@ -223,7 +241,11 @@ async def _turn(node: Node, probe: _Probe, handle: str, spec: WorkspaceSpec | No
 
 
 class _Probe:
-    """The last feature of the node, so that it looks at a turn that is fully prepared."""
+    """A node feature that runs the doctor's tests inside a turn, and calls `add` with findings.
+
+    It is the node's last feature, so the turn is fully prepared by then. `holds` has the error of
+    each seat that cannot work.
+    """
 
     def __init__(self, company: Company, add: Callable[[Finding], None]) -> None:
         self._company = company
@@ -237,7 +259,10 @@ class _Probe:
         return Parts(hooks=hooks, listeners=(self._on_event,))
 
     async def _once(self, call: Call, turn: Turn) -> Outcome | Stopped:
-        """A held seat would try again while the next one is tested."""
+        """Run the turn, or repeat the seat's earlier Misconfigured without running it.
+
+        A held seat would otherwise try again while the next one is tested.
+        """
         handle = turn.seat.handle
         outcome = self.holds.get(handle) or await call(turn)
         if isinstance(outcome, Misconfigured):
@@ -277,7 +302,11 @@ class _Probe:
         shell: Shell,
         tools: Iterable[str],
     ) -> None:
-        """The check runs `setup`. So the turn does too only if something fails without that."""
+        """Try the check on the base branch, a commit, the sandbox's limits and each of `tools`.
+
+        The check runs `setup` in a copy of its own. To save time, the turn's checkout gets `setup`
+        only if no check ran to its end, or if a tool fails without it.
+        """
         handle = turn.seat.handle
         state_of(turn).before_setup = None  # this node's caches are thrown away
         trials = Trials(job_of(turn), spec)
@@ -286,8 +315,8 @@ class _Probe:
             await prepared(turn, shell)
         ended = await shell.run(_IN_USERS_SHELL, _COMMIT, timeout_s=WAIT_S)
         if ended.code != 0:
-            said = last_words(output_of(ended), SHOWN_CHARS)
-            why = f"a shell cannot commit in the sandbox: {said}"
+            output = last_words(output_of(ended), SHOWN_CHARS)
+            why = f"a shell cannot commit in the sandbox: {output}"
             fix = "add the folder that it misses to `workspace.read`, or set SHELL to bash"
             self._add(Finding("warning", f"git of {handle}", why, fix))
         async for found in try_sandbox(shell, handle, self._company.workspaces[handle]):
@@ -330,6 +359,7 @@ def _advice(handle: str, spec: WorkspaceSpec, proposal: Proposal) -> Iterator[Fi
 
 
 async def _tool(shell: Shell, tool: str, check: str) -> Finding:
+    """Ask `tool` for its version in the sandbox, and return the finding named `check`."""
     option = {"go": "version", "java": "-version"}.get(tool, "--version")
     ended = await shell.run(shlex.join([tool, option]), timeout_s=WAIT_S)
     lines = output_of(ended).split("\n")
@@ -338,11 +368,12 @@ async def _tool(shell: Shell, tool: str, check: str) -> Finding:
     fix = f"install {tool}, outside crewlet's own environment"
     if path := shutil.which(tool, path=search_path()):
         fix = f"if {path} works in your shell, add the folder that it misses to `workspace.read`"
-    said = last_words(" ".join(lines), SHOWN_CHARS)
-    return Finding("warning", check, f"in the sandbox: {said}", fix)
+    output = last_words(" ".join(lines), SHOWN_CHARS)
+    return Finding("warning", check, f"in the sandbox: {output}", fix)
 
 
 def _check(turn: Turn, spec: WorkspaceSpec, workspace: Workspace, ran: Ran) -> Finding:
+    """Return the finding for `ran`, the run of the seat's check on its base branch."""
     check = _CHECK.format(turn.seat.handle)
     lines = [line.rstrip()[:SHOWN_CHARS] for line in ran.output.split("\n") if line.strip()]
     output = "\n".join(lines[-SHOWN_LINES:]) or "no output"

@@ -37,7 +37,7 @@ Exit codes: 0 written, 1 a file could not be written, 2 usage, 3 a file exists a
 """
 
 OWN_CODE: Final = ("python", "command", "openai")
-"""The handlers that get only roles, as in the first release."""
+"""The handlers for which `init` writes a minimal company, with only roles, and not a team."""
 
 PROVIDERS: Final = ("anthropic", "openai", "gemini")
 HANDLERS: Final = click.Choice(("agent", "claude", "codex", "gemini", *OWN_CODE))
@@ -70,10 +70,12 @@ class _Options:
 
     @property
     def are_absent(self) -> bool:
+        """Whether the command line gave no option but the folder."""
         return not any(value for name, value in vars(self).items() if name != "folder")
 
     @property
     def wants_team(self) -> bool:
+        """Whether an option was given that only a company from a template uses."""
         given = (self.template, self.mission, self.repo, self.person, self.login, self.provider)
         return any(given)
 
@@ -133,6 +135,7 @@ def init(yes: bool, out: Output, **given: Any) -> int:
 
 
 def _team(options: _Options, ask: _Questions, out: Output) -> None:
+    """Ask what the options leave open, and write a company from a template."""
     from crewlet import logs
     from crewlet.cli.setup import init_team as here
     from crewlet.cli.setup import init_workspace
@@ -144,7 +147,7 @@ def _team(options: _Options, ask: _Questions, out: Output) -> None:
     folder = options.folder
     template = TEMPLATES[options.template or "software"]
     variables = env_file.variables(folder)
-    # A script that gives options may type its answers by their number.
+    # A script with options may feed a fixed number of answers, so it gets no further question.
     asks_login = options.are_absent and not ask.silent
     mission = ask(options.mission, "What should the company do?", template.mission)
     handler, provider = _worker(options, ask, variables)
@@ -204,7 +207,7 @@ def _team(options: _Options, ask: _Questions, out: Output) -> None:
 
 
 def _commands(found: Found, ask: _Questions) -> tuple[str, str]:
-    """Return `setup` and `check`."""
+    """Return `setup` and `check`: the proposed commands, unless the user changes them."""
     from crewlet.cli.setup.init_team import NONE
     from crewlet.cli.setup.init_workspace import about_optional
 
@@ -217,6 +220,7 @@ def _commands(found: Found, ask: _Questions) -> tuple[str, str]:
 
 
 def _write_team(team: Team, folder: Path, keys: dict[str, str], found: Found, out: Output) -> None:
+    """Write the team's files and print the next steps. `keys` are the variables for `.env`."""
     from crewlet.cli.setup import init_team as here
     from crewlet.cli.setup import init_workspace
     from crewlet.company import env_file
@@ -246,6 +250,7 @@ def _write_team(team: Team, folder: Path, keys: dict[str, str], found: Found, ou
 
 
 def _with_server(options: _Options, ask: _Questions, *, is_local: bool) -> _Options:
+    """Return the options with the URL and model of an OpenAI-compatible server, if one is used."""
     url = options.base_url
     if is_local:
         url = ask(url, "What is the server's URL?", "http://127.0.0.1:8080/v1")
@@ -274,6 +279,7 @@ def _worker(options: _Options, ask: _Questions, variables: Mapping[str, str]) ->
 
 
 def _own_code(options: _Options, ask: _Questions, out: Output) -> None:
+    """Write a minimal company for one of the handlers in OWN_CODE, and print the next steps."""
     from crewlet.cli.setup.notices import local_zone
     from crewlet.company.sections.endpoint import BASE_URL
     from crewlet.company.starter import KEY_VARIABLE, Starter
@@ -338,7 +344,10 @@ class _Questions:
 
 
 def _parsed(text: str, keys: Iterable[str]) -> Company:
-    """Refuse choices that give an invalid file, before anything is written."""
+    """Parse the new company file, so that invalid choices are refused before anything is written.
+
+    The variables in `keys` may not be set yet, so each gets a placeholder.
+    """
     from crewlet.company import FileRefused, parse_company
 
     try:

@@ -48,7 +48,12 @@ _CI_WARNING: Final = (
 
 
 class Found(Struct, frozen=True):
-    """`account` is the token's login. `problem` says why the server could not be read."""
+    """What `init` has learned about a repository.
+
+    `base` is its base branch and `proposal` the commands for it. If it is on a forge, `address`
+    locates it there, and `account` and `email` are the token's. `problem` says why the server could
+    not be read.
+    """
 
     base: str = ""
     proposal: Proposal = Proposal()
@@ -62,7 +67,10 @@ NEW: Final = Found(NEW_BASE, FOR_NEW)
 
 
 def examine(repo: str, folder: Path, token: str) -> Found:
-    """`repo` is as the company file in `folder` has it."""
+    """Read a repository's files and ask its forge. A remote one is cloned to a temporary folder.
+
+    `repo` is written as in the company file, so a relative path starts at `folder`.
+    """
     if not repo or not _is_valid("repo", repo):
         return Found()
     spec = WorkspaceSpec(repo=repo)
@@ -91,6 +99,7 @@ def _in_folder(repo: Path) -> Found:
 
 
 def _is_valid(key: str, value: str) -> bool:
+    """Whether a company file would accept `value` for this key of `workspace`."""
     try:
         parse_company(f"name: A\nroles: [name: A]\nworkspace:\n  {key}: {scalar(value)}")
     except FileRefused:
@@ -111,7 +120,11 @@ async def _with_forge(found: Found, repo: str, token: str) -> Found:
 
 
 def checked_login(found: Found, token: str, given: str) -> str:
-    """Return the person's login. A mistyped one would let a stranger direct the agents."""
+    """Return the person's login: the `given` one, or else the token's.
+
+    Raises UsageError if the forge says that it may not push. It may be mistyped then, and would let
+    a stranger direct the agents.
+    """
     login = given.strip().removeprefix("@") or found.account
     if found.address is None or login == found.account:
         return login
@@ -139,11 +152,13 @@ def ask_for_login(found: Found, token: str) -> str:
 
 
 def hosts_for(found: Found) -> tuple[str, ...]:
+    """Return the entries that a new workspace's `network` needs for this repository and machine."""
     loopback = (LOOPBACK,) if syscalls.MACOS else ()
     return found.proposal.hosts + loopback + ((MIRRORS,) if UserMirrors().mirrors else ())
 
 
 def unlisted_mirrors(proposal: Proposal, entries: Sequence[str]) -> list[NamedMirror]:
+    """Return the mirrors that the repository names and the `network` `entries` do not allow."""
     hosts = Hosts(entries)
     own = {one.address for one in UserMirrors().mirrors} if hosts.has_mirrors else set()
     unlisted = (one for one in proposal.mirrors if not hosts.lists(one.host, one.port))
@@ -151,7 +166,8 @@ def unlisted_mirrors(proposal: Proposal, entries: Sequence[str]) -> list[NamedMi
 
 
 def add_label(found: Found, token: str) -> Iterator[str]:
-    """Create the route's label on the forge. Yield what the user has to do if that fails."""
+    """Create the label that gives issues to the agents. If that fails, yield advice for the
+    user."""
 
     async def add(address: Address) -> None:
         async with connect(address, token, SystemClock()) as forge:

@@ -63,7 +63,8 @@ COMPANY_SEEDS: Final = range(1, 4)
 COMPANY_MINUTES: Final = 2.0
 
 SHRUNK: Final = 3
-"""Number of failed seeds that are shrunk. Each takes up to a minute."""
+"""How many failed seeds are reduced to the fewest faults that still fail. Each takes up to a
+minute."""
 
 MUST_MEET: Final = 10_000
 """From this many seeds on, a campaign fails if a rare event hardly occurred."""
@@ -194,10 +195,12 @@ def simulate(
 
 
 def _is_given(name: str) -> bool:
+    """Whether the user gave the option `name`, rather than leaving its default."""
     return click.get_current_context().get_parameter_source(name) is not ParameterSource.DEFAULT
 
 
 def _company(file: Path, seeds: range, minutes: float, out: Output) -> int:
+    """Simulate the seats of a company file, and return the exit code."""
     from crewlet.cli.simulation import company as simulate_company
 
     for name in filter(_is_given, ("jobs", "profile", "trace", "shrink")):
@@ -211,6 +214,7 @@ def _company(file: Path, seeds: range, minutes: float, out: Output) -> int:
 
 
 def _state_log(seeds: range, profile: Any, jobs: int, trace: Path | None, out: Output) -> int:
+    """Simulate the replicas of a state log, and return the exit code."""
     from crewlet.cli.simulation import statelog
 
     if _is_given("minutes"):
@@ -302,6 +306,7 @@ def _show(
     tasks: list[Task],
     out: Output,
 ) -> None:
+    """Print the failures and the totals. `found` has the result of `_shrink`."""
     from actors.simulation.history import format_record
 
     if out.format != "table":

@@ -1,4 +1,4 @@
-"""The profile `statelog` of `crewlet simulate`."""
+"""The profile `statelog` of `crewlet simulate`: the replicas of a state log under faults."""
 
 from __future__ import annotations
 
@@ -43,6 +43,7 @@ def run(
 
 
 def show(summary: Summary, out: Output) -> None:
+    """Print the broken invariants, the events before the first of them, and the totals."""
     if out.format != "table":
         out.one(encode({**msgspec.to_builtins(summary), "commit": commit()}))
         return
@@ -54,18 +55,18 @@ def show(summary: Summary, out: Output) -> None:
         ]
     counts = summary.counts
     broken = len(summary.violations)
-    every = len(EXPECTED)
-    met = f"{every - len(summary.unseen)} of {every} expected events occurred"
+    expected = len(EXPECTED)
+    coverage = f"{expected - len(summary.unseen)} of {expected} expected events occurred"
     if summary.unseen:
         others = ", ".join(summary.unseen) if summary.seeds >= NAMED_FROM else "the others"
-        met += f"; this run shows nothing for {others}"
+        coverage += f"; this run shows nothing for {others}"
     lines += [
         f"{counted(summary.seeds, 'seed')}, {counts.get('write', 0)} writes, "
         f"{counts.get('read', 0)} reads, "
         f"{counted(broken, 'broken invariant') if broken else 'no broken invariants'}",
         f"{1000 * summary.cpu_s / max(1, summary.seeds):.1f} ms of CPU a seed",
         f"trace hash {summary.trace_hash}",
-        met,
+        coverage,
     ]
     sink.write_text("".join(f"{line}\n" for line in lines))
 

@@ -31,25 +31,28 @@ Row: TypeAlias = dict[str, Any]
 TIMEOUT_S: Final = 600.0
 
 LOOK_S: Final = 2.0
-"""How often open requests are read. A colleague's request is no progress of the task itself."""
+"""How often open requests are read. The task's own progress does not show a colleague's request."""
 
 
 class TaskWait:
-    """`sent` is the row of the verb `send`. The default time limit starts after `delay_s`."""
+    """The wait for one task of the seat `handle`. `sent` is the node's reply to `send`.
+
+    Without `timeout_s`, the limit is TIMEOUT_S after the task's `delay_s`.
+    """
 
     def __init__(
         self, handle: str, sent: Row, data: Path, timeout_s: float | None = None, delay_s: float = 0
     ) -> None:
         self.event_id: str = sent["event_id"]
         self.is_pause_known = False
-        """A request has said what the task waited for, so a report of its pause would be stale."""
+        """Set once the person has seen the task's request. Its pause is then not reported again."""
         self._handle = handle
         self._sent = sent
         self._data = data
         self._timeout_s = timeout_s
         self._limit_s = timeout_s or delay_s + TIMEOUT_S
         self._is_due_later = delay_s > self._limit_s
-        self._told = set[bytes]()
+        self._told = set[bytes]()  # the rows of progress that were reported
         self._draft = DraftPrinter()
 
     def finish(self, out: Output) -> None:
@@ -64,16 +67,20 @@ class TaskWait:
                 requests.show()
 
     def say_what_is_ahead(self) -> None:
+        """If the task has to wait in the seat's inbox, print what it waits for."""
         with suppress(Failed):  # the task is stored, also if the seat's node is silent or older
             for row in map(json.loads, ask(self._data, "seat.waiting", {"handle": self._handle})):
                 if row["event_id"] == self.event_id and row["waits_for"]:
                     click.echo(f"crewlet: {visible(row['waits_for'])}", err=True)
 
     def follow(self, out: Output) -> Iterator[Row | None]:
-        """Yield None after each progress and every LOOK_S, and at last the result.
+        """Yield None after each progress and every LOOK_S, and at last the task's result.
 
-        A terminal shows the words as they come.
-        A program's run outlives its node, so the wait does too. It also moves the default limit."""
+        A terminal shows the answer's words as they come.
+
+        An agent program's run survives a restart of its node, so the wait then connects again. The
+        default time limit is extended to TIMEOUT_S after that run's deadline.
+        """
         until = time.monotonic() + self._limit_s
         deadline = None
         shows_words = out.format == "table" and sys.stdout.isatty()
@@ -123,7 +130,7 @@ class TaskWait:
             click.echo(f"crewlet: {_outcome_text(self._handle, progress)}; still waiting", err=True)
 
     def print(self, result: Row, out: Output) -> None:
-        """Raises Failed unless a turn has answered the task."""
+        """Print the task's result. Raises Failed if it failed, timed out or failed its check."""
         handle = self._handle
         if out.format != "table":
             out.one(encode({**self._sent, **result}))

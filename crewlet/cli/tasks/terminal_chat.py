@@ -1,4 +1,9 @@
-"""A chat in a terminal. It shows its prompt whenever the next step is the person's."""
+"""A chat with one seat in a terminal. It shows its prompt whenever the next step is the person's.
+
+Each line becomes a task for the seat, and the chat waits for its answer. A task may pause for a
+request to the person: a question or an approval. If the only such request is a question, the next
+line answers it instead.
+"""
 
 from __future__ import annotations
 
@@ -29,6 +34,8 @@ END: Final = b""
 
 
 class TerminalChat:
+    """The chat `name` with the seat `handle`, on the node of the data folder `data`."""
+
     def __init__(self, handle: str, name: str, data: Path, out: Output) -> None:
         self._handle = handle
         self._name = name
@@ -63,6 +70,11 @@ class TerminalChat:
                 self._take(typed)
 
     def _look(self) -> None:
+        """Read the open requests and print the new ones.
+
+        Lines that were typed before a new request appeared are set aside in `_ahead`, so that none
+        of them is taken for the answer to a question that the person had not seen.
+        """
         requests = self._requests
         requests.read()
         question = only_question(requests.rows)
@@ -85,6 +97,7 @@ class TerminalChat:
         return task
 
     def _goes_on(self, task: TaskWait) -> bool:
+        """Whether the task can proceed, because no open request holds it up."""
         return not any(task.event_id in row["tasks"] for row in self._requests.rows)
 
     def _follow(self, task: TaskWait) -> None:
@@ -111,6 +124,7 @@ class TerminalChat:
         task.print(result, self._out)
 
     def _take(self, line: bytes) -> None:
+        """Use a line typed at the prompt: as the answer to the open question, or as a message."""
         if self._question is not None:
             self._answer(self._question, _text_of(line))
             return
@@ -129,13 +143,14 @@ class TerminalChat:
         self._add(sent).say_what_is_ahead()
 
     def _answer(self, question: Request, text: str) -> None:
-        said = {"handle": question["handle"], "run_id": question["id"], "text": text}
+        answer = {"handle": question["handle"], "run_id": question["id"], "text": text}
         try:
-            list(ask(self._data, "run.answer", said))
+            list(ask(self._data, "run.answer", answer))
         except Failed as failure:
             click.echo(f"crewlet: your answer failed: {failure}", err=True)
 
     def _read_at_prompt(self) -> bytes | None:
+        """Show the prompt unless it is showing, and wait briefly for a line. None if none came."""
         if not self._is_at_prompt:
             to = f"your answer to {self._question['handle']}" if self._question else ""
             click.echo(f"{to}> ", nl=False, err=True)
@@ -154,6 +169,9 @@ def _text_of(line: bytes) -> str:
 
 
 def _read_line(within_s: float) -> bytes | None:
-    """A terminal gives one line for each read, so none hides from `select` in the buffer."""
+    """Return the next line of standard input, END at Ctrl-D, or None after `within_s`.
+
+    `select` cannot see Python's buffer. That is safe here: a terminal gives one line per read.
+    """
     is_ready = select.select([sys.stdin], [], [], within_s)[0]
     return sys.stdin.buffer.readline() if is_ready else None

@@ -24,20 +24,27 @@ from crewlet.common.wording import argument, counted
 from crewlet.turns.runs.publication import publication_of
 
 PASSED_LINES: Final = 5
-"""Of the output of a check that has passed. `-o json` has all."""
+"""How many last lines of a passed check's output are shown. `-o json` has all."""
 
 _COMMAND: Final = r"crewlet [^`\n]*\b(approval-[0-9a-f]{10})\b[^`\n]*`"
+"""A `crewlet` command up to its closing backtick. Group 1 is the id of a request in it."""
 _IN_REQUEST: Final = re.compile(rf"^.*`{_COMMAND}.*\n*", re.MULTILINE)
 _ABOVE_ANSWER: Final = re.compile(rf"^`[^`\n]*{_COMMAND}$\n*", re.MULTILINE)
-"""The node's line with the command for a request. Above an answer, the whole line is code."""
+"""Both match a line in which the node offers such a command.
+
+`_IN_REQUEST` is for the node's own comment. `_ABOVE_ANSWER` is for a comment with an agent's
+answer, where only a line that is all code can be the node's.
+"""
 
 _COLOURS: Final = {"+": "green", "-": "red", "@": "cyan"}
 
 
 def branches_of(data: Path, key: str) -> list[Json]:
-    """Each has the id of the `request` that waits to merge it, or ''. Raises Failed.
+    """Return the branches with work for the item `key`. Raises Failed.
 
-    Those that colleagues were `asked` for come last."""
+    In each, `request` is the id of the open request to merge it, or ''. `asked` marks a branch with
+    work that a colleague was asked for; those come last.
+    """
     branches = [
         {**json.loads(row), "asked": is_asked}
         for is_asked in (False, True)
@@ -53,7 +60,10 @@ def branches_of(data: Path, key: str) -> list[Json]:
 
 
 def drop_ended_commands(data: Path, item: Json) -> None:
-    """Take out of the seats' comments each command whose request has ended. Raises Failed."""
+    """Remove from the item's comments the commands for requests that have ended. Raises Failed.
+
+    A reader would otherwise try `crewlet approve` with an id that no longer works.
+    """
     seats = {one["seat"] for one in item.get("branches", ())}
     # Only the node writes under a seat's name outside a turn.
     offers = [
@@ -69,7 +79,11 @@ def drop_ended_commands(data: Path, item: Json) -> None:
 
 
 def verdict_on(data: Path, part: Json) -> str:
-    """Raises Failed."""
+    """Return the verdict of the check on a child item's latest branch. Raises Failed.
+
+    It is `not checked` if the check was skipped or the item is done without one, and '' if there is
+    no check yet.
+    """
     branches = [json.loads(row) for row in ask(data, "workspace.branches", {"key": part["key"]})]
     check = branches[0]["check"] if branches else None
     if check and not check.get("skipped"):
@@ -78,6 +92,7 @@ def verdict_on(data: Path, part: Json) -> str:
 
 
 def branch_facts(key: str, work: Json) -> Iterator[tuple[str, list[str]]]:
+    """Yield the labels and lines with which `work show` prints one branch of the item `key`."""
     is_asked = work.get("asked")
     yield "branch", [work["branch"], *([f"asked of {work['seat']}"] if is_asked else [])]
     commits = [f"{one['id'][:7]} {one['subject']}" for one in work["commits"]]
@@ -152,7 +167,10 @@ def diff(key: str, parts: bool, data: Path, out: Output) -> None:
 
 
 def read_diff(data: Path, key: str, *, binary: bool = False, parts: bool = False) -> bytes:
-    """`key` may also be the id of a request. Raises Failed."""
+    """Return the node's JSON for the diff of an item, or of a request by its id. Raises Failed.
+
+    With `parts`, or if the item has no pushed change of its own, it is the diff of its parts.
+    """
     if not parts and (seat := _seat_of(data, key)):
         (row,) = ask(data, "workspace.diff", {"handle": seat, "of": key, "binary": binary})
         return row
@@ -178,6 +196,7 @@ def coloured(line: str) -> str:
 
 
 def what_is_cut(found: Json) -> str:
+    """Return a message that says how to get the rest of a truncated diff, or '' if it is whole."""
     if not (
         found["more_files"] or found.get("more_parts") or any(f["cut"] for f in found["files"])
     ):
@@ -189,7 +208,7 @@ def what_is_cut(found: Json) -> str:
 
 
 def _seat_of(data: Path, key: str) -> str:
-    """Return '' for an item without a pushed change of its own."""
+    """Return the seat whose branch has the changes of an item or request, or '' if none has."""
     if key.startswith("approval-"):
         seats = [row["handle"] for row in map(json.loads, ask(data, "todo")) if row["id"] == key]
         if not seats:

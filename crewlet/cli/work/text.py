@@ -27,6 +27,7 @@ def item_text(item: Json) -> str:
 
 
 def _facts(item: Json) -> Iterator[tuple[str, list[str]]]:
+    """Yield the label and the lines of each field. `item_text` leaves out empty lines."""
     yield "state", [item["state"]]
     yield "assignee", [item["assignee"] or "(none)"]
     yield "priority", [item["priority"]]
@@ -89,6 +90,7 @@ def _indented(text: str) -> list[str]:
 
 
 def change_text(change: Json) -> str:
+    """Describe one entry of an item's history in a line, such as `state: open -> done`."""
     name = change["field"]
     old = change["old"]
     new = change["new"]

@@ -1,4 +1,7 @@
-"""Lists the projects of a repository, in its top folder and below."""
+"""Lists the projects of a repository, in its top folder and below.
+
+A project is a folder that one ecosystem's tool can build, such as one with a `package.json`.
+"""
 
 from __future__ import annotations
 
@@ -20,10 +23,14 @@ _NO_PROJECT: Final = re.compile(
     r"(?i)[._-].*|node_modules|vendor(ed)?|(third|3rd)[-_]?party|extern(al)?|deps|subprojects"
     r"|(doc|example|sample|demo|template|fixture|playground)s?|bench\w*|fuzz\w*|.*\{\{.*"
 )
+"""The names of folders whose manifests do not count: hidden, vendored, examples, templates."""
 
 
 class Project(Struct, frozen=True):
-    """`owner` is the project further up that installs this one's packages."""
+    """One project. If it is a member of a monorepo's workspace, `owner` is that outer project.
+
+    The owner installs the member's packages.
+    """
 
     ecosystem: Ecosystem
     tool: Tool
@@ -31,11 +38,12 @@ class Project(Struct, frozen=True):
     owner: Project | None
 
     def from_top(self, command: str) -> str:
+        """Return the project's `command` in a form that runs from the repository's top folder."""
         return f"(cd {shlex.quote(self.folder.path)} && {command})" if self.folder.path else command
 
 
 def projects_in(files: Files) -> list[Project]:
-    """Outer projects come first, and those of one folder in the order of the table."""
+    """Return the projects: outer ones first, and those of one folder in the order of ECOSYSTEMS."""
     paths = [path for path in files if not any(map(_NO_PROJECT.fullmatch, path.split("/")[:-1]))]
     found = [one for ecosystem in ECOSYSTEMS for one in _projects(ecosystem, files, paths)]
     return sorted(found, key=lambda project: project.folder.path)
@@ -55,7 +63,10 @@ def _projects(ecosystem: Ecosystem, files: Files, paths: Sequence[str]) -> Itera
 
 
 def _folders(ecosystem: Ecosystem, files: Files, paths: Sequence[str]) -> list[Folder]:
-    """Each file belongs to the innermost folder that has a manifest, or else to the top."""
+    """Return the top folder and each folder with a manifest of the ecosystem.
+
+    Each file belongs to the innermost of these folders that contains it.
+    """
     manifest = re.compile("|".join(map(fnmatch.translate, ecosystem.manifests)))
     contents: dict[str, list[str]] = {"": []}
     for path in paths:

@@ -1,6 +1,8 @@
 """Finds the test files of a repository, as patterns for `workspace.tests`.
 
-Names match as a whole, because a source file that counted as a test would hide its own fault.
+Changed work must also pass the tests as they were, so the old version of each matching file is put
+back for that run. If a source file matched, its new faults would be hidden there. That is why only
+whole names match, and not every name that contains "test".
 """
 
 from __future__ import annotations
@@ -14,13 +16,14 @@ FOLDER: Final = re.compile(
     r"(?i)((unit|integration)[-_]?|[\w.]+\.(unit|integration)?)?tests?|spec|e2e|testdata|test-d"
     r"|__(tests|snapshots|mocks|fixtures)__"
 )
+"""The name of a folder of tests, such as `tests`, `unit_tests`, `App.Tests` or `__mocks__`."""
 
 _CODE: Final = re.compile(
     r".*\.(py|[cm]?[jt]sx?|go|rs|rb|c|cc|cpp|java|kt|cs|php|exs|swift|dart|lua|sh)"
 )
 _STEMS: Final = ("*_test", "*_tests", "*_unittest", "*.test", "*.spec", "*.test-d")
 _WITH_PREFIX: Final = ("py", "c", "cc", "cpp", "rb", "lua", "sh")
-"""In other languages, a file such as `test_email.tsx` is source code."""
+"""The suffixes for which `test_*` is a test. Elsewhere, as in `test_email.tsx`, it is source."""
 
 
 def patterns_of(paths: Collection[str], usual: Iterable[str] = ()) -> list[str]:
@@ -33,7 +36,7 @@ def patterns_of(paths: Collection[str], usual: Iterable[str] = ()) -> list[str]:
         *parents, name = path.split("/")
         if folders.intersection(parents) or any(fnmatchcase(name, one) for one in found):
             continue
-        # Further down, such a name is often a library's help for its users' tests.
+        # `test.js` counts only at the top. Deeper, it is often a library's test helper for users.
         if not parents and re.match(r"tests?\.", name) and _CODE.fullmatch(name):
             suites.append(f"/{name}")
         elif name == "tests.rs" or (is_django and name == "tests.py"):
@@ -44,7 +47,11 @@ def patterns_of(paths: Collection[str], usual: Iterable[str] = ()) -> list[str]:
 
 
 def _folders(paths: Iterable[str]) -> set[str]:
-    """Leave out a `spec` of documents, and a Python package without tests, like `django/test`."""
+    """Return the names of the test folders in `paths`.
+
+    Two kinds do not count: a `spec` folder without code, and a nested Python package without test
+    files, like `django/test`.
+    """
     found = set()
     for path in paths:
         *parents, name = path.split("/")
@@ -57,6 +64,7 @@ def _folders(paths: Iterable[str]) -> set[str]:
 
 
 def _pattern_for(name: str) -> str:
+    """Return the pattern for a test file's name, as `*_test.go` for `db_test.go`, or else ''."""
     stem, _, suffix = name.rpartition(".")
     if stem.startswith("test_") and suffix in _WITH_PREFIX:
         return f"test_*.{suffix}"

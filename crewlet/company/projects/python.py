@@ -1,4 +1,4 @@
-"""The commands of a Python project, which depend on where it lists its packages."""
+"""Guesses from a Python project's files which commands install it and run its tests."""
 
 from __future__ import annotations
 
@@ -10,21 +10,27 @@ from typing import Final
 from crewlet.company.projects.folder import Folder
 
 _FOR_TESTS: Final = ("test", "tests", "testing", "dev")
+"""Usual names of the dependency group or extra with the test packages, best first."""
 _REQUIREMENTS: Final = re.compile(
     r"((dev|tests?)[-_/])?requirements([-_/.](base|dev|tests?|testing))?\.txt"
 )
+"""Files such as `requirements.txt`, `dev-requirements.txt` and `requirements/test.txt`."""
 _TEST_FILE: Final = re.compile(r"(.*/)?(test_[^/]*|[^/]*_test)\.py|conftest\.py")
 _DISCOVERED: Final = re.compile(r"(tests?/)?test_\w*\.py")
+"""A test file that unittest finds: `test_*.py` at the top, in `test/` or in `tests/`."""
 _NEEDS_PYTEST: Final = re.compile(
     r"(?m)py\.?test|^(async )?def test|^class Test\w*(\(\)|\(object\))?:"
 )
+"""Source that mentions pytest, or has a test function or class that unittest would not run."""
 _NAME_A_RUNNER: Final = ("tox.ini", "noxfile.py", "setup.py", "*akefile", "*.sh", ".github/*.y*ml")
+"""Files that may say which test runner the project uses."""
 _MAX_READ: Final = 50
 _MAY_RUN_TESTS: Final = re.compile(r"(?im)test|nose|include-group|^ *--?[re]|\w\[")
 """A test runner in a list of packages, or a reference to another list."""
 
 
 def pip_setup(folder: Folder) -> str:
+    """Return a command that makes `.venv` and installs into it, or '' if no package is needed."""
     groups = _groups(folder)
     wanted = [*groups, *(f"-r {name}" for name in _requirements(folder))]
     if folder.find("setup.py") or {"project", "build-system"} & {*folder.table("pyproject.toml")}:
@@ -39,7 +45,10 @@ def pip_setup(folder: Folder) -> str:
 
 
 def pip_optional(folder: Folder) -> Iterator[str]:
-    """Yield the parts of `pip_setup` that install developers' packages, but no test runner."""
+    """Yield the parts of `pip_setup` that the tests may not need.
+
+    Such a part installs a `dev` list of packages in which there is no sign of a test runner.
+    """
     lists = {f"-r {name}": folder.text(name) for name in _requirements(folder) if "dev" in name}
     groups = folder.table("pyproject.toml", "dependency-groups")
     extras = folder.table("pyproject.toml", "project", "optional-dependencies")
@@ -60,7 +69,10 @@ def uv_setup(folder: Folder) -> str:
 
 
 def checks(manager: str, folder: Folder) -> Iterator[str]:
-    """`manager` is the program that has a lock file here, or '' for pip."""
+    """Yield the command that runs the project's tests, or nothing if none is known.
+
+    `manager` is the program that has a lock file here, such as `uv`, or '' for pip.
+    """
     if not (runner := _runner(folder)):
         return
     python = ".venv/bin/python" if folder.path else "python"  # only the top one is on the PATH
@@ -80,15 +92,21 @@ def checks(manager: str, folder: Folder) -> Iterator[str]:
 
 
 def _runner(folder: Folder) -> str:
+    """Return how the tests are started, or '' if there is no sign of tests.
+
+    The result is a pytest command, or else arguments for `python`, such as `-m unittest`.
+    """
     if folder.find("manage.py") and "pytest" not in _packages(folder):
         return "manage.py test --noinput"
-    if (own := folder.find("runtests.py", "run_tests.py")) and "pytest" not in _packages(folder):
-        return own[0]
+    if (scripts := folder.find("runtests.py", "run_tests.py")) and "pytest" not in _packages(
+        folder
+    ):
+        return scripts[0]
     if unittest := _unittest(folder):
         return unittest
     is_configured = "python_files" in folder.text("pyproject.toml", "setup.cfg", "tox.ini")
-    has_sign = is_configured or folder.find("pytest.ini", "test", "tests")
-    if has_sign or any(map(_TEST_FILE.fullmatch, folder.paths)):
+    has_test_setup = is_configured or folder.find("pytest.ini", "test", "tests")
+    if has_test_setup or any(map(_TEST_FILE.fullmatch, folder.paths)):
         return "pytest"
     for place in ("tests/*.py", "test/*.py", "tests.py", "test.py"):  # pytest would not find these
         if "def test" in folder.text(*folder.find(place)[:10]):
@@ -97,7 +115,10 @@ def _runner(folder: Folder) -> str:
 
 
 def _unittest(folder: Folder) -> str:
-    """Return '' unless unittest finds every test. It would pass over the others in silence."""
+    """Return the arguments for `python` that run unittest, or '' unless it finds every test.
+
+    unittest silently skips tests in the style of pytest, so a check would pass without them.
+    """
     tests = list(filter(_TEST_FILE.fullmatch, folder.paths))
     places = set(map(posixpath.dirname, tests))
     if len(places) != 1 or len(tests) > _MAX_READ or not all(map(_DISCOVERED.fullmatch, tests)):
@@ -116,13 +137,14 @@ def _unittest(folder: Folder) -> str:
 
 
 def _needs_static_files(folder: Folder) -> bool:
-    """With this storage, Django renders no page until the static files are collected."""
+    """Whether this is a Django project that renders no page until `collectstatic` has run."""
     settings = [path for path in folder.paths if re.search(r"settings(/base)?\.py$", path)]
     has_manifest = "ManifestStaticFilesStorage" in folder.text(*settings[:5])
     return has_manifest and bool(folder.find("manage.py"))
 
 
 def _packages(folder: Folder) -> str:
+    """Return the text of all files that list the project's packages."""
     return folder.text("pyproject.toml", "setup.cfg", "Pipfile", *_requirements(folder))
 
 
@@ -131,15 +153,19 @@ def _requirements(folder: Folder) -> list[str]:
 
 
 def _groups(folder: Folder) -> list[str]:
+    """Return the option that installs the dependency group for tests, if there is such a group."""
     name = _for_tests(folder.table("pyproject.toml", "dependency-groups"))
     return [f"--group {name}"] if name else []
 
 
 def _extra(folder: Folder) -> str:
-    older = folder.text("setup.cfg", "setup.py").partition("extras_require")[2]
-    named = dict.fromkeys(re.findall(r"""(?m)(?:^|["'])(\w+)(?: *=|["']:)""", older))
+    """Return the name of the extra that has the test packages, such as `dev`, or ''."""
+    extras_require = folder.text("setup.cfg", "setup.py").partition("extras_require")[2]
+    setuptools_extras = dict.fromkeys(
+        re.findall(r"""(?m)(?:^|["'])(\w+)(?: *=|["']:)""", extras_require)
+    )
     return _for_tests(
-        {**named, **folder.table("pyproject.toml", "project", "optional-dependencies")}
+        {**setuptools_extras, **folder.table("pyproject.toml", "project", "optional-dependencies")}
     )
 
 

@@ -1,6 +1,8 @@
 """Reads Makefiles, the scripts of `package.json` and shell scripts, to see what a command runs.
 
-This is a guess from the words, good enough for a proposal that a person reads.
+For example, `make test` may call `npm test`, whose script is `playwright test`: so the command
+needs a browser. Nothing is executed. This is a guess from the words, good enough for a proposal
+that a person reads.
 """
 
 from __future__ import annotations
@@ -15,18 +17,23 @@ from crewlet.company.projects.folder import Folder
 
 MAKEFILES: Final = ("GNUmakefile", "makefile", "Makefile")
 MAX_LINES: Final = 500
+"""About how many lines are followed from one command."""
 
 _LINE_CHARS: Final = 4000
 _ASSIGNMENT: Final = re.compile(r"(?m)^(?:export +)?(\w+)[ \t]*[:?+]*=(.*)")
+"""`NAME = value` in a Makefile, also with `:=`, `?=` or `+=`. Groups: name, value."""
 _VARIABLE: Final = re.compile(r"\$[({](\w+)[)}]")
 _RULE: Final = re.compile(r"([^\t:=][^:=]*)::?(?![:=])([^;]*);?(.*)")
+"""`targets: prerequisites; command` in a Makefile, with a group for each of the three."""
 _RUNS_NOTHING: Final = re.compile(r"\b(echo|printf|rm|(pip3?|npm|go) +install) [^;&|]*")
+"""A command that only mentions programs: `pip install tox` does not run tox."""
 _SCRIPT_RUNNERS: Final = frozenset(
     ["npm", "pnpm", "yarn", "bun", "run-s", "run-p", "npm-run-all", "turbo", "lerna", "nx"]
 )
 _IN_MEMBERS: Final = frozenset(
     ["-r", "--recursive", "--filter", "--workspaces", "turbo", "lerna", "nx"]
 )
+"""Words with which a script runner runs a script in the member packages of a monorepo."""
 
 
 def make_rules(folder: Folder) -> dict[str, list[str]]:
@@ -52,13 +59,18 @@ def make_rules(folder: Folder) -> dict[str, list[str]]:
 
 
 def package_scripts(folder: Folder) -> dict[str, str]:
+    """Return the scripts of the folder's `package.json`, by name."""
     scripts = folder.table("package.json", "scripts").items()
     # `npm init` writes this placeholder.
     return {name: str(one) for name, one in scripts if one and "no test specified" not in str(one)}
 
 
 def lines_run(command: str, start: Folder, folders: Sequence[Folder]) -> list[tuple[Folder, str]]:
-    """Return the command and the lines that it leads to, each with one of `folders`."""
+    """Return `command` and every line that it calls, directly or not, each with its folder.
+
+    The command is typed in `start`. `folders` are those of the repository's projects: a line may
+    run in one of them instead, as `make -C web test` does.
+    """
     pending = [(start, command)]
     found: list[tuple[Folder, str]] = []
     while pending and len(found) < MAX_LINES:
@@ -72,6 +84,11 @@ def lines_run(command: str, start: Folder, folders: Sequence[Folder]) -> list[tu
 
 
 def _places(words: Sequence[str], folder: Folder, folders: Sequence[Folder]) -> list[Folder]:
+    """Return the folders in which a line with these words runs, when it is typed in `folder`.
+
+    These are the project folders below that the line names. If it names none, a line such as `pnpm
+    -r test` runs in all of them, and any other line in `folder`.
+    """
     below = list(filter(folder.contains, folders))
     paths = set(map(folder.locate, words))
     if named := [one for one in below if one.path in paths]:
@@ -81,12 +98,14 @@ def _places(words: Sequence[str], folder: Folder, folders: Sequence[Folder]) -> 
 
 
 def _called(words: Sequence[str], folder: Folder) -> Iterator[str]:
+    """Yield the lines of the make targets, package scripts and shell scripts that `words` name."""
     if "make" in words:
         rules = make_rules(folder)
         for word in words:
             yield from rules.get(word, ())
     if _SCRIPT_RUNNERS.intersection(words):
         for name, script in package_scripts(folder).items():
+            # `npm test` also runs the scripts `pretest` and `posttest`.
             if any(fnmatchcase(re.sub(r"^(pre|post)(?=test)", "", name), word) for word in words):
                 yield script
     for word in words:

@@ -126,6 +126,7 @@ class Posting(Struct, frozen=True, kw_only=True):
         return self.tokens.get(handle, {}).get(vendor)
 
     def url(self, vendor: str) -> str:
+        """Return the base URL of the vendor's API: the company file's, or else the public one."""
         url = self.urls.get(vendor) or PUBLIC_URLS.get(vendor, "")
         return url.removesuffix(GITEA_API) + GITEA_API if vendor == "gitea" else url
 
@@ -190,6 +191,7 @@ def _urls(company: SectionValues, report: Report) -> dict[str, str]:
 def _tokens(
     section: SectionValues, seat: Seat, company: SectionValues, report: Report
 ) -> dict[str, Secret]:
+    """Return a seat's tokens by vendor. Report one without the seat's account or a server."""
     tokens = {}
     for vendor in filter(section.has, ACCOUNTS):
         account = ACCOUNTS[vendor][0]
@@ -205,7 +207,7 @@ def _tokens(
 
 
 def _check_tokens(role: SectionValues, seat: Seat, company: SectionValues, report: Report) -> None:
-    """A posting seat needs a token for each vendor whose events can wake it."""
+    """Report each vendor whose events can wake this posting seat, but for which it has no token."""
     integrations = company.block("integrations")
     tokens = role.block("tokens")
     routed = {

@@ -65,6 +65,7 @@ _FORMS: Final = {
         "at most 32 letters, digits and '-', a letter first",
     ),
 }
+"""The pattern of a valid project or space key, and its description for a message."""
 
 _TOOL_KEYS: Final = {"project": "work_tools", "space": "page_tools"}
 
@@ -73,7 +74,10 @@ _Place: TypeAlias = tuple[tuple[str, ...], str]
 
 
 def read_areas(record: SectionValues, directory: Directory, key: str) -> Mapping[str, Area]:
-    """Return the projects or the spaces by canonical key, outer ones first."""
+    """Return the projects or the spaces, as `key` is `project` or `space`, outer ones first.
+
+    Each is under its own key, which is upper case for a project and lower case for a space.
+    """
 
     def enter(level: SectionValues, outer: _Place) -> _Place:
         who = level.line("lead")
@@ -101,7 +105,10 @@ def read_areas(record: SectionValues, directory: Directory, key: str) -> Mapping
 
 
 def read_area_tools(record: SectionValues, directory: Directory, key: str) -> Mapping[str, str]:
-    """Return the tool setting of each agent that does not have the default."""
+    """Return `work_tools` or `page_tools` by handle, for the agents that do not have the default.
+
+    `key` is `project` or `space`.
+    """
     settings = directory.inherited(record, _TOOL_KEYS[key])
     return {handle: setting for handle, setting in settings.items() if setting != PRIVATE}
 

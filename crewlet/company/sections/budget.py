@@ -59,12 +59,14 @@ class Budget(Struct, frozen=True):
         return f"{self.kind} {'/'.join(self.path)}".rstrip()
 
     def covers(self, handle: str, unit_path: tuple[str, ...]) -> bool:
+        """Whether this budget limits the seat `handle`, which is in the unit `unit_path`."""
         if self.kind == "seat":
             return self.path == (handle,)
         return unit_path[: len(self.path)] == self.path
 
 
 _AMOUNT: Final = re.compile(r"([0-9]{1,12}(?:\.[0-9]{1,6})?)([kM]?) *((?i:usd|tokens?))")
+"""An amount such as `2.5M tokens`. Groups: the number, `k` or `M`, and the measure."""
 _FACTORS: Final = {"": 1, "k": 1_000, "M": 1_000_000}
 _FORMS: Final = "write `30 USD`, `500k tokens`, `2M tokens` or `30 USD and 2M tokens`"
 
@@ -86,6 +88,7 @@ def read_budgets(record: SectionValues, directory: Directory) -> tuple[Budget, .
 
 
 def _limits(record: SectionValues, report: Report) -> tuple[Limit, ...]:
+    """Return the limits in one level's `budget`. A period may have one in USD and one in tokens."""
     section = record.block("budget")
     limits: list[Limit] = []
     for period in PERIODS:
@@ -107,6 +110,7 @@ def _limits(record: SectionValues, report: Report) -> tuple[Limit, ...]:
 
 
 def _limit(period: Period, text: str) -> Limit | None:
+    """Parse one amount, such as `30 USD`. Return None if it is malformed or ambiguous."""
     match = _AMOUNT.fullmatch(text.strip())
     if match is None:
         return None

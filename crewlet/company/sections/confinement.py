@@ -14,7 +14,7 @@ from crewlet.company.reader import SectionValues
 OWN_BRANCHES: Final = "crewlet/{seat}/*"
 ALL_REFS: Final = "refs/*"
 PROCESSES: Final = 4096
-"""Threads count too, and a browser or a Java build has hundreds."""
+"""The default of `processes`. It is high because threads count too, and a browser has hundreds."""
 
 CONFINEMENT: Final = {
     "network": Key(
@@ -67,10 +67,12 @@ CONFINEMENT: Final = {
 }
 
 _REF: Final = re.compile(r"(?!.*\.\.)[\w*][\w.+*/-]{0,200}")
+"""A pattern of `push`: the name of a branch or ref without `..`, in which `*` may appear."""
 _MAX_STARS: Final = 3
 
 
 def check_confinement(section: SectionValues, report: Report) -> None:
+    """Report malformed entries of `network`, `push`, `read` and `wrapper`."""
     for entry in section.lines("network"):
         try:
             rules_of(entry)
@@ -90,7 +92,11 @@ def check_confinement(section: SectionValues, report: Report) -> None:
 
 
 def may_push(patterns: Iterable[str], handle: str, ref: str) -> bool:
-    """Whether a pattern covers the full name of a ref. `*` matches slashes too."""
+    """Whether one of the `push` patterns allows the seat `handle` to push `ref`, a full name.
+
+    A pattern without `refs/` names a branch. `{seat}` stands for the handle, and `*` matches
+    slashes too.
+    """
     full = (one if one.startswith("refs/") else f"refs/heads/{one}" for one in patterns)
     escaped = (re.escape(one.replace("{seat}", handle)).replace(r"\*", ".*") for one in full)
     return ".." not in ref and len(ref) <= 255 and any(re.fullmatch(one, ref) for one in escaped)

@@ -36,7 +36,10 @@ MAX_POLLED: Final = 20
 
 
 class PolledIntegration(Integration, frozen=True, kw_only=True):
-    """The node asks GitHub or Gitea for changes; with a `secret`, only for what it has missed."""
+    """A forge that the node polls for changes in the repositories `poll`.
+
+    With a `secret`, webhooks bring the changes, and polling only finds those that were missed.
+    """
 
     poll: tuple[str, ...]
     token: Secret
@@ -309,7 +312,9 @@ _GENERIC: Final = {
 
 _HEADER: Final = re.compile(r"[A-Za-z0-9-]{1,64}")
 _REPOSITORY: Final = re.compile(r"\w[\w.-]{0,99}/(?!\.\.?$)[\w.-]{1,100}", re.ASCII)
+"""`owner/name`, where the name is not `.` or `..`."""
 _SINGLE: Final = ("event", "sender", "conversation", "delivery")
+"""The keys of a generic source whose JSON path must select one value, not many."""
 
 
 def read_integrations(record: SectionValues, report: Report) -> Integrations:
@@ -340,7 +345,7 @@ def read_integrations(record: SectionValues, report: Report) -> Integrations:
 
 
 def _polled(record: SectionValues, report: Report) -> PolledIntegration | None:
-    """Check the keys of a vendor that can be polled. Return the integration if it is."""
+    """Check the keys of GitHub or Gitea. Return the integration if it polls, or else None."""
     if not record.has("poll"):
         if not record.has("secret"):
             report.add(record.mark, record.path, "the key 'secret' is missing, or else 'poll'")

@@ -105,7 +105,11 @@ def read_models(company: SectionValues, report: Report) -> dict[str, ModelSpec]:
 
 
 def provider_of(record: SectionValues) -> tuple[str, str]:
-    """Return the provider of an entry, and the key that names it."""
+    """Return the provider of an entry of `models`, and the key that names it.
+
+    `anthropic: MODEL` gives `("anthropic", "anthropic")`, and `provider: mistral` gives
+    `("mistral", "provider")`.
+    """
     key = next((key for key in PROVIDER_KEYS if record.has(key)), OWN_CLIENT)
     return record.line(key) if key == "provider" else key, key
 

@@ -23,6 +23,7 @@ PACKAGES: Final = {
 
 PROGRAMS: Final = tuple(PACKAGES)
 _FAMILIES: Final = ("fable", "opus", "sonnet", "haiku", "pro", "flash", "flash-lite")
+"""Aliases that stand for one family of models, unlike an alias such as `auto`."""
 MAX_COST_USD: Final = 5.0
 RESERVE_TOKENS: Final = 500_000
 STALL_S: Final = 900.0
@@ -55,6 +56,7 @@ class ProgramSpec(Struct, frozen=True, kw_only=True):
 
     @property
     def command(self) -> tuple[str]:
+        """The program's executable, without arguments."""
         return (self.acp[0] if self.acp else self.executable or self.name,)
 
     @property
@@ -64,7 +66,12 @@ class ProgramSpec(Struct, frozen=True, kw_only=True):
         return own in _FAMILIES or bool(re.search(r"\d", own) and not own.startswith("auto"))
 
     def names_model(self, asked: str) -> bool:
-        """Whether `model` or `other_models` covers a model. An alias has no digit."""
+        """Whether `model` or `other_models` allows the model `asked`.
+
+        An alias, which has no digit, allows every name that contains it: `sonnet` allows
+        `claude-sonnet-4-5`. A full name allows itself, with or without a date at its end. A suffix
+        such as `[1m]` in `model` is ignored.
+        """
         own = self.model.partition("[")[0]
         is_alias = own and not re.search(r"\d", own)
         if (own in asked) if is_alias else re.fullmatch(rf"{re.escape(own)}(-[\d-]{{8,}})?", asked):
@@ -184,6 +191,7 @@ _VARIABLE: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 
 
 def read_program(handler: SectionValues, report: Report) -> ProgramSpec:
+    """Read a `handler` whose `program` is a vendor's name, or a table with an `acp` command."""
     check_access(handler, report)
     for name in handler.lines("pass_env"):
         if _VARIABLE.fullmatch(name) is None:

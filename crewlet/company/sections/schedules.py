@@ -90,6 +90,7 @@ def read_schedules(
 
 
 def _scopes(record: SectionValues, directory: Directory, units: Sequence[Unit]) -> Iterator[_Scope]:
+    """Yield each agent's role that has schedules, and each unit. Report a human's schedules."""
     for placed in directory.placed:
         if placed.seat is not None and placed.record.has("schedules"):
             if placed.seat.is_agent:
@@ -110,17 +111,18 @@ def _units(record: SectionValues, units: Sequence[Unit], path: tuple[str, ...]) 
 
 
 def _schedules_of(scope: _Scope, directory: Directory, timezone: str) -> Iterator[Schedule]:
-    names: dict[str, int] = {}
-    same: dict[str, Schedule] = {}
+    """Yield the schedules of one role or unit. Report two with the same name or content."""
+    line_by_name: dict[str, int] = {}
+    by_id: dict[str, Schedule] = {}
     for record in scope.record.records("schedules"):
         schedule = _schedule(record, scope, directory, timezone)
-        first = names.setdefault(schedule.name, schedule.line)
+        first = line_by_name.setdefault(schedule.name, schedule.line)
         if first != schedule.line:
             directory.report.add(
                 *record.at("name"),
                 f"a schedule {shown(schedule.name)} is already defined on line {first}",
             )
-        original = same.setdefault(schedule.id, schedule)
+        original = by_id.setdefault(schedule.id, schedule)
         if original is not schedule:
             directory.report.add(
                 record.mark,
@@ -184,6 +186,7 @@ def _targets(record: SectionValues, scope: _Scope, directory: Directory) -> Iter
 
 
 def _zone(record: SectionValues, key: str, default: str, report: Report) -> str:
+    """Return the time zone under `key`, or `default` if it is missing. Report an unknown one."""
     zone = record.line(key)
     if not zone or zone in zones():
         return zone or default

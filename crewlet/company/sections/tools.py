@@ -22,8 +22,9 @@ from crewlet.company.sections.tool_oauth import TOOL_OAUTH, OAuthSpec, read_oaut
 
 PATTERN_LISTS: Final = ("read", "write", "insiders", "approve", "idempotent")
 RULES: Final = (*PATTERN_LISTS, "keys", "max_calls")
+"""The keys whose values name tools."""
 RESTRICTING_RULES: Final = ("insiders", "approve", "keys", "max_calls")
-"""The keys that name tools, and those of them that leave a tool unguarded if they miss it."""
+"""The rules that guard a tool. A misspelt name in one of them leaves the tool unguarded."""
 
 TOOLS: Final = Key(
     shape="named",
@@ -232,9 +233,10 @@ def read_tools(record: SectionValues, report: Report, inherited: ToolServers) ->
 
 
 def warn_of_rules(company: SectionValues, report: Report) -> None:
-    """Warn of a restricting rule that no `read` or `write` of the file matches.
+    """Warn of a restricting rule, such as `approve`, that matches nothing in `read` or `write`.
 
-    Only the running server shows whether that is a typing mistake, which holds the seat.
+    It is only a warning, because only the running server knows its tools. If the rule then proves
+    to be a typing mistake, the seat is held.
     """
     entries = [entry for level, _ in levels(company) for entry in level.named("tools").items()]
     offered: dict[str, set[str]] = {}
@@ -251,6 +253,7 @@ def warn_of_rules(company: SectionValues, report: Report) -> None:
 
 
 def _may_overlap(first: str, second: str) -> bool:
+    """Whether some tool name may match both patterns. Two with wildcards are assumed to."""
     if _WILDCARD.search(first) and _WILDCARD.search(second):
         return True
     return fnmatchcase(first, second) or fnmatchcase(second, first)
@@ -259,6 +262,10 @@ def _may_overlap(first: str, second: str) -> bool:
 def _server(
     name: str, entry: SectionValues, inherited: ToolServerSpec | None, report: Report
 ) -> ToolServerSpec:
+    """Return one server: the inherited one, if any, with this level's entry applied.
+
+    Lists and mappings add to the inherited ones. Other keys replace them.
+    """
     if inherited is None:
         _check_new(name, entry, report)
     outer = inherited or ToolServerSpec(name=name)
@@ -298,6 +305,11 @@ def _check_new(name: str, entry: SectionValues, report: Report) -> None:
 
 
 def _address(entry: SectionValues, outer: ServerAddress, report: Report) -> ServerAddress:
+    """Return `outer` with the entry's keys applied.
+
+    A new `command` drops an inherited `url` with its headers, and a new `url` drops an inherited
+    `command` with its environment.
+    """
     if entry.has("command") and entry.has("url"):
         report.add(entry.mark, entry.path, "write either `command` or `url`, not both")
         return outer
@@ -361,7 +373,10 @@ def _values(entry: SectionValues, key: str, report: Report) -> dict[str, Secret]
 
 
 def _secrets(entry: SectionValues) -> list[Secret]:
-    """A short value such as `1` is no secret: it would also match unrelated text."""
+    """Return the values of the variables in `env` and `headers` that count as secrets.
+
+    A short value such as `1` does not: hiding it would also hide unrelated text.
+    """
     variables = {**_entries(entry, "env").variables, **_entries(entry, "headers").variables}
     return [
         value

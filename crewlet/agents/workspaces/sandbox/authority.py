@@ -1,6 +1,8 @@
-"""The certificate authority with which the gateway answers in a mirror's name.
+"""The certificate authority with which the gateway answers in a package mirror's name.
 
-Only this process has its key, and only its sandboxes trust it.
+The gateway is the proxy through which a sandbox reaches the network. To add the user's login to an
+HTTPS request for a mirror, it must end the TLS connection itself, and so needs a certificate for
+the mirror's host. Only this process has the authority's key, and only its sandboxes trust it.
 """
 
 from __future__ import annotations
@@ -24,6 +26,7 @@ _NAME: Final = x509.Name.from_rfc4514_string("CN=crewlet gateway")
 
 @functools.cache
 def certificate() -> bytes:
+    """Return the authority's own certificate as PEM, for sandboxes to trust."""
     usage = x509.KeyUsage(
         key_cert_sign=True,
         digital_signature=False,
@@ -40,6 +43,7 @@ def certificate() -> bytes:
 
 @functools.lru_cache(maxsize=32)
 def server_context(host: str) -> ssl.SSLContext:
+    """Return a TLS server context with a certificate for `host`, a name or an IP address."""
     try:
         # Behind a proxy, npm compares the certificate of an address with the name `localhost`,
         # or on Node.js 26 with the proxy's own address.

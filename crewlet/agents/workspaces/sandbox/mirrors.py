@@ -1,6 +1,8 @@
 """Reads the package mirrors that the node's user has set for pip, uv, npm and Go.
 
-A file that cannot be read names no mirror.
+A command in a sandbox should install from the same mirrors, but must not see their passwords. So it
+gets each URL without its login. Its requests go through the node's gateway, an HTTP proxy, which
+adds the login. A settings file that cannot be read counts as empty.
 """
 
 from __future__ import annotations
@@ -41,7 +43,7 @@ FILE_VARIABLES: Final = (
 """The node's variables that say where the package managers' settings are."""
 
 THIS_MACHINE: Final = "mirror.invalid"
-"""The sandbox's name for a mirror on loopback, for which no tool would ask the gateway."""
+"""The sandbox's name for a mirror on loopback. Tools would bypass the gateway for `localhost`."""
 
 Address: TypeAlias = tuple[str, int]
 
@@ -63,24 +65,29 @@ class Mirror(Struct, frozen=True):
 
     @property
     def inner_url(self) -> str:
+        """The URL for use in a sandbox, in which `THIS_MACHINE` replaces a loopback host."""
         return re.sub(
             r"//(localhost|127\.0\.0\.1|\[::1\])(?=[:/]|$)", f"//{THIS_MACHINE}", self.url
         )
 
     @property
     def address(self) -> Address:
-        """As the sandbox names it."""
+        """The host and port of `inner_url`."""
         parts = urlsplit(self.inner_url)
         return parts.hostname or "", parts.port or (443 if parts.scheme == "https" else 80)
 
     @property
     def is_relayed(self) -> bool:
-        """Whether the node must make the requests itself."""
+        """Whether the node must make the requests itself, to add a login or to reach loopback."""
         return self.login is not None or self.inner_url != self.url
 
 
 class UserMirrors:
-    """`variables` and the lines of `npmrc` name the mirrors for a sandbox, without passwords."""
+    """The user's mirror settings, read when this object is made.
+
+    `mirrors` are those that are not public registries. A sandbox gets the environment `variables`
+    and the lines of `npmrc`, neither of which has a password.
+    """
 
     def __init__(self) -> None:
         self.mirrors: list[Mirror] = []
@@ -100,7 +107,10 @@ class UserMirrors:
         return ", ".join(dict.fromkeys(one.url for one in self.mirrors))
 
     def _take(self, value: str, npm: Mapping[str, str]) -> str:
-        """Note the mirrors in a setting, and return it as a sandbox gets it."""
+        """Add the mirrors in the setting `value` to `mirrors`. Return it with the sandbox's URLs.
+
+        `npm` holds npm's settings, in which a registry's login is looked up.
+        """
 
         def replace(url: re.Match[str]) -> str:
             try:
@@ -125,7 +135,10 @@ def files_with_passwords() -> list[Path]:
 
 
 def _named(variable: str) -> list[str]:
-    """npm also reads its variables in lower case."""
+    """Return the path in an environment variable as a list of one, or [] if it is not set.
+
+    npm also reads its variables in lower case.
+    """
     value = os.environ.get(variable)
     if variable.startswith("NPM_"):
         value = os.environ.get(variable.lower()) or value
@@ -167,7 +180,11 @@ def _netrc_file() -> str:
 
 
 def _mirror_at(url: re.Match[str], npm: Mapping[str, str]) -> Mirror:
-    """Raises ValueError."""
+    """Return the mirror for a match of `_URL`, with its login from the URL, npm or `.netrc`.
+
+    The login is registered as a secret, so that logs hide it. Raises ValueError if the URL or npm's
+    password is malformed.
+    """
     scheme, account, rest = url.groups()
     place = f"//{rest}"
     if account:
@@ -220,6 +237,7 @@ def _go_settings() -> Iterator[tuple[str, str]]:
 
 
 def _npm_settings() -> dict[str, str]:
+    """Return the keys of all npmrc files, with `${NAME}` expanded and comments removed."""
     text = "\n".join(map(_read, _npm_files()))
     text = re.sub(r"\$\{(\w+)\??\}", lambda name: os.environ.get(name[1], ""), text)
     pairs = (re.sub(r"(^|\s)[;#].*", "", line).partition("=") for line in text.splitlines())
@@ -227,7 +245,11 @@ def _npm_settings() -> dict[str, str]:
 
 
 def _npm_login(place: str, npm: Mapping[str, str]) -> str:
-    """npm takes the login of the longest path that leads to the registry. Raises ValueError."""
+    """Return the `Authorization` value for the registry at `place` (`//host/path`), or ''.
+
+    Like npm, it takes the login of the longest prefix of `place` that has one. Raises ValueError
+    for a malformed `_password`.
+    """
     place = place.rstrip("/")
     while place.strip("/"):
         for start in (f"{place}/:", f"{place}:"):

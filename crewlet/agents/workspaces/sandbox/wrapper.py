@@ -1,4 +1,5 @@
-"""Builds the command line of a `workspace.wrapper`, such as `docker run`."""
+"""Builds the command line of a `workspace.wrapper`: the user's own sandbox, such as `docker
+run`."""
 
 from __future__ import annotations
 
@@ -14,6 +15,7 @@ from crewlet.errors import SeatBlocked
 _OF_THE_ENGINE: Final = re.compile(
     r"PATH|HOME|USER|DBUS_SESSION_BUS_ADDRESS|(XDG|DOCKER|CONTAINERS?)_\w+"
 )
+"""The node's variables that a container engine's command needs."""
 _OF_THE_NODE: Final = ("PATH", "SHELL", "TMPDIR")
 """Variables that a container does not inherit, because its image has its own values."""
 
@@ -28,10 +30,14 @@ def wrapped(
     readable: Iterable[Path],
     hidden: Iterable[Path],
 ) -> list[str]:
-    """Return the wrapper's part of a command line. Raises SeatBlocked.
+    """Return the wrapper's `words` with placeholders filled in. The sandboxed command follows them.
 
-    A word with `{path}` is repeated for each mount. The wrapper runs outside the sandbox, so it
-    gets the node's variables that an engine needs, and none of the turn's.
+    A word with `{path}` is repeated for each mount: `-v={path}:{path}:{mode}` may give
+    `-v=/src:/src:rw`. The wrapper runs outside the sandbox, so it gets the node's variables that an
+    engine needs, and none of the turn's.
+
+    Raises SeatBlocked if a `hidden` path lies inside a mount, or a mount has `:` or `,` in its
+    path.
     """
     mounts = dict.fromkeys(existing(readable), "ro") | dict.fromkeys(existing(writable), "rw")
     for secret in existing(hidden):
@@ -41,10 +47,12 @@ def wrapped(
     if odd := next((path for path in mounts if re.search("[:,]", str(path))), None):
         raise SeatBlocked(f"a wrapper cannot mount {odd}", fix="use a path without ':' and ','")
     facts = {"folder": str(folder), "uid": str(os.getuid()), "gid": str(os.getgid())}
-    each = [facts | {"path": str(path), "mode": mounts[path]} for path in sorted(mounts)]
-    kept = (f"{name}={v}" for name, v in os.environ.items() if _OF_THE_ENGINE.fullmatch(name))
-    filled = (_filled(w, one) for w in words for one in (each if "{path}" in w else [facts]))
-    return ["env", "-i", *kept, *filled]
+    facts_of_mounts = [facts | {"path": str(path), "mode": mounts[path]} for path in sorted(mounts)]
+    variables = (f"{name}={v}" for name, v in os.environ.items() if _OF_THE_ENGINE.fullmatch(name))
+    filled = (
+        _filled(w, one) for w in words for one in (facts_of_mounts if "{path}" in w else [facts])
+    )
+    return ["env", "-i", *variables, *filled]
 
 
 def for_a_container(variables: Mapping[str, str]) -> dict[str, str]:

@@ -2,7 +2,8 @@
 
 A snapshot is not of one instant: the server fixes its last sequence first, and reads the messages
 afterwards. A key that is overwritten meanwhile, such as the budget of a working seat, is in it with
-neither value. So the messages after that sequence are copied too, up to a moment without any."""
+neither value. So the "late" messages after that sequence are copied too, until no more are left.
+"""
 
 from __future__ import annotations
 
@@ -44,6 +45,7 @@ repeat a step of these seconds but skips none. The deletion of mail is such a re
 The streams of the tables with `backup="first"` come before these."""
 
 _CONDITIONS: Final = ("Nats-Expected-", "Nats-Batch-")
+"""Headers that only applied to the original write. They are not copied."""
 
 
 class _LeftOut(NamedTuple):
@@ -63,7 +65,11 @@ def _subjects(tables: Sequence[StoreTable[Any]], stream: str, backup: str) -> tu
 
 
 def place_of(stream: str) -> tuple[int, int, str]:
-    """Logs come before the blobs that they name, and before the floors of their trim."""
+    """Return the sort key that gives the order in which streams are copied.
+
+    `_FIRST` comes first, then the state logs, then the rest. So a blob that a log refers to, and
+    the record of how far the log was trimmed, are at least as new as the log's copy.
+    """
     if stream in _FIRST:
         return 0, _FIRST.index(stream), stream
     return 1, not stream.endswith("_LOG"), stream
@@ -82,6 +88,12 @@ async def snapshot(
     tables: Sequence[StoreTable[Any]],
     missing: dict[str, str] | None = None,
 ) -> AsyncGenerator[StreamCopy]:
+    """Copy each stream into a file in `folder`, and yield its description when it is complete.
+
+    The stream of events is copied only with `events`. `tables` say which rows a backup or a restore
+    leaves out. If `missing` is given, a stream that cannot be copied is noted there with the
+    reason, and the others are still copied.
+    """
     with as_port_errors():
         streams = [one for one in await our_streams(api) if events or one != names.EVENTS]
         first = {_stream_of(table) for table in tables if table.backup == "first"}
@@ -121,7 +133,10 @@ async def _write(path: Path, frames: list[Frame]) -> None:
 
 
 async def _copy(api: Api, stream: str, path: Path, left_out: _LeftOut) -> int:
-    """Return the number of messages. A snapshot fails if one of its consumers ends meanwhile."""
+    """Copy a stream, and return its number of messages.
+
+    It takes up to TRIES tries, because a snapshot fails if a consumer of the stream ends meanwhile.
+    """
     for _ in range(TRIES - 1):
         with contextlib.suppress(ApiError, Unavailable):
             return await _copy_once(api, stream, path, left_out)
@@ -169,7 +184,10 @@ async def _copy_once(api: Api, stream: str, path: Path, left_out: _LeftOut) -> i
 
 
 async def _config_of(api: Api, stream: str, consumer: str) -> dict[str, Any]:
-    """A cluster's snapshot sometimes lacks the stream's consumers, without an error."""
+    """Return a configuration that recreates the consumer at its first unacknowledged message.
+
+    It is stored too, because a cluster's snapshot sometimes lacks the consumers, without an error.
+    """
     info = await api.call(f"CONSUMER.INFO.{stream}.{consumer}")
     config: dict[str, Any] = info["config"]
     start = max(info["ack_floor"]["stream_seq"] + 1, config.get("opt_start_seq", 0))
@@ -177,6 +195,7 @@ async def _config_of(api: Api, stream: str, consumer: str) -> dict[str, Any]:
 
 
 async def _copy_late(api: Api, stream: str, start: int, path: Path, never: Sequence[str]) -> None:
+    """Append the messages from the sequence `start` on to `path`, except the subjects `never`."""
     omitted = tuple(subject.removesuffix(">") for subject in never)
     name = f"{names.PROBE_PREFIX}{secrets.token_hex(8)}"
     config = {
@@ -213,6 +232,7 @@ async def _copy_late(api: Api, stream: str, start: int, path: Path, never: Seque
 
 
 def _late(message: NatsMessage, number: int) -> Late:
+    """Return the frame for a delivery. Raises Unavailable unless it is delivery `number`."""
     receipt = receipts.read(message.reply)
     if receipt is None or receipt.turn != number:
         raise Unavailable("a message was lost on its way into the backup")

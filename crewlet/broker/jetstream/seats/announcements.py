@@ -1,8 +1,9 @@
-"""Announces every message that the seats' stream stores, through one pull consumer a client.
+"""Tells a node of every message that the seats' stream stores, without fetching the message.
 
-The consumer is ephemeral, delivers headers only and takes no acks. Its deliveries are numbered
-and its heartbeats repeat the last number, so a loss is noticed. After a loss, a reconnect or the
-death of the consumer's server, a new consumer continues from the last sequence seen.
+An announcement is the subject of a stored message. Each client gets them through one pull consumer,
+which is ephemeral, delivers headers only and takes no acks. Its deliveries are numbered and its
+heartbeats repeat the last number, so a loss is noticed. After a loss, a reconnect or the death of
+the consumer's server, a new consumer continues from the last sequence seen.
 """
 
 from __future__ import annotations
@@ -58,10 +59,10 @@ class _Consumer:
     def __init__(self) -> None:
         self.name = f"{names.ANNOUNCER_PREFIX}{secrets.token_hex(8)}"
         self.route: Route | None = None
-        self.delivered = 0
+        self.delivered = 0  # the number of the last delivery
         self.batch = BATCH
-        self.left = 0
-        self.silent = 0
+        self.left = 0  # deliveries that the open pull may still bring
+        self.silent = 0  # checks since the last delivery or heartbeat
 
 
 class Announcements:
@@ -90,7 +91,7 @@ class Announcements:
 
     @property
     def live(self) -> bool:
-        """Whether a consumer is pulled from that was made since the last reconnect."""
+        """Whether announcements are arriving. False while the consumer is being replaced."""
         return self._consumer is not None
 
     async def start(self) -> None:
@@ -123,6 +124,7 @@ class Announcements:
             self._replacing = None
 
     def _replace(self) -> None:
+        """Drop the consumer, and create the next one in the background."""
         if self._timer is None:
             return
         self._drop()
@@ -173,8 +175,8 @@ class Announcements:
         }
         request = {"stream_name": names.AGENT, "action": "create", "config": config}
         verb = f"CONSUMER.CREATE.{names.AGENT}.{consumer.name}"
-        made = (await self._api.call(verb, request, wait_s))["config"]
-        consumer.batch = min(BATCH, made.get("max_batch") or BATCH)  # the server's limit
+        accepted = (await self._api.call(verb, request, wait_s))["config"]
+        consumer.batch = min(BATCH, accepted.get("max_batch") or BATCH)  # the server's limit
         consumer.route = self._connection.route(
             self._connection.new_inbox(), lambda message: self._deliver(consumer, message)
         )
@@ -190,6 +192,7 @@ class Announcements:
             self._connection.send(subject, request, consumer.route.subject)
 
     def _check(self) -> None:
+        """Run each HEARTBEAT_S, and replace a consumer that has been silent for too long."""
         self._timer = asyncio.get_running_loop().call_later(HEARTBEAT_S, self._check)
         before = self._large_reads
         self._large_reads = self._connection.large_reads

@@ -1,7 +1,9 @@
 """The bucket `attempts`: a row and a claim for each seat's mailbox (docs/internals/adr/0036).
 
-The claim has the owner's epoch, and each write of the row expects the claim's sequence. The row's
-body has the attempts. What is settled is in a header.
+The row tells the seat's next owner how often each message was tried (in its body) and which are
+settled (in a header). An earlier owner that still runs must not overwrite it. So each owner first
+writes a claim with the epoch of its lease, and the server accepts a write of the row only while
+that claim is the latest.
 """
 
 from __future__ import annotations
@@ -45,8 +47,11 @@ log = structlog.get_logger(__name__)
 
 
 class Settled(Struct, frozen=True):
-    """The ranges cover only messages that the seats' stream stored by `stored_by`, on its own
-    clock: a stream that has lost writes gives their positions to new messages."""
+    """The ranges of positions that are settled, as of `stored_by` on the stream's own clock.
+
+    They do not cover a message that was stored later. A stream that has lost writes gives their
+    positions to new messages.
+    """
 
     ranges: tuple[Range, ...]
     stored_by: datetime
@@ -67,7 +72,10 @@ _UNCLAIMED: Final = _Claim(0, 0)
 
 
 class AttemptRows:
-    """`has_lease(mailbox, epoch)` says whether that is the epoch of the seat's lease."""
+    """Reads and writes the rows and claims.
+
+    The caller sets `has_lease(mailbox, epoch)`, which says whether the seat's lease has that epoch.
+    """
 
     def __init__(self, api: Api) -> None:
         self.has_lease: Callable[[Mailbox, int], Awaitable[bool]] = _no_lease
@@ -78,10 +86,11 @@ class AttemptRows:
         self._repeats = Tasks()
 
     async def claim(self, mailbox: Mailbox, epoch: int) -> None:
-        """Fence the earlier owners, unless a later one has claimed the mailbox."""
+        """Make earlier owners' writes fail from now on, unless a later owner has the claim."""
         await _until_decided(partial(self._claim, mailbox, epoch))
 
     async def load(self, mailbox: Mailbox) -> tuple[Sequence[Attempts], Settled | None]:
+        """Return the mailbox's attempts and what is settled. An unreadable row counts as none."""
         with as_port_errors():
             row = await self._api.message(names.ATTEMPTS, {"last_by_subj": _row_of(mailbox)})
         if row is None:
@@ -111,7 +120,7 @@ class AttemptRows:
             self._connection.flush()  # the turn that follows may end the process
 
     async def delete(self, mailbox: Mailbox) -> None:
-        """The claim stays, because the owner does."""
+        """Delete the mailbox's row. Its claim stays, because the seat keeps its owner."""
         await self._api.call(f"STREAM.PURGE.{names.ATTEMPTS}", {"filter": _row_of(mailbox)})
 
     async def _claim(self, mailbox: Mailbox, epoch: int) -> None:
@@ -120,7 +129,7 @@ class AttemptRows:
         claim = _UNCLAIMED
         if stored is not None:
             claim = _Claim(int(stored.body) if stored.body.isdigit() else 0, stored.sequence)
-        # Epochs begin anew if the leases are lost.
+        # A higher epoch means a later owner, unless the leases were lost and epochs began anew.
         if claim.epoch > epoch and not await self.has_lease(mailbox, epoch):
             log.warning("attempts_fenced", mailbox=str(mailbox), epoch=epoch, by=claim.epoch)
             if self._claims.get(mailbox, _UNCLAIMED).epoch == epoch:

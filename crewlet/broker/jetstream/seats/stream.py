@@ -1,7 +1,12 @@
 """The seats' stream as the storage of their mailboxes: `actors.ports.MailboxLog` on JetStream.
 
 A mailbox is one subject of the stream, and an empty marker message says that it exists. Messages
-stay until their owner deletes them. Attempts are one row a mailbox in the bucket `attempts`.
+stay until their owner, the node that holds the seat's lease, deletes them. The attempts to handle
+them are one row for each mailbox in the bucket `attempts`.
+
+A position is a sequence number of the stream. Each client keeps an index of the mailboxes that
+exist and of the newest position on each topic, so that an idle seat costs no requests. Another
+group that reads a seat's topic gets a copy in a stream of its own (`copies.py`).
 """
 
 from __future__ import annotations
@@ -79,17 +84,17 @@ class SeatStream:
         self._copies = copies
         self._reads = PacedReads(api.connection)
         self.announcements.on_large = self._reads.expect_large
-        self._created = ""
+        self._created = ""  # the creation time of the stream that the index describes
         self._seen = _START  # the highest position read or listed, and a time when it was stored
         self._checked_until = _START[1]
         self._replicated = False
         self._missing = self._rewound = False
-        self._latest: dict[str, int] = {}
+        self._latest: dict[str, int] = {}  # by topic: no known message is above this position
         self._previous: dict[str, int] = {}  # the highest known position below the latest
         self._noted = 0  # each message up to here was announced, or is this client's own
         self._owned: set[str] = set()  # topics on which the seat's own mailbox exists
         self._copied: dict[str, set[str]] = {}  # digests of the other groups' mailboxes, by topic
-        self._deletions = 0
+        self._deletions = 0  # counts mailbox deletions, to notice one during a request
 
     async def start(self) -> None:
         await self.announcements.start()
@@ -125,7 +130,11 @@ class SeatStream:
         self._missing = self._rewound = False
 
     async def _lost_writes(self, known: int, newest: tuple[int, datetime], last: int) -> bool:
-        """Whether a position that this client knows is gone, or names a newer message now."""
+        """Whether a position that this client knows is gone, or names a newer message now.
+
+        `known` is the highest position in the index, `newest` the result of `_newest`, and `last`
+        the position at which the server says that the stream ends.
+        """
         position, at = newest
         if last < max(position, known):
             return True
@@ -198,6 +207,8 @@ class SeatStream:
             self.leased.on_published(topic, message, self._previous[topic])
 
     def _index(self, topic: str, digest: str, *, exists: bool) -> None:
+        """Note whether the mailbox with this `digest` exists: the seat's own, or another
+        group's."""
         own = mailbox_of(topic)
         self._deletions += not exists
         if own is None or topics.digest(own) != digest:
@@ -335,7 +346,10 @@ class SeatStream:
         await self.rows.claim(mailbox, epoch)
 
     async def load_attempts(self, mailbox: Mailbox) -> OwnerRecord:
-        """All that precedes the mailbox's last deletion counts as settled too."""
+        """Return the mailbox's stored attempts and the positions that are settled.
+
+        If the mailbox was ever deleted, all positions before that count as settled too.
+        """
         attempts, settled = await self.rows.load(mailbox)
         ranges = Ranges(await self._still_valid(mailbox, settled) if settled else ())
         if deletion := await self._message({"last_by_subj": topics.deleted_marker(mailbox)}):
@@ -361,7 +375,11 @@ class SeatStream:
         return self._checked_until
 
     async def _still_valid(self, mailbox: Mailbox, settled: Settled) -> list[Range]:
-        """Cut the ranges off where their positions may name other messages, now or later."""
+        """Return the settled ranges, without positions that may name other messages by now.
+
+        A broker that has lost writes gives their positions to new messages, which must not count as
+        settled.
+        """
         if not settled.ranges:
             return []
         self._check_index()
@@ -371,7 +389,7 @@ class SeatStream:
         return [(first, min(last, end)) for first, last in settled.ranges]
 
     async def returned(self, mailbox: Mailbox) -> tuple[int, ...]:
-        """Positions of the stored messages that the record or this owner knows as settled."""
+        """Return the positions of messages that were settled, but are in the stream (again)."""
         settled = Ranges((await self.load_attempts(mailbox)).settled)
         if (box := self.leased.get(mailbox)) is not None:
             settled = Ranges((*settled, *box.order.ever_settled))

@@ -48,9 +48,11 @@ _HEARTBEAT: Final = "100"
 _NO_RESPONDER: Final = "503"
 _EXPIRED: Final = "408"
 _EXHAUSTED: Final = ("batch completed", "message size exceeds maxbytes")
+"""The server's words for a pull that has delivered all the records or bytes it asked for."""
 
 
 def consumer_config(name: str, after: int) -> dict[str, Any]:
+    """Return the configuration of a consumer that starts after the sequence `after`."""
     return {
         "name": name,
         "deliver_policy": "by_start_sequence",
@@ -64,7 +66,11 @@ def consumer_config(name: str, after: int) -> dict[str, Any]:
 
 
 class JetStreamFollower:
-    """See `crewlet.broker.logs.Follower`. `info` is the server's reply to creating the consumer."""
+    """Implements `crewlet.broker.logs.Follower`. `info` is the reply to creating the consumer.
+
+    `heard(entries, pending)` gets the records after the sequence `after`, in order, and the number
+    still to come. If a record may have been lost, the follower ends and calls `doubt` once.
+    """
 
     def __init__(
         self,
@@ -167,6 +173,7 @@ class JetStreamFollower:
         )
 
     def _on_status(self, message: NatsMessage) -> None:
+        """Handle a message without a record: a heartbeat, or the end of a pull."""
         code = status(message)
         words = message.headers.get("Description", "").lower()
         if code == _HEARTBEAT:
@@ -185,6 +192,7 @@ class JetStreamFollower:
     def _check(self) -> None:
         """Notice a consumer that has vanished with its server, and pulls that ended unreported."""
         self._timer = self._loop.call_later(HEARTBEAT_S, self._check)
+        # While large messages are arriving, a heartbeat may be waiting behind them.
         before = self._large_reads
         self._large_reads = self._connection.large_reads
         expects_heartbeat = (
@@ -223,7 +231,7 @@ class JetStreamFollower:
 
 
 def _pull_request(config: Mapping[str, Any]) -> bytes:
-    """A server with a limit on batches writes it into the consumer's configuration."""
+    """Return the body of a pull. It obeys `max_batch`, which a server with a limit sets."""
     return msgspec.json.encode(
         {
             "batch": min(PULL_RECORDS, config.get("max_batch") or PULL_RECORDS),

@@ -183,6 +183,7 @@ class JetStreamLogs:
         self.check_space(subject)
 
     async def _ensure(self, spec: LogSpec, left_s: float) -> LogState:
+        """One try of `ensure`: check an existing stream, or create it and raise NotYet to retry."""
         base = self._topology.unlimited(spec.stream, spec.subjects)
         wanted = log_config(base, spec, spec.max_bytes, secrets.token_hex(16))
         try:
@@ -228,14 +229,17 @@ class JetStreamLogs:
         await self._api.call(f"STREAM.UPDATE.{config['name']}", config, left_s)
 
     async def _info(self, stream: str, left_s: float) -> dict[str, Any]:
-        """While a stream has no leader, any replica answers, and its state may be old."""
+        """Return the stream's info. Raises NotYet without a leader, as the info may be old."""
         info = await self._try(f"STREAM.INFO.{stream}", None, left_s)
         if info["config"]["num_replicas"] > 1 and not info.get("cluster", {}).get("leader"):
             raise NotYet("the stream has no leader")
         return info
 
     async def _raise_if_missing(self, stream: str, left_s: float) -> None:
-        """An append has no responder during an election, and if the stream does not exist."""
+        """Raise ApiError if the stream does not exist.
+
+        An append finds no responder both then and during an election. This tells the two apart.
+        """
         with contextlib.suppress(NotYet, Unavailable):
             await self._info(stream, min(left_s, TRY_S / 3))
 
@@ -251,7 +255,10 @@ class JetStreamLogs:
     async def _try(
         self, verb: str, body: Mapping[str, Any] | None, left_s: float
     ) -> dict[str, Any]:
-        """One short try of a request that is safe to repeat. The last one gets all that is left."""
+        """Send a request that is safe to repeat. Raises Unanswered after TRY_S, to be tried again.
+
+        If too little time is left for another try, this one waits for all of `left_s`.
+        """
         if left_s < 1.5 * TRY_S:
             return await self._api.call(verb, body, left_s)
         try:
@@ -265,6 +272,7 @@ def _lacks_room(error: ApiError) -> bool:
 
 
 def _not_created(spec: LogSpec, max_bytes: int, error: ApiError) -> Exception:
+    """Return the exception for a refused creation: NotYet if a retry may help, else LogRefused."""
     head = f"the stream {spec.stream} could not be created"
     if _lacks_room(error):
         return LogRefused(

@@ -78,6 +78,7 @@ class OldDurables:
         return _durable(info)
 
     async def refresh(self, durable: Durable) -> Durable:
+        """Return the durable's current state. Raises DurableDeleted."""
         return await self.read(durable.name) or durable
 
     async def stored(self, topic: str, through: int) -> Sequence[int]:
@@ -162,6 +163,7 @@ class OldDurables:
         return not len(repeated) == now.pending == now.redelivered
 
     async def _hand_back(self, durable: Durable, positions: Sequence[int]) -> None:
+        """Send a nak for each position, so that a message in flight is delivered again."""
         for position in positions:
             receipt = receipts.write(names.AGENT, durable.name, position, durable.deliveries)
             try:

@@ -161,6 +161,7 @@ class Format1Migration:
         return present | changed | {"metadata": metadata}
 
     async def _replace(self, durables: Sequence[Durable]) -> None:
+        """Do steps 3 and 4: convert every topic, and only then delete the durables."""
         await self._topology.ensure_bucket(names.ATTEMPTS_BUCKET)
         by_topic: dict[str, list[Durable]] = defaultdict(list)
         for durable in durables:
@@ -193,7 +194,9 @@ class Format1Migration:
 
     async def _made_after_marker(self, durable: Durable) -> bool:
         """Whether a process of format 1 made the durable again after the migration had deleted it.
-        It then begins behind messages that it never saw."""
+
+        Such a durable starts after messages that it never saw, and those must not count as settled.
+        """
         request = {"last_by_subj": topics.exists_marker(durable.mailbox)}
         marker = await self._api.message(names.AGENT, request)
         return marker is None or marker.sequence < durable.start
@@ -215,7 +218,7 @@ class Format1Migration:
             reached("migration_after_settled")
 
     async def _wait_until_copied(self, other: Durable, position: int) -> None:
-        """Waits for as long as the copy makes progress."""
+        """Wait until the group's copy has `position`. Raise Unavailable if it stops advancing."""
         backlog = None
         while True:
             try:
@@ -249,7 +252,10 @@ class Format1Migration:
 
 
 def _needs_migration(config: Config) -> bool:
-    """Raises BrokerRefused for a format that this version does not know."""
+    """Whether the stream has format 1, or is half migrated from it.
+
+    Raises BrokerRefused for a format that this version does not know.
+    """
     stored = (config.get("metadata") or {}).get(FORMAT_KEY)
     if stored is None:
         return bool(config["retention"] == "interest" and config["subjects"] == [topics.AGENT])
@@ -262,7 +268,10 @@ def _needs_migration(config: Config) -> bool:
 
 
 def _refuse_readers(durables: Sequence[Durable]) -> None:
-    """An EventQueue holds no lease, so only its waiting pull shows that it runs."""
+    """Raise BrokerRefused if a program is pulling from one of the durables.
+
+    An EventQueue holds no lease, so only its waiting pull shows that it runs.
+    """
     if read := [str(one.mailbox) for one in durables if one.waiting_pulls]:
         more = f" and {len(read) - NAMED_READERS} more" if len(read) > NAMED_READERS else ""
         raise BrokerRefused(

@@ -1,4 +1,8 @@
-"""The JetStream limits of an account and of its server."""
+"""Reads the JetStream limits of a NATS account and of its server.
+
+An external server may limit what crewlet can create. Most limits are in the account's info. Two
+appear only in the text of the error with which the server refuses a stream or a consumer.
+"""
 
 from __future__ import annotations
 
@@ -30,9 +34,9 @@ class Account(Struct, frozen=True):
 
     @property
     def log_bytes(self) -> int:
-        """The most bytes for a new state log, or 0 for any.
+        """The largest size for a new state log, or 0 if the account sets no limit.
 
-        A full log must leave room for mailboxes.
+        A log gets at most an eighth of the storage, so that a full one leaves room for mailboxes.
         """
         return min(filter(None, (self.max_storage // 8, self.max_stream_bytes)), default=0)
 
@@ -69,7 +73,7 @@ def read_account(info: Mapping[str, Any], replicas: int) -> Account:
 
 
 def duplicate_limit_s(refusal: Exception) -> float | None:
-    """The server's longest duplicate window. A client learns it only from a refusal."""
+    """The server's longest duplicate window, if the text of `refusal` names it."""
     found = _DUPLICATE_LIMIT.search(str(refusal))
     if found is None:
         return None
@@ -77,6 +81,6 @@ def duplicate_limit_s(refusal: Exception) -> float | None:
 
 
 def ack_limit(refusal: Exception) -> int | None:
-    """The server's largest `max_ack_pending`. A client learns it only from a refusal."""
+    """The server's largest `max_ack_pending`, if the text of `refusal` names it."""
     found = _ACK_LIMIT.search(str(refusal))
     return None if found is None else int(found[1])

@@ -14,11 +14,15 @@ from crewlet.common.extras import extra_command
 from crewlet.errors import ConfigError
 
 _SEED: Final = re.compile(r"\bSU[A-Z2-7]{56}\b")
+"""The private key of a NATS user, in the nkey encoding."""
 _JWT: Final = re.compile(r"\beyJ[\w-]+\.[\w-]+\.[\w-]+")
 
 
 def address_of(settings: StreamSettings, name: str) -> Address:
-    """Read the files of `type: nats`. Raises ConfigError, without a secret, if one is unusable."""
+    """Return the address for `type: nats`, with the credentials from the files that it names.
+
+    `name` names the connection. Raises ConfigError, without a secret, if a file is unusable.
+    """
     seed, jwt = _nkey(settings)
     password = None
     if settings.password_file:
@@ -57,7 +61,10 @@ def _nkey(settings: StreamSettings) -> tuple[str, str]:
 
 
 def _tls(settings: StreamSettings) -> ssl.SSLContext | None:
-    """With `tls_ca`, only that authority is trusted; otherwise those of the system are."""
+    """Return the TLS context, or None if the settings name no TLS file.
+
+    With `tls_ca`, only that authority is trusted; otherwise those of the system are.
+    """
     ca = settings.tls_ca
     cert = settings.tls_cert
     key = settings.tls_key

@@ -81,7 +81,7 @@ async def dial(address: Address, hooks: Hooks, wait_s: float) -> NatsClient:
     except CredentialsRefused:
         if not any("%" in url for url in address.servers):
             raise
-    # A password may also be written with a literal percent sign.
+    # The `%` may be part of the password and not an escape: try again without decoding the URL.
     return await _dial(NatsClient(decode=False), address, hooks, wait_s)
 
 
@@ -164,6 +164,7 @@ async def _heard_error(error: Exception) -> None:
 
 
 def _check_server(client: Client) -> None:
+    """Raise BrokerRefused if the server is too old, or refuses messages of the largest size."""
     version = client.connected_server_version
     found = version.major, version.minor, version.patch
     if found < OLDEST:
@@ -191,8 +192,8 @@ def _refusal(error: BaseException, info: dict[str, Any], address: Address) -> Ex
             "the server accepted the connection and sent no greeting; if it has handshake_first, "
             "set stream.tls_handshake_first"
         )
-    said = f": {error}" if isinstance(error, nats_errors.Error) else ""
-    return Unavailable(f"the broker could not be reached ({type(error).__name__}{said})")
+    detail = f": {error}" if isinstance(error, nats_errors.Error) else ""
+    return Unavailable(f"the broker could not be reached ({type(error).__name__}{detail})")
 
 
 def _login_hint(address: Address) -> str:
@@ -206,6 +207,7 @@ def _login_hint(address: Address) -> str:
 
 
 def _tls_refusal(error: BaseException, info: dict[str, Any], address: Address) -> str | None:
+    """Return what to change in the TLS settings, or None if TLS did not cause the error."""
     if isinstance(error, nats_errors.SecureConnWantedError):
         return (
             "the settings ask for TLS and the server offers none, so nothing was sent: give the "
@@ -217,6 +219,7 @@ def _tls_refusal(error: BaseException, info: dict[str, Any], address: Address) -
             "in stream.tls_ca, and use a host in stream.url that the certificate lists"
         )
     # Under TLS 1.3 a refused client certificate shows as an alert, a reset or a closed connection.
+    # "aximum" matches the server's "maximum connections exceeded", which is not about TLS.
     if (
         info.get("tls_verify")
         and not isinstance(error, TimeoutError)
