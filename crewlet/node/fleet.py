@@ -1,6 +1,8 @@
 """The fleet as one node sees it, and the operator actions on that node.
 
-Queries read the lease cache that the rebalancer fills, so they send no request to the broker.
+Each node holds a lease, its *session*, which it keeps renewing. Each seat and singleton has a lease
+too, which names the node that runs it. Queries read a local cache of these leases, so they send no
+request to the broker.
 """
 
 from __future__ import annotations
@@ -126,7 +128,11 @@ class FleetService:
         return {row.id: row.state for row in await self.nodes()}
 
     def missed(self) -> Sequence[str]:
-        """Return the ids of the other nodes that ended without a drain, and should return."""
+        """Return the ids of the other nodes that ended without a drain, and should return.
+
+        A node counts if this node saw it alive within MISSED_S. A data node also counts for as long
+        as the broker's cluster lacks a member.
+        """
         sessions = self._cache.sessions()
         cluster = self._core.settings.stream.cluster
         present = sum(_has_data(one) and not one.released for one in sessions)
@@ -155,15 +161,15 @@ class FleetService:
                 return
 
     def _node_row(self, lease: Lease) -> NodeRow:
-        own = lease.node == self._core.node_id
+        is_own = lease.node == self._core.node_id
         facts = facts_of(lease)
         revision = facts.get(REVISION, "")
         behind = facts.get(BEHIND, "")
         silent_note = "" if self._cache.is_live(lease.node, self._now()) else f"was {lease.owner}"
-        if silent_note and own and not lease.released:
+        if silent_note and is_own and not lease.released:
             silent_note = "the store does not confirm its session: it runs no turns until then"
         seats = len(self._cache.seats_of(lease.node, self._now()))
-        running = len(self._core.turns.all_running()) if own else None
+        running = len(self._core.turns.all_running()) if is_own else None
         heard_s = round(self._now() - self._cache.seen_at(lease.node), 1)
         return NodeRow(
             id=lease.node,
@@ -185,6 +191,7 @@ class FleetService:
         return self._conflict_of(self._core.node_id, self._core.protocol)
 
     def _conflict_of(self, node: str, protocol: int) -> str:
+        """Say that `node` acquires nothing because a node of an older protocol is alive, or ''."""
         older = self._cache.older_peers(node, protocol, self._now())
         return f"{node} claims nothing: its {describe_conflict(older, protocol)}" if older else ""
 
@@ -314,5 +321,6 @@ def _has_died(session: Lease) -> bool:
 
 
 def _has_data(session: Lease) -> bool:
+    """Whether the node has the role `data`. A node that lists no roles has all."""
     roles = session.about.get(ROLES, "").split()
     return not roles or "data" in roles

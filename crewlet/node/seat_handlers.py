@@ -27,7 +27,11 @@ log = structlog.get_logger(__name__)
 
 
 class SeatHandlers:
-    """Built once per company. One invalid handler raises ConfigError for the whole company."""
+    """The handlers of one company's agent seats. A *handler* is what runs a seat's turns.
+
+    They are built once for each company. One invalid handler raises ConfigError for the whole
+    company. `turn` is the function that an embedding program gave to `Node`, if any.
+    """
 
     def __init__(
         self,
@@ -65,14 +69,15 @@ class SeatHandlers:
             chain.hold()
 
     async def release_connections(self) -> None:
-        """A turn that still runs keeps its connections until it ends."""
+        """Close the connections to models. A turn that still runs keeps its own until it ends."""
         await asyncio.gather(*(chain.release() for chain in self._chains()))
 
     def _chains(self) -> set[Any]:
+        """Return the connections to models of all handlers that have any."""
         return {getattr(one, "model_connections", None) for one in self._handlers.values()} - {None}
 
     def _build(self, seat: Seat) -> Handler | None:
-        """Raises ConfigError if the handler is invalid."""
+        """Return the seat's handler, or None if it has none. Raises ConfigError."""
         spec = self._spec_of(seat)
         overdue = self._turns.overdue
         if spec is None and self._turn is not None:
@@ -99,7 +104,10 @@ class SeatHandlers:
         return handler
 
     def _spec_of(self, seat: Seat) -> HandlerSpec | None:
-        """Precedence: the seat's own, then `Node(turn=...)` (None here), then the company's."""
+        """Return the company file's handler for the seat, or None if none of the file applies.
+
+        The seat's own handler comes first, then `Node(turn=...)`, and then the company's.
+        """
         if seat.handler is None and self._turn is not None:
             return None
         return self._company.handler_of(seat)

@@ -1,6 +1,8 @@
 """Describes an event without a text, such as a deployment or an alert, by its payload's values.
 
-The rule knows no event, so one that a vendor adds later keeps its facts too.
+The description goes into the notification's *side fields*, one line of metadata that the agent
+reads beside the body. No event is known by name here, so a kind that a vendor adds later is
+described too.
 """
 
 from __future__ import annotations
@@ -28,36 +30,44 @@ _BOOKKEEPING: Final = re.compile(
     r"(?:node_id|avatar\w*|created_at|updated_at|\b_links|commit\.verification"
     r"|\bapp\.(?:permissions|events))$"
 )
+"""The paths of values that tell an agent nothing. They are dropped without mention."""
 _PRIVATE: Final = re.compile(
     r"(?:secret|token|password|credential|authorization|(?:api|access|private)[_-]?key"
     r"|variable|config|email|email_?address)s?$",
     re.IGNORECASE,
 )
-"""Such values are only named: the agent's answer may be public."""
+"""The keys whose values are left out, because the agent's answer may be public."""
 
 _API_ADDRESS: Final = re.compile(
     r"https?://(?:api\.github\.com|[^/\s]+/(?:api/v\d/(?:repos|users|orgs)|rest/(?:api|agile)))/"
 )
+"""A URL of a vendor's API. Payloads have many, and they are dropped."""
 _NAMES: Final = ("login", "username", "full_name", "displayName", "display_name")
 _OF_VENDOR: Final = ("node_id", "avatar_url", "avatarUrls", "accountId")
 """An object with one of these and a name is an account or a repository. The name says enough."""
 
 
-def with_facts(found: Notification, payload: Payload, known: Collection[str] = ()) -> Notification:
+def with_facts(
+    notification: Notification, payload: Payload, known: Collection[str] = ()
+) -> Notification:
     """Add the payload's values as side fields, except those below the top-level keys `known`."""
     rest = {key: value for key, value in payload.items() if key not in known}
-    return _with_side_fields(found, _Facts(found).of(rest))
+    return _with_side_fields(notification, _Facts(notification).of(rest))
 
 
-def with_left_out(found: Notification, names: Iterable[str]) -> Notification:
+def with_left_out(notification: Notification, names: Iterable[str]) -> Notification:
     """Add side fields that only name what the notification lacks."""
-    return _with_side_fields(found, _left_out(names))
+    return _with_side_fields(notification, _left_out(names))
 
 
-def _with_side_fields(found: Notification, text: str) -> Notification:
-    parts = filter(None, (text, found.metadata.get(SIDE_FIELDS)))
+def _with_side_fields(notification: Notification, text: str) -> Notification:
+    parts = filter(None, (text, notification.metadata.get(SIDE_FIELDS)))
     line = " ".join("; ".join(parts).split())
-    return replace(found, metadata={**found.metadata, SIDE_FIELDS: line}) if line else found
+    return (
+        replace(notification, metadata={**notification.metadata, SIDE_FIELDS: line})
+        if line
+        else notification
+    )
 
 
 def _left_out(names: Iterable[str]) -> str:
@@ -107,6 +117,7 @@ class _Facts:
             self._missing.append(f"{len(inner) - MAX_ITEMS} more of {prefix}*")
 
     def _is_news(self, prefix: str, key: str, value: object) -> bool:
+        """Whether the value says something that the notification's body and metadata do not."""
         if value in (None, "", [], {}, self._found.body) or _BOOKKEEPING.search(prefix + key):
             return False
         if not prefix and self._found.metadata.get(key) == value:
@@ -115,7 +126,10 @@ class _Facts:
 
 
 def _is_for_staff(value: object) -> bool:
-    """GitLab's internal note, or Jira's entry for one role. The answer would have more readers."""
+    """Whether this is GitLab's internal note, or a Jira entry that is restricted to one role.
+
+    It is left out, because the agent's answer may have more readers.
+    """
     return bool(fields.flag(value, "internal") or fields.obj(value, "visibility"))
 
 

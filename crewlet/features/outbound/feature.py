@@ -1,4 +1,7 @@
-"""What posting adds to a node: the poster, and the answers of seats with `answers: post`."""
+"""Adds to a node the posting of answers and notices at vendors, such as GitHub or Slack.
+
+With `answers: post`, a seat's answer is posted in the conversation that woke it.
+"""
 
 from __future__ import annotations
 
@@ -39,6 +42,7 @@ async def setup(host: Host) -> Parts:
 
 
 def _may_post(company: Company, handle: str) -> bool:
+    """Whether the seat may have anything to post. A model may post its result on an item."""
     return company.posts_answers(handle) or company.has_model(handle)
 
 

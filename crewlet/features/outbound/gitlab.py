@@ -1,4 +1,4 @@
-"""Notes on GitLab's issues and merge requests."""
+"""Reads and posts comments, which GitLab calls notes, on its issues and merge requests."""
 
 from __future__ import annotations
 
@@ -23,12 +23,14 @@ from crewlet.features.outbound.thread import (
 from crewlet.sources import fields
 
 _ITEM: Final = re.compile(r"([^\s#!&$@]+)([#!])([0-9]+)")
+"""`group/project#7` for an issue, or `group/project!7` for a merge request."""
 _DISCUSSION: Final = re.compile(r"[0-9A-Za-z]*")
 _OF_THE_TOKEN: Final = re.compile(r"insufficient_scope|Project Not Found|blocked|expired")
+"""Error texts that say that the token is the cause."""
 
 
 class GitLabThread:
-    """Implements `VendorThread`."""
+    """The comments of one issue or merge request. Implements `VendorThread`."""
 
     def __init__(self, api: VendorApi, place: Place) -> None:
         self._api = api
@@ -59,6 +61,7 @@ class GitLabThread:
         return _comment(await self._api.post(f"{self._path}/notes", body))
 
     async def explain(self, failure: PostFailed) -> PostFailed:
+        """Tell from a 403 or 404 whether the token is at fault or the conversation is closed."""
         if failure.status in (403, 404) and _OF_THE_TOKEN.search(str(failure)):
             return self._api.refused(str(failure))
         # GitLab gives no reason if a discussion is locked or a project archived.

@@ -1,6 +1,7 @@
-"""Comments on Jira issues, by version 2 of the API, which Cloud and servers share.
+"""Reads and posts comments on Jira issues, by version 2 of the API.
 
-The marker is a property of the comment.
+Both Jira Cloud and self-hosted servers have that version. A post's *marker*, the id by which
+crewlet finds it again after a crash, is stored as a property of the comment.
 """
 
 from __future__ import annotations
@@ -20,14 +21,16 @@ _KEY: Final = re.compile(r"\w+-[0-9]+")
 _ID: Final = re.compile(r"[0-9]*")
 _PROPERTY: Final = "crewlet.post"
 _INTERNAL: Final = {"key": "sd.public.comment", "value": {"internal": True}}
+"""The property that hides a comment from the customers of a service desk."""
 
 
 class JiraThread:
-    """Implements `VendorThread`."""
+    """The comments of one issue. Implements `VendorThread`."""
 
     def __init__(self, api: VendorApi, place: Place) -> None:
         self._api = api
         self._internal = place.internal
+        # The id of the comment that is being answered, or ''.
         self._answered = parsed(_ID, place.thread)[0]
         self._path = f"/rest/api/2/issue/{parsed(_KEY, place.item)[0]}/comment"
 
@@ -40,6 +43,7 @@ class JiraThread:
             found += page
             if len(found) >= (fields.number(answer, "total") or 0):
                 break
+            # Stop at a page that is older than `since` at both its ends.
             if all(one.at and one.at < since for one in page[:1] + page[-1:]):
                 break
         return found
@@ -57,6 +61,7 @@ class JiraThread:
         return _comment(await self._api.post(self._path, body))
 
     async def explain(self, failure: PostFailed) -> PostFailed:
+        """Return a more useful failure if the token is the cause, or else `failure` itself."""
         if failure.status == 403:
             return self._api.refused(str(failure))
         if failure.status in (400, 404):  # Jira takes a wrong token for an anonymous request

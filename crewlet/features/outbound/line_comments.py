@@ -16,11 +16,15 @@ from crewlet.turns.contract.turn import Outcome, Turn, TurnEvent, Unavailable
 from crewlet.turns.hooks import Call
 
 MAX_CHARACTERS: Final = 100_000
-"""Of the line comments of one review."""
+"""The most characters of one review's line comments that are added."""
 
 
 async def with_line_comments(poster: Poster, call: Call, turn: Turn) -> Outcome | Stopped:
-    """Wraps a handler. If the server is down, the turn waits rather than miss what is asked."""
+    """Run the turn, with the line comments added to each Gitea review among its events.
+
+    If the server is down, the turn waits, because it would otherwise miss what the reviewer asks
+    for.
+    """
     if turn.desk is None or not any(map(_is_review, turn.events)):
         return await call(turn)
     seen: set[int] = set()
@@ -44,6 +48,10 @@ def _is_review(event: TurnEvent) -> bool:
 
 
 async def _read(poster: Poster, turn: Turn, event: TurnEvent, seen: set[int]) -> str:
+    """Fetch the review's line comments, and return them as text to append to its body.
+
+    Comments whose ids are in `seen` are left out, and the ids of the others are added to it.
+    """
     facts = event.metadata
     place = place_of(turn.conversation.conversation_identity, [event])
     if place is None:

@@ -1,4 +1,4 @@
-"""Serves the domains' tools to seats and to an operator's assistant.
+"""Serves the tools of the tracker and other domains to seats and to an operator's assistant.
 
 Their reads are linearizable: each sees all writes that ended before it, on any node.
 """
@@ -39,7 +39,10 @@ from crewlet.turns.messages.outsiders import lacks_insiders_tools
 
 
 class SeatTools:
-    """A `ToolSource`. The turn's session supplies the operation id of each write."""
+    """The domains' tools for an agent's turn. Implements `ToolSource`.
+
+    The turn's session supplies the operation id of each write, so that a repeat changes nothing.
+    """
 
     def __init__(self, domains: Domains) -> None:
         self._domains = domains
@@ -71,7 +74,10 @@ class SeatTools:
         return await _call(tool, arguments, self._domains, by, "seat", turn, only_item)
 
     def _allowed(self, handle: str) -> dict[str, tuple[DomainTool, str, StateLog]]:
-        """Each tool by its name, with the seat's setting for it and its domain."""
+        """Return the seat's tools by name, each with its domain and the seat's setting for it.
+
+        The setting `none` allows no tool of a domain, and `read` only those that do not write.
+        """
         company = self._domains.company()
         allowed = {}
         for domain in self._domains.used_by(company):
@@ -129,6 +135,11 @@ async def _call(
     turn: Turn | None = None,
     only_item: str = "",
 ) -> ToolResult:
+    """Run a tool as the author `by`, and turn its reply or refusal into a `ToolResult`.
+
+    A model's arguments are cleaned of placeholders, and its reply is shortened. A program that sets
+    the argument EXACT gets neither. `only_item` confines the tool to one item.
+    """
     given = dict(arguments)
     service = domains.service
     company = domains.company()
@@ -164,7 +175,8 @@ async def _call(
         reply = for_model(reply)
         if "offset" in tool.offers:
             reply = within_page(reply, getattr(args, "offset", 0), PAGE_CHARS)
-    if "next_offset" in reply:  # last, so that a result that is cut names only `read_more`
+    # Move it to the end. A result that is cut then loses it, and offers only `read_more`.
+    if "next_offset" in reply:
         reply["next_offset"] = reply.pop("next_offset")
     if ignored := [name for name in tool.clears if name in arguments and name not in given]:
         reply["ignored"] = f"empty: {', '.join(ignored)}; to erase a field, name it in `{CLEAR}`"
@@ -172,7 +184,11 @@ async def _call(
 
 
 def _optional_in(given: Mapping[str, Any], tool: DomainTool, message: str) -> dict[str, str]:
-    """Small models invent a value for each argument, and after a refusal invent another."""
+    """Return a `fix` that names the optional arguments which a refusal is about, or {}.
+
+    Small models invent a value for every argument, and after a refusal invent another. They need to
+    be told to leave it out.
+    """
     required = described(tool).parameters.get("required", ())
     optional = (name for name in tool.offers if name in given and name not in required)
     refused = ", ".join(name for name in optional if _is_about(message, name, given[name]))
@@ -180,13 +196,16 @@ def _optional_in(given: Mapping[str, Any], tool: DomainTool, message: str) -> di
 
 
 def _is_about(message: str, name: str, value: object) -> bool:
-    """A refusal has the path of its argument, or quotes the value, perhaps only its beginning."""
+    """Whether a refusal's message is about the argument `name` with this `value`.
+
+    It is if it has the argument's JSON path, or the first three words of the value.
+    """
     if f"$.{name}" in message:
         return True
-    said = " ".join(_words(message))
+    message_words = " ".join(_words(message))
     values = value if isinstance(value, list) else [value]
     beginnings = (" ".join(_words(str(one))[:3]) for one in values)
-    return any(f" {one} " in f" {said} " for one in beginnings)
+    return any(f" {one} " in f" {message_words} " for one in beginnings)
 
 
 def _words(text: str) -> list[str]:
@@ -195,6 +214,11 @@ def _words(text: str) -> list[str]:
 
 @cache
 def described(tool: DomainTool, has_areas: bool = False) -> Tool:
+    """Describe a domain's tool for a model or an MCP client.
+
+    `has_areas` says that the company has several projects or spaces. Only then is a model offered
+    the argument that chooses one.
+    """
     parameters = schema_of(tool.args)
     if tool.clears:
         names = {"type": "string", "enum": list(tool.clears)}

@@ -20,14 +20,16 @@ from crewlet.company.sections.tools import ToolServerSpec
 from crewlet.turns.contract.tool import ToolsUnavailable
 
 Line: TypeAlias = tuple[Literal["ok", "warning", "failed", "skipped"], str, str, str]
-"""The fields of a `Finding`."""
+"""The fields of a `Finding`: its state, what was checked, the detail and the fix."""
 
 _VENDORS: Final = {"openai": BASE_URL, **BASE_URLS}
+"""The URL of each provider's own API."""
 _URL_VARIABLES: Final = {
     "openai": "OPENAI_BASE_URL",
     "anthropic": "ANTHROPIC_BASE_URL",
     "gemini": "GOOGLE_GEMINI_BASE_URL",
 }
+"""The variables by which the vendors' own tools choose another URL."""
 _PROGRAM_PROVIDERS: Final = {"claude": "anthropic", "codex": "openai", "gemini": "gemini"}
 
 
@@ -101,11 +103,12 @@ def network_settings(folder: Path) -> Iterator[Line]:
 async def _tool_server(
     toolbox: Toolbox, handle: str, spec: ToolServerSpec, scope: Scope, offline: bool
 ) -> Line:
+    """List a server's tools for the seat, and check the company file's rules against them."""
     check = f"tool server {spec.name}"
     whose = f"for {handle}, " if wants_checkout(spec) else ""
     where = f"; {whose}{toolbox.folders.describe(spec, handle)}" if spec.address.command else ""
     has_app = any(APP_REFERENCE.search(value.reveal()) for _, value in spec.address.headers)
-    # Only a node has logins and apps' tokens.
+    # Only a running node has OAuth logins and the tokens of GitHub Apps.
     if offline or has_app or spec.address.oauth:
         return "skipped", check, f"`crewlet tools ls {handle}` tries it{where}", ""
     try:

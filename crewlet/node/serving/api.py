@@ -91,7 +91,7 @@ class NodeApi:
         return await self.port.link(self.authenticator.tokens, role, valid_s, by, holder=holder)
 
     async def start(self) -> None:
-        """Raises NodeRefused if a port that the settings name is taken."""
+        """Open the dashboard's port, if it is enabled. Raises NodeRefused if a port is taken."""
         settings = self.port.settings
         if (settings.oidc or settings.proxy) and not self._parts().company.iam:
             log.warning("sign_in_off", reason="it needs `iam: true` in the company file")
@@ -111,7 +111,7 @@ class NodeApi:
             log.error("artifacts_port_closed", reason=str(error))
 
     async def _close_artifacts(self) -> None:
-        if "artifacts" in vars(self):
+        if "artifacts" in vars(self):  # otherwise the cached property was never built
             await self.artifacts.close()
 
     async def stop(self) -> None:
@@ -120,6 +120,7 @@ class NodeApi:
         await self.authenticator.stop()
 
     def app(self) -> Application:
+        """Build the web application with all routes of the dashboard's port."""
         from crewlet.web.api.app import make_api
         from crewlet.web.api.sign_in import SignIn
 

@@ -1,4 +1,4 @@
-"""Runs the live stream of a node, from its first client until its last one leaves."""
+"""Runs the dashboard's live stream, from its first client until its last one leaves."""
 
 from __future__ import annotations
 
@@ -50,6 +50,7 @@ class LiveStream:
                 self._feed = None
 
     async def stop(self) -> None:
+        """Close all tabs, refuse new ones, and wait until the feed has ended."""
         self._stopped = True
         if not self._feeds:
             return

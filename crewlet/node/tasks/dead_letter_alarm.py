@@ -38,7 +38,7 @@ from crewlet.turns.messages.constituent import whatever_of
 from crewlet.turns.settling.reflect_outbox import send_unsent
 
 POLL_S: Final = 60.0
-"""How often it looks without being woken, in case a broadcast was lost or a pass has failed."""
+"""How often new dead letters are looked for, in case a broadcast was lost or a round failed."""
 
 REPLAYS_S: Final = 300.0
 """How often it looks for replays that a crash interrupted. That reads a row for each dead
@@ -68,6 +68,7 @@ class DeadLetterAlarm:
         self._marks = LetterMarks(broker, clock)
 
     async def run(self, chores: Chores, lease: SeatLease) -> None:
+        """Run until cancelled. The broker's broadcast of a new dead letter starts a round."""
         stored = asyncio.Event()
         subscription: Subscription | None = None
 
@@ -81,9 +82,9 @@ class DeadLetterAlarm:
         finish = partial(finish_cut_replays, self._broker, Ledger(self._broker.store), self._clock)
         announcing = Chore("dead-letters", announce, POLL_S, wake=stored, linger_s=SETTLE_S)
         try:
-            async with asyncio.TaskGroup() as both:
-                both.create_task(chores.run(announcing))
-                both.create_task(chores.run(Chore("cut-replays", finish, REPLAYS_S)))
+            async with asyncio.TaskGroup() as group:
+                group.create_task(chores.run(announcing))
+                group.create_task(chores.run(Chore("cut-replays", finish, REPLAYS_S)))
         finally:
             if subscription is not None:
                 await subscription.close()
@@ -105,6 +106,11 @@ class DeadLetterAlarm:
                 await ANNOUNCED.put(store, "", place_of(letter), check=False)
 
     async def _announce(self, letter: DeadLetter) -> None:
+        """Publish the event about one dead letter, log it, and notify `dead_letters.to`.
+
+        For a message of a seat's inbox, also mark its task as failed. The event's `continues` lists
+        other tasks that were waiting for this message.
+        """
         row = row_of(head_of(letter))
         dead = event_of(letter)
         id = derived_id(types.DEAD_LETTER_STORED, letter.id, letter.at.isoformat())

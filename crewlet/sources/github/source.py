@@ -21,6 +21,7 @@ _NAME: Final = re.compile(r"[a-z][a-z0-9_]{0,63}")
 _BOT: Final = "[bot]"
 
 _CONTEXT: Final = ("repository", "organization", "enterprise", "installation", "sender")
+"""The parts of every payload that are not described in side fields."""
 _OF_THREAD: Final = (*_CONTEXT, *rules.THREADS.values(), "comment", "review", "label")
 """The parts of a payload that give no side fields: the body and the metadata cover them."""
 
@@ -43,7 +44,10 @@ class GitHub(Source):
         return signed(header(headers, "X-Hub-Signature-256"), body, secret)
 
     def accounts(self, name: str) -> Sequence[tuple[str, str]]:
-        """An app acts as `NAME[bot]` and is mentioned as `@NAME`. The exact spelling wins."""
+        """Return the contacts that a login may stand for, with the exact spelling first.
+
+        An app acts as `NAME[bot]` but is mentioned as `@NAME`, so both spellings are tried.
+        """
         folded = name.casefold()
         other = folded.removesuffix(_BOT) if folded.endswith(_BOT) else name + _BOT
         return (self.contact, name), (self.contact, other)
@@ -74,20 +78,22 @@ class GitHub(Source):
         event, payload = self.translated(event, payload)
         action = _action(payload)
         payload = rules.with_subject(event, action, payload)
-        named = rules.identities(event, payload)
-        if not named and event in (*rules.THREADS, rules.COMMIT_COMMENT):
+        identities = rules.identities(event, payload)
+        if not identities and event in (*rules.THREADS, rules.COMMIT_COMMENT):
             detail = "the payload does not name its conversation"
             return [refused(self.name, _type(event, action), detail)]
-        return [_notification(self, event, action, payload, key) for key in named or ("",)]
+        return [_notification(self, event, action, payload, key) for key in identities or ("",)]
 
 
 def _notification(
     source: GitHub, event: str, action: str, payload: Payload, identity: str
 ) -> Notification:
+    """Build the notification for the conversation `identity`, such as `OWNER/REPO#7`, or ''."""
     sender = fields.name(payload, "sender", "login") or UNKNOWN
     addressed = rules.addressed(event, action, payload, source.mention_syntax())
     redundant = acts.is_redundant(event, action, payload, wraps=source.sends_line_comments)
-    # A repetition may arrive first. It must not wake the other assignees as mere followers.
+    # GitHub sends several webhooks for one act, in any order. One that only repeats another must
+    # not make the other assignees followers, or it would wake them as such if it came first.
     repeats = redundant or acts.repeats_opening(event, action, payload)
     others = tuple(login for login in addressed if login.casefold() != sender.casefold())
     key = f"{source.name}:{identity}" if identity else ""
@@ -119,6 +125,7 @@ def _notification(
 
 
 def _verdict(event: str, action: str, others: tuple[str, ...], key: str) -> Verdict:
+    """Return whom the event wakes: those whom it addresses, only followers, or nobody."""
     if others:
         return "wake"
     return "follow" if key and rules.followed(event, action) else "nothing"

@@ -33,6 +33,7 @@ _OBJECTS: Final = (
     "head_commit",
     "alert",
 )
+"""The objects of a payload that may give its URL and time, the most specific first."""
 _TIMES: Final = (
     "updated_at",
     "submitted_at",
@@ -41,6 +42,7 @@ _TIMES: Final = (
     "created_at",
     "timestamp",
 )
+"""The fields that may give an object's time, the preferred one first."""
 _WITHOUT_NEW_TEXT: Final = frozenset(
     {"deleted", "closed", "labeled", "unlabeled", "unassigned", "milestoned", "demilestoned"}
     | {"synchronize", "transferred", "converted_to_draft", "review_request_removed", "reopened"}
@@ -78,6 +80,7 @@ _DETAILS: Final = (
     "old_value",
     "new_value",
 )
+"""The keys of the metadata that `_sentence` lists in brackets."""
 _WORDS: Final[Mapping[str, str]] = {
     "issues": "issue",
     "gollum": "wiki",
@@ -86,6 +89,7 @@ _WORDS: Final[Mapping[str, str]] = {
     "projects_v2_item": "project item",
     "synchronize": "updated with new commits",
 }
+"""Plain words for those of GitHub's event and action names that read badly."""
 _RUN_LIKE: Final = rules.RUNS | {"workflow_job"}
 
 
@@ -117,7 +121,7 @@ def body(event: str, action: str, payload: Payload, metadata: Mapping[str, Any])
 
 
 def says_all(event: str, action: str) -> bool:
-    """Return whether the body and the metadata have what a person sees of the event."""
+    """Return whether the notification's body and metadata tell all that a person would see."""
     if event in rules.THREADS:
         return action in _TEXT_ONLY
     return event in ("push", "workflow_run", rules.COMMIT_COMMENT)
@@ -154,6 +158,7 @@ def metadata(event: str, action: str, payload: Payload) -> dict[str, Any]:
 
 
 def _thread_facts(event: str, payload: Payload) -> dict[str, Any]:
+    """Return the facts of the issue, pull request or discussion that the event is about."""
     name = rules.THREADS.get(event, "")
     thread = fields.obj(payload, name)
     number = next(iter(rules.numbers(event, payload)), None)
@@ -205,6 +210,7 @@ def _comment_facts(comment: Payload) -> dict[str, Any]:
 
 
 def _earlier_facts(payload: Payload) -> dict[str, Any]:
+    """Return what the title, base, location or repository name was before this event."""
     return {
         "old_title": fields.short(payload, "changes", "title", "from"),
         "old_base": fields.short(payload, "changes", "base", "ref", "from"),
@@ -236,6 +242,10 @@ def _field_facts(changed: Payload) -> dict[str, Any]:
 
 
 def _git_facts(event: str, payload: Payload) -> dict[str, Any]:
+    """Return the facts about refs, commits and CI runs.
+
+    A push names a full ref, such as `refs/heads/main`. Other events name `main` and a `ref_type`.
+    """
     run = fields.obj(payload, event) if event in _RUN_LIKE else {}
     ref = fields.short(payload, "ref")
     kind = fields.short(payload, "ref_type")
@@ -278,13 +288,13 @@ def _key(payload: Payload, *objects: str, repository: str) -> str:
 
 def _renamed_from(payload: Payload) -> str:
     """Return the repository's full name before a rename or transfer. Old keys start with it."""
-    now = rules.repository(payload)
-    owner, _, name = now.partition("/")
+    current = rules.repository(payload)
+    owner, _, name = current.partition("/")
     old_name = fields.name(payload, "changes", "repository", "name", "from")
     old_owner = fields.name(payload, "changes", "owner", "from", "user", "login") or fields.name(
         payload, "changes", "owner", "from", "organization", "login"
     )
-    if not now or not (old_name or old_owner):
+    if not current or not (old_name or old_owner):
         return ""
     return f"{old_owner or owner}/{old_name or name}"
 
@@ -318,6 +328,7 @@ def _text_unchanged(payload: Payload) -> bool:
 
 def _lines(comment: Payload) -> str:
     """Return a code comment's place in its file, such as `, lines 3 to 5`, or ''."""
+    # A comment on code that has changed since has only the `original_` line numbers.
     prefix = "" if fields.number(comment, "line") else "original_"
     first = fields.number(comment, f"{prefix}start_line")
     last = fields.number(comment, f"{prefix}line")
@@ -334,6 +345,7 @@ def _lines(comment: Payload) -> str:
 
 
 def _version(side: str) -> str:
+    """Name a side of a diff. GitHub calls the old version LEFT."""
     return " of the old version" if side == "LEFT" else " of the new version"
 
 
@@ -345,7 +357,7 @@ def _newest_text(payload: Payload) -> str:
 
 
 def _headline(event: str, metadata: Mapping[str, Any]) -> str:
-    """`pull request closed in OWNER/REPO#2`."""
+    """Return a phrase such as `pull request closed in OWNER/REPO#2`."""
     action = metadata.get("action", "")
     words = f"{_WORDS.get(event, event)} {_WORDS.get(action, action)}".replace("_", " ").strip()
     place = metadata.get("repo") or metadata.get("organization") or ""
@@ -366,9 +378,9 @@ def _sentence(event: str, metadata: Mapping[str, Any]) -> str:
 def _commits(payload: Payload, metadata: Mapping[str, Any]) -> str:
     """Format a push as one line per commit, oldest first."""
     lines = [_commit(entry) for entry in fields.items(payload, "commits")[:_LISTED_COMMITS]]
-    total = fields.at(payload, "commits")
-    if isinstance(total, list) and len(total) > _LISTED_COMMITS:
-        lines.append(f"- and {len(total) - _LISTED_COMMITS} more")
+    commits = fields.at(payload, "commits")
+    if isinstance(commits, list) and len(commits) > _LISTED_COMMITS:
+        lines.append(f"- and {len(commits) - _LISTED_COMMITS} more")
     return "\n".join([_pushed(metadata), *lines])
 
 

@@ -21,6 +21,7 @@ from crewlet.features.outbound.formatting.spans import ADDRESS, spans_of, with_n
 from crewlet.features.outbound.formatting.splitting import Block, framed
 
 _CELL_BORDER: Final = re.compile(r"(?<!\\)\|")
+"""A `|` that is not escaped."""
 
 
 class Markup(ABC):
@@ -70,6 +71,8 @@ class Markup(ABC):
         if any(token.level >= MAX_DEPTH - 1 for token in tokens):
             yield self.code(text, "")
             return
+        # The state of the walk: the lists that are open, the depth of quotes, a bullet that waits
+        # for its item's text, and the line breaks that go before the next block.
         lists: list[Token] = []
         quotes = 0
         bullet = ""
@@ -86,9 +89,11 @@ class Markup(ABC):
             elif token.type == "list_item_open":
                 bullet = self.bullet(lists, token.info)
             elif (block := self._leaf(token, rest, lines)) is not None or bullet:
+                # Plain text takes the bullet on its first line.
                 if block is not None and not block.opening:
                     block = Block(bullet + block.text)
                     bullet = ""
+                # Before code or a table, and in an empty item, the bullet has a line of its own.
                 if bullet and token.type != "paragraph_open":
                     yield Block(bullet.rstrip(), gap)
                     bullet = ""
@@ -98,7 +103,10 @@ class Markup(ABC):
                     gap = "\n" if lists else "\n\n"
 
     def _leaf(self, token: Token, rest: Iterator[Token], lines: Sequence[str]) -> Block | None:
-        """Convert a block that contains no others, taking its tokens from `rest`; else None."""
+        """Convert a block that contains no other blocks. Return None for any other token.
+
+        A heading or a table takes its further tokens from `rest`. `lines` is the source text.
+        """
         start, end = token.map or (0, 0)
         if token.type in CODE_BLOCKS:
             return self.code(token.content.removesuffix("\n"), token.info.strip())
@@ -122,12 +130,13 @@ class Markup(ABC):
         return None
 
     def _quoted(self, block: Block) -> Block:
+        """Mark each line as a quote. Code and tables are returned unchanged."""
         if block.opening:
             return block
         return Block("\n".join(self.QUOTE + line for line in block.text.split("\n")))
 
     def _aligned(self, rows: Sequence[Sequence[Token]]) -> list[str]:
-        """A table as lines of plain text."""
+        """Return a table as lines of plain text, with the columns padded to equal width."""
         cells = [[self._plain(cell) for cell in row] for row in rows]
         widths = [min(max(map(len, one)), self.WIDEST_COLUMN) for one in zip(*cells, strict=True)]
         return ["  ".join(map(str.ljust, row, widths, strict=False)).rstrip() for row in cells]
@@ -144,6 +153,7 @@ class Markup(ABC):
 
 
 def _rows(tokens: Iterator[Token]) -> list[list[Token]]:
+    """Read tokens up to the end of a table, and return the cells of each row."""
     rows: list[list[Token]] = []
     while (token := next(tokens)).type != "table_close":
         if token.type == "tr_open":
@@ -168,6 +178,7 @@ class Slack(Markup):
 
     def inline(self, token: Token, *, bold: bool = False) -> str:
         parts: list[str] = []
+        # For each open link: the index in `parts` at which its label begins, and its address.
         links: list[tuple[int, str]] = []
         for span in spans_of(token, self._names):
             if span.type == "link_open":
@@ -187,6 +198,7 @@ class Slack(Markup):
         return "".join(parts)
 
     def _link(self, address: str, label: str) -> str:
+        """Return a link with the escaped `label`, or plain text if `address` is not a URL."""
         if not ADDRESS.match(address):
             return f"{label} ({self.escaped(address)})"
         label = "" if label == self.escaped(address) else label.replace("\n", " ")
@@ -219,9 +231,9 @@ class Jira(Markup):
     _BREAKS_TABLE = re.compile(
         r"\\(?:\||\[[^\[\]]*$|\{(?i:adf|anchor|code|color|noformat|panel|quote))"
     )
-    """An escaped bar, open bracket or macro, which breaks a table all the same.
+    """An escaped bar, open bracket or macro, which breaks a table although it is escaped.
 
-    Jira splits the cells before it reads escapes.
+    Jira splits a row into cells before it reads escapes.
     """
 
     def escaped(self, text: str) -> str:

@@ -1,4 +1,7 @@
-"""Reads the spans of a line of Markdown as their author meant them. No I/O."""
+"""Splits a line of Markdown into *spans*: text, code, links and marks of emphasis. No I/O.
+
+It corrects the parser where the author meant no emphasis, as in `24*60*60` or `__init__.py`.
+"""
 
 from __future__ import annotations
 
@@ -11,13 +14,14 @@ from typing import Final
 from markdown_it.token import Token
 
 ADDRESS: Final = re.compile(r"https?://|mailto:", re.IGNORECASE)
-"""Any other target of a link could be a mention, such as Slack's `!channel`."""
+"""The start of a safe link target. Any other could be a mention, such as Slack's `!channel`."""
 
 _MENTION: Final = re.compile(
     r"<@(?P<slack>\w{1,40})(?:\|[^<>\n]{0,100})?>|\[~(?:accountid:)?(?P<jira>[^\[\]\s]{1,160})\]"
 )
+"""A mention of an account: `<@U123>` at Slack, `[~name]` or `[~accountid:ID]` at Jira."""
 _UNSPACED_SCRIPTS: Final = ("CJK", "HIRAGANA", "KATAKANA", "HANGUL", "THAI", "LAO", "KHMER")
-"""In these, an emphasis has no space beside it."""
+"""Scripts in which real emphasis may touch a letter, by the start of their Unicode names."""
 
 
 def spans_of(line: Token, names: Mapping[str, str]) -> Iterator[Token]:
@@ -44,7 +48,10 @@ def with_names(text: str, names: Mapping[str, str]) -> str:
 
 
 def _is_in_word(spans: Sequence[Token], mark: int, outwards: int) -> bool:
-    """Whether a word, a path or a formula goes on beyond the mark at this index."""
+    """Whether a word, a path or a formula goes on beyond the mark at the index `mark`.
+
+    `outwards` points away from the emphasised text: -1 for an opening mark, 1 for a closing one.
+    """
     outside = _beside(spans, mark, outwards)
     inside = _beside(spans, mark, -outwards)
     if _is_letter(outside[:1]):
@@ -58,7 +65,7 @@ def _is_in_word(spans: Sequence[Token], mark: int, outwards: int) -> bool:
 
 
 def _beside(spans: Sequence[Token], index: int, step: int) -> str:
-    """The two characters of text on one side of a span, the nearest first."""
+    """Return up to two characters of text before (`step` -1) or after (1) a span, nearest first."""
     index += step
     is_text = 0 <= index < len(spans) and spans[index].type == "text"
     return spans[index].content[::step][:2] if is_text else ""

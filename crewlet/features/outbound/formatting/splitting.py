@@ -9,9 +9,12 @@ from typing import Final, TypeAlias
 from msgspec import Struct
 
 Size: TypeAlias = Callable[[str], int]
+"""Measures a text in the units of the limit, such as UTF-16 units."""
 
 _OPEN_MARKUP: Final = re.compile(r"(?:&#?\w{0,6}|\\+|<[^<>\n]*|\\*\[[^\[\]\n]*)\Z")
+"""An unfinished entity, escape or link at the end of a text. A cut must go before it."""
 _LOOK_BACK: Final = 500
+"""How many characters before the limit are searched for a better place to cut."""
 
 
 class Block(Struct, frozen=True):
@@ -28,6 +31,7 @@ class Block(Struct, frozen=True):
 
 
 def framed(opening: str, body: str, closing: str, gap: str = "\n\n") -> Block:
+    """Return a block that repeats `opening` and `closing` in each post, as code does its fence."""
     return Block(opening + body + closing, gap, opening, body, closing)
 
 
@@ -51,7 +55,11 @@ def packed(blocks: Iterable[Block], room: int, size: Size) -> list[str]:
 
 
 def _pieces(block: Block, room: int, left: int, size: Size) -> Iterator[tuple[str, str]]:
-    """Yield each piece after its gap, which is empty if the piece must start a post."""
+    """Cut a block into pieces that fit a post, and yield each with the gap that goes before it.
+
+    The gap is empty if the piece must start a new post. `room` is the size of an empty post, and
+    `left` is what is still free in the current one.
+    """
     if size(block.text) <= room:
         yield block.gap, block.text
         return
@@ -67,9 +75,11 @@ def _pieces(block: Block, room: int, left: int, size: Size) -> Iterator[tuple[st
         gap = "\n\n"
     frame = size(opening + closing)
     start = 0
+    # The first piece shares the current post only if most of that post is still free.
     space = (left - size(gap) if left > room * 3 // 4 else room) - frame
     while start < len(body):
         part = _first_part(body[start : start + space + 1], space, size)
+        # A line break at the cut belongs to neither piece.
         start += len(part) + body.startswith("\n", start + len(part))
         if part.strip() or opening:
             yield gap, opening + part + closing
@@ -78,7 +88,11 @@ def _pieces(block: Block, room: int, left: int, size: Size) -> Iterator[tuple[st
 
 
 def _first_part(text: str, space: int, size: Size) -> str:
-    """Cut at the end of a line, else after a word, and never inside an escape or a link."""
+    """Return the longest good start of the text that fits into `space`.
+
+    It ends at the end of a line if possible, or else after a word, and not inside an escape or a
+    link.
+    """
     if size(text) <= space:
         return text
     while (over := size(text) - space) > 0:

@@ -1,4 +1,8 @@
-"""Answers the API's questions about people from the identity log."""
+"""Answers the API's questions about people: who has which login, role and seat.
+
+The answers come from this node's copy of the identity log. Its modules are imported on first use,
+because only a company with `iam: true` needs them.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +32,7 @@ STREAM: Final = "CREWLET_IAM_LOG"
 
 
 class Directory:
-    """Implements `People`. The domain is imported on first use, as most of its code is rules."""
+    """Looks people up in the identity log, and signs them in. Implements `People`."""
 
     def __init__(
         self, service: StateLogService, company: Callable[[], Company], host: Host | None = None
@@ -40,6 +44,11 @@ class Directory:
         self._period: object = None
 
     async def find(self, by: Lookup, value: str = "", *, fresh: bool = False) -> Person | None:
+        """Return the person with this value of the field `by`, or None. Raises Refused.
+
+        With `fresh`, the cache is not used, and the read sees every write that was confirmed
+        before.
+        """
         from crewlet.features.people.identity import arguments, domain, verbs
 
         cache = self._current_cache()
@@ -49,7 +58,8 @@ class Directory:
         access = self._access("operator" if fresh else "rest", "identity")
         with _cannot_tell():
             found = (await access.read(domain.FIND, question)).value
-            if fresh and not found.adopted:  # the node has only just started
+            # The node has just started, and the log does not have the file's human seats yet.
+            if fresh and not found.adopted:
                 await verbs.adopt_seats(access)
                 found = (await access.read(domain.FIND, question)).value
         cache[by, value] = found.person
@@ -68,6 +78,11 @@ class Directory:
             return await verbs.held_seats(self._access("operator" if fresh else "rest", "identity"))
 
     async def sign_in(self, visitor: Visitor) -> Person:
+        """Return the active person for a visitor whom a provider or proxy has identified.
+
+        An unknown visitor's first sign-in is written to the log, which may link it to a person or
+        create one. Raises Refused if the visitor then has no access.
+        """
         from crewlet.features.people.identity import arguments, domain, rules
 
         email = rules.folded(visitor.email)
@@ -78,11 +93,13 @@ class Directory:
             person = await self.find(by, subject or email, fresh=True)
         if person is None and email and (subject or visitor.joins_as):
             login = self._login_for(email)
-            first = arguments.SignIn(
+            first_sign_in = arguments.SignIn(
                 email=email, subject=subject, login=login, role=visitor.joins_as
             )
             with _cannot_tell():
-                written = await self._access("operator", "sign-in").write(domain.SIGN_IN, first)
+                written = await self._access("operator", "sign-in").write(
+                    domain.SIGN_IN, first_sign_in
+                )
             if written.outcome == "unknown":
                 raise Refused("no_answer", "the broker did not confirm the sign-in; try again", 1)
             person = await self.find(by, subject or email, fresh=True)
@@ -99,12 +116,15 @@ class Directory:
             return await teammate.add(self._host, new, caller)
 
     def _login_for(self, email: str) -> str:
-        """Never a seat's handle, because others would take the person for that seat."""
+        """Derive a login from an e-mail address.
+
+        It is never a seat's handle, because others would take the person for that seat.
+        """
         login = re.sub(r"[^a-z0-9._-]+", "-", email.partition("@")[0]).strip("._-")[:48] or "user"
         return f"{login}.user" if self._company().seat(login) else login
 
     def _current_cache(self) -> dict[tuple[str, str], Person | None]:
-        """The cache lasts for CACHE_S, or until this node writes to the log."""
+        """Return the cache. It is emptied every CACHE_S, and when this node writes to the log."""
         service = self._service
         period = (service.clock.monotonic() // CACHE_S, service.floors.of(STREAM))
         if period != self._period:
@@ -119,6 +139,7 @@ class Directory:
 
 @contextmanager
 def _cannot_tell() -> Iterator[None]:
+    """Turn the errors of the identity log into Refused, with a reason for the caller."""
     try:
         yield
     except LogRefusal as error:

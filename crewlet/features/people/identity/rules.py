@@ -58,6 +58,7 @@ class Effect(Struct, frozen=True):
         """Return the fields that have changed, with their new values."""
         names = ("role", "seat", "email", "subject", "state") if self.after else ()
         new = {name: getattr(self.after, name) for name in names}
+        # A new person is compared with the defaults: active, and empty in all other fields.
         old = {"state": "active"} if self.before is None else {}
         return {k: v for k, v in new.items() if v != getattr(self.before, k, old.get(k, ""))}
 
@@ -75,6 +76,7 @@ def add(tables: Tables, args: AddPerson, op_id: str) -> list[Effect]:
 
 
 def change(tables: Tables, args: ChangePerson, op_id: str) -> list[Effect]:
+    """Set the given fields of a person. Return no effect if nothing differs. Raises Rejected."""
     before = after = rows.get(tables, args)
     if args.role is not UNSET:
         after = replace(after, role=args.role)
@@ -105,6 +107,7 @@ def remove(tables: Tables, args: OfPerson, op_id: str) -> list[Effect]:
 
 
 def end_all(tables: Tables, args: EndAll, op_id: str) -> list[Effect]:
+    """End all tokens and sessions of one person, or of everyone if `args.login` is None."""
     if args.login is None:
         return [Effect("end-all", None, None)]
     person = rows.get(tables, OfPerson(login=args.login))
@@ -149,6 +152,7 @@ def sign_in(tables: Tables, args: SignIn, op_id: str) -> list[Effect]:
 
 
 def _new(tables: Tables, args: AddPerson, op_id: str) -> Person:
+    """Return a new person. Raises Rejected for a bad or taken value, or if there are too many."""
     if _LOGIN.fullmatch(args.login) is None:
         rule = "use lower-case letters, digits, '.', '-' and '_', at most 63"
         raise Rejected("invalid", f"{args.login[:64]!r} is not a valid login: {rule}")
@@ -161,6 +165,7 @@ def _new(tables: Tables, args: AddPerson, op_id: str) -> Person:
 
 
 def _person(args: AddPerson, op_id: str) -> Person:
+    """Build a person. The id derives from `op_id`, so that every node computes the same."""
     id = hashlib.blake2b(f"{op_id}/{args.login}".encode(), digest_size=8).hexdigest()
     return Person(id=id, login=args.login, role=args.role, seat=args.seat, email=args.email)
 

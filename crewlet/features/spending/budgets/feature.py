@@ -30,6 +30,7 @@ async def setup(host: Host) -> Parts:
     host.closers.push_async_callback(budgets.close)
 
     def admit(turn: Turn) -> AbstractAsyncContextManager[None] | None:
+        # A model or a program reserves money for itself. Other handlers are checked once, here.
         reserves = runs_model(turn) or adopted_by(turn) is not None
         return None if reserves else _admitted(budgets, turn)
 
@@ -88,5 +89,6 @@ def _row(usage: Usage) -> BudgetRow:
 
 @asynccontextmanager
 async def _admitted(budgets: Budgets, turn: Turn) -> AsyncIterator[None]:
+    """Enter only if the seat's budgets allow the turn. Otherwise `Budgets.admit` raises."""
     await budgets.admit(turn)
     yield

@@ -3,8 +3,9 @@
 Before a model request, a node reserves money in a budget's account with a *claim*. If the node dies
 during the request, an estimate is charged to the budget and published as an event.
 
-Finished requests are charged at once, but published only at the end of their *phase*. If the node
-dies before that, they are published here.
+A *phase* is a part of a turn with several requests. Finished requests are charged at once, but
+their event is published only at the end of the phase. If the node dies before that, it is published
+here.
 """
 
 from __future__ import annotations
@@ -29,9 +30,10 @@ PURPOSE: Final = "interrupted"
 
 
 class Membership(Struct, frozen=True):
-    """This node's id, the length of a lease, and `alive`, which lists the nodes that have one.
+    """What this node knows of the fleet: its own id, and how long a node's lease lasts.
 
-    Without `alive`, the claim of another node counts as dead only when it expires.
+    `alive` lists the nodes that hold a lease. Without it, the claim of another node counts as dead
+    only when the claim expires.
     """
 
     node: str = ""
@@ -42,8 +44,8 @@ class Membership(Struct, frozen=True):
 class Interrupted:
     """Finds and books what dead nodes have left in the accounts.
 
-    `claims` and `phases` are those that this process has open. They are never taken for dead,
-    although they look expired after the machine has slept.
+    `claims` and `phases` have those that this process has open. They are never taken for dead, even
+    if they look expired, as they do after the machine has slept.
     """
 
     def __init__(
@@ -77,25 +79,26 @@ class Interrupted:
         phases = [id for id, one in account.unpublished.items() if self._is_lost(id, one)]
         if not claims and not phases:
             return False
-        found: list[tuple[Spender, Sequence[Round]]] = []
+        to_publish: list[tuple[Spender, Sequence[Round]]] = []
 
         def take(account: Account) -> bool:
-            found.clear()
+            """Change the account. After a conflict this runs again, so it starts afresh."""
+            to_publish.clear()
             for id in claims:
                 if (claim := account.claims.get(id)) and claim.unfinished and claim.spender:
-                    made = claim.unfinished.after(self._ran_s(claim.spender))
-                    account.lapse(id, made)
+                    estimate = claim.unfinished.after(self._ran_s(claim.spender))
+                    account.lapse(id, estimate)
                     if claim.publishes:
-                        found.append((claim.spender, [made]))
+                        to_publish.append((claim.spender, [estimate]))
             for id in phases:
                 self.phases.pop(id, None)
                 if lost := account.unpublished.pop(id, None):
-                    found.append((lost.spender, lost.rounds))
+                    to_publish.append((lost.spender, lost.rounds))
             return True
 
         # The write comes first, so that of two nodes only one publishes.
         await self._accounts.change(budget, take)
-        for spender, rounds in found:
+        for spender, rounds in to_publish:
             self._queue.record_soon(_event(spender, rounds))
         return True
 
@@ -117,8 +120,8 @@ class Interrupted:
     def _is_lost(self, id: str, phase: Unpublished) -> bool:
         """Whether no process will publish this phase any more.
 
-        A lost lease is not enough here. The node may only be cut off, and still publish before the
-        deadline.
+        It is not enough that its node has lost the lease. That node may only be cut off, and still
+        publish the phase before it expires.
         """
         if id in self.phases and self.phases[id][0].is_open:
             return False

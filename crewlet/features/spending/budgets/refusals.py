@@ -1,4 +1,7 @@
-"""Words the reasons why a call may not be made. No I/O."""
+"""Builds the errors that say why a budget does not allow a model call. No I/O.
+
+Money is stored in millionths of a dollar. A *window* is one period of a limit, such as one day.
+"""
 
 from __future__ import annotations
 
@@ -31,6 +34,7 @@ def number(value: int, measure: Measure) -> float:
 
 
 def shown(value: int, measure: Measure) -> str:
+    """Format a stored value: dollars with two decimals, or with up to six below ten cents."""
     if measure == "tokens":
         return f"{value:,} tokens"
     if value >= MICRO // 10:
@@ -40,6 +44,7 @@ def shown(value: int, measure: Measure) -> str:
 
 
 def local_end(usage: Usage, zone: str) -> str:
+    """Return the end of the usage's window, as a time in `zone`."""
     ends = usage.window.ends.astimezone(UTC if zone == "UTC" else ZoneInfo(zone))
     return f"{ends:%Y-%m-%d %H:%M} {zone}"
 
@@ -47,7 +52,11 @@ def local_end(usage: Usage, zone: str) -> str:
 def check_setup(
     budgets: Sequence[Budget], amount: Amount, priced: bool, model: str, *, of_program: bool = False
 ) -> None:
-    """Raise BudgetExhausted with a `fix` if no window could ever admit the call."""
+    """Raise BudgetExhausted with a `fix` if the call could not be made even in a new window.
+
+    That is so if `amount` exceeds a whole limit, or if a limit is in dollars and the model is not
+    `priced`. `of_program` says that an agent program makes the call.
+    """
     what = f"the model {model}" if model else "the model"
     # A program chooses the size of its requests itself.
     lower = "" if of_program else ", or lower the model's `max_completion_tokens`"
@@ -69,7 +78,10 @@ def check_setup(
 
 
 def check_message(budgets: Sequence[Budget], amount: Amount) -> None:
-    """Raise TooExpensive if no window could admit this call, although others fit."""
+    """Raise TooExpensive if this one call exceeds a whole limit, as with a huge conversation.
+
+    Other messages of the seat may still fit, so this fails the message and does not hold the seat.
+    """
     for budget in budgets:
         for limit in budget.limits:
             if (cost := amount.of(limit.measure)) > limit.ceiling and budget.kind != "item":
@@ -81,6 +93,7 @@ def check_message(budgets: Sequence[Budget], amount: Amount) -> None:
 
 
 def full(usage: Usage, amount: Amount, zone: str) -> BudgetExhausted:
+    """Return the error for a budget that has no room for `amount` until its window ends."""
     measure = usage.limit.measure
     lapsed = f" ({shown(usage.lapsed, measure)} of it by calls that never reported)"
     needed = f", and the next call may cost {shown(amount.of(measure), measure)}"
@@ -95,6 +108,7 @@ def full(usage: Usage, amount: Amount, zone: str) -> BudgetExhausted:
 
 
 def reserved(usage: Usage) -> BudgetExhausted:
+    """Return the error for a budget whose rest is reserved by calls that still run."""
     measure = usage.limit.measure
     return BudgetExhausted(
         f"other calls have reserved {shown(usage.reserved, measure)} of the "
@@ -103,5 +117,6 @@ def reserved(usage: Usage) -> BudgetExhausted:
 
 
 def unknown(error: Exception) -> BudgetExhausted:
+    """Return the error for a budget that could not be read."""
     cause = str(error) or "the coordination store did not answer"
     return BudgetExhausted(f"the budget could not be checked ({cause}); the seat tries again")

@@ -1,4 +1,8 @@
-"""One node's part in usage: it publishes its own days, and answers from a copy of all."""
+"""One node's part in `crewlet usage`, which shows tokens, cost and turns for each day.
+
+Each node publishes its own usage to a shared log. A node that is asked answers from a copy of that
+log, which has the usage of all nodes.
+"""
 
 from __future__ import annotations
 
@@ -22,14 +26,19 @@ from crewlet.storage.statelog.refusals import BadParams
 
 FIRST_S: Final = 5.0
 EVERY_S: Final = 60.0
+"""How often the node publishes its usage. The first time is after FIRST_S."""
 OWN_S: Final = 2.0
 """How long a read and a stop wait for the node to publish its own changes."""
 
 READ_S: Final = 5.0
+"""How long a read waits for the copy to catch up with the log."""
 
 
 class Usage:
-    """The copy starts with the first read, so a node that is not asked keeps none."""
+    """Publishes this node's usage, and reports that of the fleet.
+
+    The copy of the log starts with the first read, so a node that is never asked keeps none.
+    """
 
     def __init__(self, host: Host, log: DerivedLog, failure: Lasting) -> None:
         self._host = host
@@ -51,7 +60,10 @@ class Usage:
         await self._publishing.stop()
 
     async def report(self, args: UsageArgs) -> UsageReport:
-        """Raises BadParams, ReadRefused and Refused."""
+        """Return the usage for the requested days, after publishing this node's latest.
+
+        Raises BadParams for days that are out of range, and also ReadRefused and Refused.
+        """
         self._log.check_level(args.read_level)
         company = self._host.company()
         today = self._host.clock.now().astimezone(zone_of(company.timezone)).date()
@@ -65,7 +77,8 @@ class Usage:
         self._copy.start(self._host.chores)
         await self._publish_within(OWN_S)
         current = await self._copy.catch_up(READ_S)
-        if args.seat and not self._table.has_seat(args.seat):  # a removed seat keeps its usage
+        # A removed seat may still have usage. Without any, `agent_of` refuses an unknown handle.
+        if args.seat and not self._table.has_seat(args.seat):
             agent_of(company, args.seat)
 
         def unit_of(handle: str) -> str:
@@ -85,7 +98,10 @@ class Usage:
         )
 
     async def _publish_within(self, seconds: float) -> None:
-        """A publication that takes longer goes on. One more may wait behind it, for all callers."""
+        """Start a publication, and wait at most `seconds` for it. A slower one goes on.
+
+        At most two exist at a time: one that runs, and one that waits and serves all later callers.
+        """
         if self._host.settings.retention.mode != "normal":
             return
         if len(self._publishing) < 2:

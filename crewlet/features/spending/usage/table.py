@@ -34,6 +34,8 @@ _ENTRIES: Final = msgspec.json.Decoder(Entries)
 
 
 class Sums(NamedTuple):
+    """The usage in a period: `rows` by the requested grouping, its total, and one row a day."""
+
     rows: list[UsageRow]
     total: UsageRow
     days: list[UsageRow]
@@ -50,6 +52,7 @@ class UsageTable:
         self._progress: dict[str, Progress] = {}
 
     def put(self, subject: str, body: bytes) -> None:
+        """Store a record of the log, or a node's progress. An unreadable one is dropped."""
         self.drop(subject)
         with suppress(*_UNREADABLE):
             if subject.split(".")[4:] == [PROGRESS]:
@@ -71,6 +74,10 @@ class UsageTable:
     async def sums(
         self, by: By, since: date, until: date, seat: str, unit_of: Callable[[str], str]
     ) -> Sums:
+        """Add up the days from `since` to `until` inclusive, grouped `by` seat, day and so on.
+
+        An empty `seat` means all seats. `unit_of` returns the unit of a seat's handle.
+        """
         rows: Entries = {}
         days: Entries = {}
         size = 0
@@ -83,6 +90,7 @@ class UsageTable:
             elif by in one.by:
                 with suppress(*_UNREADABLE):
                     add_to(rows, _ENTRIES.decode(one.by[by]))
+            # Count each record as 200 bytes plus the breakdown that was decoded.
             if (size := size + 200 + len(one.by.get(by, b""))) > STEP_BYTES:
                 size = 0
                 await asyncio.sleep(0)

@@ -49,10 +49,16 @@ LOOK_S: Final = 0.5
 """How often the item is read between a turn's steps, as during a long command."""
 
 AGAIN_S: Final = 2.0
+"""The wait before the turn is tried again if its item cannot be read."""
 
 
 class Watch:
-    """Watches the item `key` during one attempt of a turn."""
+    """Watches the item `key` during one attempt of a turn.
+
+    An `Act` is one change in the item's history. A `Cause` describes the change behind one of the
+    turn's messages. A later act *overrules* a cause if it makes that message pointless, as closing
+    the item does to its assignment.
+    """
 
     def __init__(self, host: Host, turn: Turn, context: NodeTurnContext, key: str) -> None:
         self._host = host
@@ -118,7 +124,10 @@ class Watch:
         return outcome
 
     async def _begin(self) -> None:
-        """Give the turn only the events that still count, and what the seat has missed."""
+        """Remove the overruled events from the turn, and add what the seat has missed.
+
+        If the work on the item has already been ended, stop the turn instead.
+        """
         turn = self._turn
         self._causes = [await self._board.cause_of(one, self._handle) for one in turn.events]
         rules = await self._board.rules(self._key, self._for_seat)
@@ -143,7 +152,10 @@ class Watch:
         self._turn = changed.at(self._context)
 
     async def _missed(self, rules: Rules, shown: str) -> str:
-        """Return the text on what the seat has missed, and on closed parts, to add to the turn."""
+        """Return a text with the item's changes that the seat has missed, and its parts' results.
+
+        `shown` is the text that the turn gets anyway. The result may be empty.
+        """
         recap = ""
         if any(map(rules.needs_recap, self._causes)):
             recap = wording.recap(rules, await self._board.detail(self._key), shown)
@@ -180,11 +192,15 @@ class Watch:
                 raise StoreUnavailable(f"cannot read {self._key}: {error}") from error
 
     def _stop_if_ended(self, rules: Rules) -> bool:
-        """Stop the turn if its work has been ended, and return whether it has."""
+        """Stop the turn if its work has been ended, and return whether it has.
+
+        The work is ended by an act of somebody else during the turn, such as closing the item, or
+        if every message of the turn is overruled.
+        """
         turn_id = self._turn.turn_id
         # This includes what the seat itself does meanwhile in another turn, as in a chat.
-        since = [act for act in rules.item.acts if act.position > self._began]
-        others = [] if self._is_aside else [act for act in since if act.turn != turn_id]
+        during_turn = [act for act in rules.item.acts if act.position > self._began]
+        others = [] if self._is_aside else [act for act in during_turn if act.turn != turn_id]
         self._ending = next(filter(rules.ends_work, others), None)
         overruling = [rules.overruling(cause) for cause in self._causes]
         if self._ending is None and all(act and act.turn != turn_id for act in overruling):
@@ -283,5 +299,6 @@ class Watch:
 
 
 def _comments_of(write: list[Act], item: Detail) -> dict[str, str]:
+    """Return the texts of the comments that one write has added, by their numbers."""
     numbers = [act.new for act in write if act.field == "comment"]
     return {str(one.number): one.text for one in item.comments if str(one.number) in numbers}

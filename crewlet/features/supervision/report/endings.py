@@ -1,6 +1,7 @@
-"""Decides whether a turn outside an item has ended badly, and words that for the report.
+"""Decides whether a turn has left its task unfinished, and words that for the report. No I/O.
 
-It may have given up, failed its check, left work unpushed or reached a limit. No I/O.
+The turn may have given up, failed its check, left work unpushed or reached a limit. This is only
+for turns outside tracker items, such as those of a schedule or a chat.
 """
 
 from __future__ import annotations
@@ -31,9 +32,11 @@ ABOUT_BRANCH: Final = ("check_failed", "unpushed")
 def how_badly(
     ending: Ending, *, at_limit: bool, is_told: bool, may_push: bool = True
 ) -> How | None:
-    """For a turn outside an item's conversation. None if it needs no row.
+    """Return in which way the turn has left its task unfinished, or None if it needs no row.
 
-    `is_told`: the sender is sure to read the answer, as in a Slack thread."""
+    `at_limit` says that it stopped at a limit. `is_told` says that the sender is sure to read the
+    answer, as in a Slack thread. Without `may_push`, work that is not pushed is no failure.
+    """
     if ending.has_given_up:
         return "gave_up"
     if not isinstance(ending.outcome, Ack):
@@ -41,13 +44,15 @@ def how_badly(
     if ending.state.verdict == "failed":
         return "check_failed"
     if is_told or ending.goes_on:
-        return None  # the answer has the node's line about the work, or a later turn may push it
+        # The sender learns of unpushed work from the answer, or a later turn may still push it.
+        return None
     if ending.state.work_failed and may_push:
         return "unpushed"
     return "at_limit" if at_limit else None
 
 
 def reason_for(ending: Ending, how: How) -> str:
+    """Return the detail to show beside `how`, such as why the push failed. It may be empty."""
     if isinstance(ending.outcome, Abandon):
         return reason_of(ending.outcome.reason)
     branch = ending.state.branch
@@ -59,7 +64,10 @@ def reason_for(ending: Ending, how: How) -> str:
 
 
 def start_of(turn: Turn, sender: str) -> Start | None:
-    """None if the turn continues an earlier one. Viewers read the row, so it quotes no message."""
+    """Describe what started the turn, or return None if it continues an earlier turn.
+
+    The description quotes no message, because people with only the role `viewer` read it.
+    """
     event = turn.events[-1]
     if event.type in (types.A2A_MESSAGE, *ENDS):
         return None
@@ -76,21 +84,26 @@ def start_of(turn: Turn, sender: str) -> Start | None:
 
 
 def row_of(handle: str, tally: Tally, since: datetime) -> Need | None:
+    """Return the report's row for the seat's tasks that ended badly after `since`, or None.
+
+    The tally describes the latest of them (`named`). Of older ones it has only the times
+    (`counted`).
+    """
     tasks = tuple(one for one in reversed(tally.named) if one.at >= since)
     if not tasks:
         return None
     counted = tally.counted[bisect_left(tally.counted, int(since.timestamp())) :]
     count = len(tasks) + len(counted)
     newest = text.task_line(tasks[0])
-    least = "at least " if len(counted) == MAX_COUNTED else ""
-    several = f"{least}{count:,} tasks ended badly; the newest: " if count > 1 else ""
-    first = [datetime.fromtimestamp(at, UTC) for at in counted[:1]]
+    at_least = "at least " if len(counted) == MAX_COUNTED else ""
+    several = f"{at_least}{count:,} tasks ended badly; the newest: " if count > 1 else ""
+    oldest_counted = [datetime.fromtimestamp(at, UTC) for at in counted[:1]]
     return Need(
         kind="alarm",
         id=f"unfinished-{handle}",
         handle=handle,
         conversation="",
-        since=min([tasks[-1].at, *first]),
+        since=min([tasks[-1].at, *oldest_counted]),
         text=several + newest.text,
         turn_id=tasks[0].turn_id,
         command=newest.command,

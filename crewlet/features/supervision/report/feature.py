@@ -1,6 +1,7 @@
-"""What the report adds to a node: its verb, a hook for bad endings, and the sending of notices.
+"""Adds `crewlet report` to a node, and the notices that tell people what needs them.
 
-The other modules are imported on first use, because they import the tracker.
+The report lists what waits for a person, what is stuck, what was done and what it cost. The other
+modules of this folder are imported on first use, because they import the tracker.
 """
 
 from __future__ import annotations
@@ -33,17 +34,20 @@ async def setup(host: Host) -> Parts:
     retrying = Retrying("unfinished-task", host.closers)
 
     async def ended(ending: Ending) -> None:
+        """Note how a task has ended, so that the report can list it if it is unfinished."""
         from crewlet.features.supervision.report.turn_end import note_ending
 
         await retrying.run(partial(note_ending, host, ending))
 
     async def for_fleet(lease: SeatLease) -> None:
+        """Send the notices about the whole company. One node of the fleet runs this."""
         from crewlet.features.supervision.report.sender import Sender
 
         sender = Sender(host)
         await host.chores.run(Chore("notices", partial(sender.for_fleet, lease), sender.wait_s))
 
     async def follow(company: Company) -> None:
+        """Once the company wants notices, start sending those about this node's own alarms."""
         if _notifies(company) and not tasks:
             from crewlet.features.supervision.report.sender import Sender
 
@@ -52,6 +56,7 @@ async def setup(host: Host) -> Parts:
             tasks.start(host.chores.run(chore), name=chore.name)
 
     async def questions(handle: str) -> Sequence[Todo]:
+        """Return the seat's open questions to people on tracker items."""
         if not host.company().projects:
             return ()
         from crewlet.features.supervision.report.reader import questions_on_items
@@ -69,6 +74,7 @@ async def setup(host: Host) -> Parts:
 
 
 def _notifies(company: Company) -> bool:
+    """Whether the company file names anyone, or a URL, to send notices to."""
     return bool(company.approvals.notify) or company.approvals.notify_url is not None
 
 
@@ -79,7 +85,8 @@ def _notifies(company: Company) -> bool:
     about="What needs a person, what is stuck, what was done, and the cost",
     row=CompanyReport,
     role="viewer",
-    people_only=lambda company: "none" in company.work_tools.values(),  # it shows the tracker
+    # The report shows tracker items, so no turn may read it if any seat is denied the tracker.
+    people_only=lambda company: "none" in company.work_tools.values(),
     title=lambda args: "report",  # with a title, the node looks up the person at its socket
 )
 async def report(host: Host, args: ReportArgs, caller: Caller) -> Rows:

@@ -40,6 +40,7 @@ from crewlet.turns.runs.state_machine import Run
 
 CENT: Final = MICRO // 100
 LOOK_S: Final = 5.0
+"""How often open requests for more are compared with their items' budgets."""
 
 
 async def setup(host: Host) -> Parts:
@@ -58,6 +59,7 @@ class ItemBudgets:
         self._approver = approver
 
     async def __call__(self, call: Call, turn: Turn) -> Outcome | Stopped:
+        """Run the turn under its item's budgets. If one is used up, ask for more and suspend."""
         item = turn.work_item or state_of(turn).helped_item
         if item is None or item.backend != TRACKER or not self._reserves(turn):
             return await call(turn)
@@ -82,7 +84,8 @@ class ItemBudgets:
     async def _to_ask(self, full: refusals.ItemFull) -> Raise:
         """Return the raise to ask for.
 
-        If a request about this budget is open, it is the same one.
+        If a request about this budget is already open, return its raise, so that people are asked
+        once.
         """
         wanted = _proposal(full)
         waiting = (run for run in asking_about(wanted, await self._host.runs.all()) if not run.over)
@@ -101,6 +104,7 @@ class ItemBudgets:
         )
 
     async def _settle_if_raised(self, run: Run, asked: Raise) -> None:
+        """Withdraw the request if the budget is now above the one that it asked to raise."""
         if await self._ceiling(asked.item) > round(asked.from_usd * MICRO):
             verdict = Verdict(answer="no", at=self._host.clock.now(), by=NODE, is_withdrawal=True)
             await self._host.runs.decide(run, verdict, f"The budget of {asked.item} was raised.")
@@ -131,8 +135,8 @@ class ItemBudgets:
             return ()
         fresh = Freshness(level="stale", min_position=logs.floors.of(logs.register[TRACKER].stream))
         try:
-            asked = queries.OneItem(key=key)
-            answer = await logs.read(budgets.LIMITS, asked, surface="rest", freshness=fresh)
+            query = queries.OneItem(key=key)
+            answer = await logs.read(budgets.LIMITS, query, surface="rest", freshness=fresh)
         except Rejected:  # it was purged
             return ()
         return tuple(
@@ -166,6 +170,7 @@ class ItemBudgets:
         return None
 
     async def _decide(self, turn: Turn, asked: Raise) -> Decision:
+        """Return the people's decision on the raise. If nobody was asked yet, this asks them."""
         arguments = {"item": asked.item, "from_usd": asked.from_usd, "to_usd": asked.to_usd}
         call = ToolCall(turn.turn_id, RAISE, json.dumps(arguments))
         return await self._approver.decide(turn, call, fence=fence_of(turn))
@@ -185,12 +190,16 @@ class ItemBudgets:
 
 
 def _proposal(full: refusals.ItemFull) -> Raise:
-    """Return the raise to ask for: to twice the budget, or more if two such calls need more."""
+    """Return the raise to ask for: to twice the budget, or to enough for two more such calls.
+
+    The larger of the two counts, rounded up to a cent.
+    """
     ceiling = full.usage.limit.ceiling
     cents = math.ceil(max(2 * ceiling, full.usage.spent + 2 * full.needed) / CENT)
     return Raise(full.usage.scope.removeprefix("item "), ceiling / MICRO, cents / 100)
 
 
 def _unknown(error: Exception) -> OverBudget:
+    """Return the outcome for a turn whose budget could not be read. It is tried again."""
     refusal = refusals.unknown(error)
     return OverBudget(str(refusal), error=refusal)

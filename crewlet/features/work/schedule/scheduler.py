@@ -1,6 +1,7 @@
 """The scheduler singleton: every 10 s it claims due fires and publishes their tasks.
 
-A fire is one due time of a schedule. A singleton runs on one node of the fleet at a time.
+A *fire* is one due time of a schedule, and its *targets* are the seats that get the task. A *claim*
+is a stored row for one fire and target. A singleton runs on one node of the fleet at a time.
 
 Each check starts where the last fully successful one ended, on whichever node. So no fire is lost,
 and claims prevent duplicates (docs/internals/adr/0015).
@@ -58,8 +59,8 @@ class _LastCheck(Struct, frozen=True):
 
     def nothing_since(self, company: Company, now: datetime) -> bool:
         """Whether another check would find nothing. False if the clock went back."""
-        quiet = self.coming is None or now < self.coming
-        return quiet and company is self.company and now >= self.state.looked
+        is_nothing_due = self.coming is None or now < self.coming
+        return is_nothing_due and company is self.company and now >= self.state.looked
 
 
 class _Fired(Struct, frozen=True):
@@ -89,7 +90,7 @@ class Scheduler:
         self._last: _LastCheck | None = None
 
     def chore(self, lease: SeatLease) -> Chore:
-        """State cached under an earlier lease is dropped."""
+        """Return the chore that checks. It does not trust state cached under an earlier lease."""
         self._last = None
         return Chore("schedules", partial(self.tick, lease), TICK_S, wake=self.revised)
 
@@ -106,25 +107,30 @@ class Scheduler:
             raise
 
     async def _check(self, company: Company, now: datetime, lease: SeatLease) -> _LastCheck:
+        """Fire all that has become due since the last check, and store how far that has come.
+
+        If any fire fails, raise its error after the others were tried. The stored time then does
+        not advance.
+        """
         self._require_lease(lease)
         entries = company.schedules
         if self._last is None:
             await self._claims.load()
-        known = self._last.state if self._last else await self._states.read()
-        state = (known or ScheduleState(looked=now)).taken_up(entries, now)
-        if state.entries != _entries(known):
+        stored = self._last.state if self._last else await self._states.read()
+        state = (stored or ScheduleState(looked=now)).taken_up(entries, now)
+        if state.entries != _entries(stored):
             await self._save(state, lease)
-        found = agenda(state.standing(entries), state.looked, now)
-        failures = [await self._missed(missed, lease) for missed in found.missed]
-        fired = {fire.entry.id: await self._fire(fire, lease) for fire in found.due}
+        due_and_missed = agenda(state.standing(entries), state.looked, now)
+        failures = [await self._missed(missed, lease) for missed in due_and_missed.missed]
+        fired = {fire.entry.id: await self._fire(fire, lease) for fire in due_and_missed.due}
         for failure in (*failures, *(each.failed for each in fired.values())):
             if failure is not None:
                 raise failure
-        state = state.after(found, now, {id: each.without for id, each in fired.items()})
-        if found:
+        state = state.after(due_and_missed, now, {id: each.without for id, each in fired.items()})
+        if due_and_missed:
             await self._save(state, lease)
         await self._claims.let_expire(state.looked)
-        return _LastCheck(company, state, found.coming)
+        return _LastCheck(company, state, due_and_missed.coming)
 
     async def _save(self, state: ScheduleState, lease: SeatLease) -> None:
         self._require_lease(lease)
@@ -151,7 +157,10 @@ class Scheduler:
         return _Fired(tuple(without), failed)
 
     async def _fire_for(self, fire: Fire, target: str, lease: SeatLease) -> bool:
-        """Fire for one target, unless that is done. Returns whether it had an inbox."""
+        """Claim the fire for one target and publish its task, unless that is already done.
+
+        Return whether the target had an inbox.
+        """
         self._require_lease(lease)
         claim = await self._claims.take(fire, target, self._clock.now())
         if claim.done:
@@ -178,7 +187,11 @@ class Scheduler:
     # -- missed fires ------------------------------------------------------------------
 
     async def _missed(self, missed: Missed, lease: SeatLease) -> Exception | None:
-        """Finish the missed fires that were claimed, and record the others as skipped."""
+        """Deal with fires that are too late to start. Return the last error, if any.
+
+        A fire that was claimed was begun by an earlier check, so it is finished. The others are
+        recorded as skipped.
+        """
         self._require_lease(lease)
         claims = await self._claims.of(missed.entry.id)
         claimed = {claim.label for claim in claims}
@@ -196,7 +209,7 @@ class Scheduler:
         return failed
 
     async def _record(self, event: Event) -> None:
-        """Publish to the event log and raise on failure: a fire is not done without its event."""
+        """Publish an event and wait for it: a fire is not done until its event is stored."""
         await self._queue.publish(topics.event(event.type), event, within_s=PUBLISH_S)
 
     def _require_lease(self, lease: SeatLease) -> None:

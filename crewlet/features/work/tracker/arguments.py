@@ -33,6 +33,7 @@ class ListEdit(Arguments, kw_only=True):
     set: Texts | None = None
 
     def checked(self, name: str, check: Callable[[str], str]) -> ListEdit:
+        """Return the edit with each value checked. Raises ValueError if it contradicts itself."""
         add = fields.each(name, self.add, check)
         remove = fields.each(name, self.remove, check)
         if self.set is not None:
@@ -219,6 +220,7 @@ def _optional(value: str | None, check: Callable[[str], str]) -> str | None:
 def _list(
     name: str, edit: ListEdit | UnsetType | None, check: Callable[[str], str]
 ) -> ListEdit | UnsetType:
+    """Check the edit of a list. None means to empty the list, and UNSET to leave it."""
     if edit is UNSET:
         return edit
     return ListEdit(set=()) if edit is None else edit.checked(name, check)

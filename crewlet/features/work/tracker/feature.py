@@ -1,4 +1,8 @@
-"""What the tracker adds to a node: its log, answers as comments, and the costs of items."""
+"""What the tracker adds to a node: its log, answers as comments, and the costs of items.
+
+The tracker is crewlet's built-in list of work items. Most of its modules are imported on first use,
+because only a company with a `project` needs them.
+"""
 
 from __future__ import annotations
 
@@ -58,6 +62,7 @@ async def setup(host: Host) -> Parts:
     host.use(WakeSingleton).tasks.append(sweep)
 
     def amend(delivery: Delivery, row: StoredWakes, tables: Tables) -> Delivery:
+        """Add details from the tracker's tables to a change that is about to wake seats."""
         from crewlet.features.work.tracker.writes.delivery import amended  # only with a `project`
 
         return amended(delivery, row, tables, host.company(), host.has_model, host.disabled.known)
@@ -65,6 +70,7 @@ async def setup(host: Host) -> Parts:
     host.use(WakeSingleton).amend_with(TRACKER, amend)
 
     async def head_starts(waiting: Sequence[ReceivedMessage]) -> dict[str, float]:
+        """Return how far the priority of its item moves each waiting message forward."""
         if not costs.is_on():
             return {}
         from crewlet.features.work.tracker import priorities  # only with a `project`
@@ -72,15 +78,17 @@ async def setup(host: Host) -> Parts:
         return await priorities.head_starts(host.state_logs, waiting)
 
     async def told(turn: Turn) -> Told:
+        """Return what the turn is told about its item: whom to ask, and the related items."""
         people: tuple[str, ...] = ()
         around = None
         if key := item_of(turn):
-            with suppress(CrewletError):  # the approvers are asked then
+            with suppress(CrewletError):  # without these people, questions go to the approvers
                 people = await people_to_ask(host, turn.seat.handle, key)
             try:
                 around = await read_surroundings(host.state_logs, key)
             except StoreUnavailable:
-                if host.is_agent_or_program(turn.seat.handle):  # it may correct the task
+                # A model must not work without them, because they may correct its task.
+                if host.is_agent_or_program(turn.seat.handle):
                     raise
         return item_told(host.company(), turn, people, around)
 

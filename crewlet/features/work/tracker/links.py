@@ -1,4 +1,8 @@
-"""The two graphs between items, parents and blockers: lookups and rules."""
+"""Looks up and checks the two relations between items: parent and child, and blockers.
+
+A row of the table `link` says that `item` waits for `blocker`. Its column `open` is a copy of the
+blocker's, so that `is_blocked` needs no join.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +15,10 @@ MAX_DEPTH: Final = 5
 """The most items in a chain of parents."""
 
 MAX_DEPENDENTS: Final = 500
-"""The most items that one item blocks. Each is a path in the scope of its change of state."""
+"""The most items that one item may block.
+
+A record that closes the blocker must list them all in its scope, so their number is limited.
+"""
 
 
 def blockers_of(tables: Tables, item: Item) -> list[Item]:
@@ -20,6 +27,7 @@ def blockers_of(tables: Tables, item: Item) -> list[Item]:
 
 
 def dependents_of(tables: Tables, item: Item) -> list[Item]:
+    """Return the items that this item blocks, oldest first."""
     sql = "SELECT item.* FROM link JOIN item ON id = link.item WHERE blocker = ? ORDER BY opened"
     return [Item(*row) for row in tables.all(sql, (item.id,))]
 
@@ -68,7 +76,10 @@ def check_blocker(tables: Tables, item: Item, blocker: Item) -> None:
 
 
 def set_open(tables: Tables, blocker: Item, is_open: bool) -> list[Item]:
-    """Record whether an item still blocks. Return the open items that now wait for nothing."""
+    """Note in the links that a blocker was closed or reopened.
+
+    Return the open items that it blocked and that now wait for nothing.
+    """
     tables.execute("UPDATE link SET open = ? WHERE blocker = ?", (int(is_open), blocker.id))
     waiting = () if is_open else dependents_of(tables, blocker)
     return [item for item in waiting if item.open and not is_blocked(tables, item)]

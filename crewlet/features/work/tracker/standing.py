@@ -1,7 +1,8 @@
-"""Reads the facts that decide whether a seat may work on an item now.
+"""Reads an item's *standing*: the facts that decide whether a seat may work on it now.
 
-Those are the item's state, its assignee, and who has last changed them. This module also refuses a
-model's write that would undo a person's decision.
+Those are the item's state, its assignee, and who last changed them. This module also refuses a
+model's write that would undo a person's decision. A *part* is a child item, and the items above it
+are its *goals*. An *outsider* is a person who is not a member of the company.
 """
 
 # ruff: noqa: S608 - statements are built from constants; all values are bound
@@ -34,7 +35,9 @@ FILED_FOR: Final = "filed for"
 MAX_ACTS: Final = 200
 
 _DECIDING: Final = f"field IN ('state', 'assignee', '{STOPPED}')"
+"""The SQL condition for history rows that decide who works on an item, and whether at all."""
 _OUTSIDE_TURNS: Final = "turn = '' AND field NOT IN ('followers', 'budget')"
+"""The SQL condition for changes that no turn made, except of followers and budgets."""
 
 
 class OfSeat(OneItem, kw_only=True):
@@ -102,11 +105,13 @@ class Standing(Struct, frozen=True, kw_only=True):
 def _standing(tables: Tables, args: OfSeat) -> Standing:
     item = by_key(tables, args.key)
     parent = by_id(tables, item.parent) if item.parent else None
-    both = (item.id, args.seat)
-    asked = tables.one("SELECT 1 FROM comment WHERE item = ? AND ask = ? AND answered_in = 0", both)
+    item_and_seat = (item.id, args.seat)
+    asked = tables.one(
+        "SELECT 1 FROM comment WHERE item = ? AND ask = ? AND answered_in = 0", item_and_seat
+    )
     [(worked_us,)] = tables.all(
         "SELECT max(at_us) FROM cost WHERE item = ? AND seat = ? AND outcome IN ('ack', 'suspend')",
-        both,
+        item_and_seat,
     )
     # Read two lists, each with its own limit, so that many comments cannot push a decision out.
     acts = dict.fromkeys([*_acts(tables, item, _DECIDING), *_acts(tables, item, _OUTSIDE_TURNS)])
@@ -127,6 +132,7 @@ def _standing(tables: Tables, args: OfSeat) -> Standing:
 
 
 def _dropped_goal(tables: Tables, part: Item, goal: Item | None) -> DroppedGoal | None:
+    """Return the nearest dropped item above `part`, whose parent is `goal`, or None."""
     while goal is not None and goal.state != "dropped":
         goal = by_id(tables, goal.parent) if goal.parent else None
     if goal is None:
@@ -145,6 +151,7 @@ def _dropped_goal(tables: Tables, part: Item, goal: Item | None) -> DroppedGoal 
 
 
 def _acts(tables: Tables, item: Item, where: str) -> list[Act]:
+    """Return the latest MAX_ACTS history rows that match the SQL `where`, oldest first."""
     rows = tables.all(
         "SELECT at_us, position, author, turn, field, substr(old, 1, 500), substr(new, 1, 500)"
         f" FROM history WHERE item = ? AND {where} ORDER BY position DESC, n DESC LIMIT {MAX_ACTS}",
@@ -174,22 +181,27 @@ def since_questions(tables: Tables, item: Item) -> tuple[Act, ...]:
 def check_not_overruled(tables: Tables, item: Item, seat: str) -> None:
     """Raise Rejected if a new state or assignee from `seat` would undo a person's decision."""
     latest = {act.field: act for act in _acts(tables, item, _DECIDING)}
-    closed = latest.get("state")
-    if closed and not closed.turn and not item.open:
-        why = f"{closed.by} has closed {item.key} as {item.state}; only a person can change that"
+    closing = latest.get("state")
+    if closing and not closing.turn and not item.open:
+        why = f"{closing.by} has closed {item.key} as {item.state}; only a person can change that"
         raise Rejected("people_only", why)
-    moved = latest.get("assignee")
+    reassignment = latest.get("assignee")
     # Any colleague may judge work that is in review.
-    if moved and not moved.turn and moved.old == seat and item.state != "review":
-        why = f"{moved.by} has taken {item.key} from you; leave its state and its assignee"
+    if (
+        reassignment
+        and not reassignment.turn
+        and reassignment.old == seat
+        and item.state != "review"
+    ):
+        why = f"{reassignment.by} has taken {item.key} from you; leave its state and its assignee"
         raise Rejected("people_only", why)
 
 
 def _strangers_copy(tables: Tables, args: OneItem) -> str:
-    """Return the key of the nearest item that a person filed with a stranger's text, or ''.
+    """Return the key of the nearest item into which a person copied an outsider's text, or ''.
 
     That may be this item or one above it, because a turn on a part reads its goals too. An item
-    that was filed outside any turn is a person's.
+    counts as filed by a person if it was created outside any turn.
     """
     by_person = "SELECT 1 FROM history WHERE item = ? AND field = 'created' AND turn = ''"
     item: Item | None = by_key(tables, args.key)

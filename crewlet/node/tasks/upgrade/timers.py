@@ -1,7 +1,8 @@
 """Migration: removes the leftover timers of ended tasks, which would run those tasks again.
 
-0.9.0 has left the values of deleted timers in the store (see `returned`). A timer is removed after
-its task's row, so the next run repeats a removal that a crash has interrupted.
+Release 0.9.0 left the values of deleted timers in the store, where they can come back to life.
+`returned.py` explains how, and decides which timers are leftovers. A timer is removed after its
+task's row, so the next run repeats a removal that a crash has interrupted.
 """
 
 from __future__ import annotations
@@ -33,6 +34,7 @@ log = structlog.get_logger(__name__)
 
 
 async def _remove_returned(upgrade: Upgrade) -> None:
+    """Check each timer in the store, and remove those whose tasks have ended."""
     store = upgrade.store
     if not isinstance(store, KeepsReplaced) or not (counts := await store.count_writes(TIMERS)):
         return
@@ -45,6 +47,8 @@ async def _remove_returned(upgrade: Upgrade) -> None:
 
 
 class _Repair:
+    """Checks and removes timers. `ran_until` is when a scheduler is last known to have run."""
+
     def __init__(
         self,
         store: KeepsReplaced,
@@ -59,6 +63,7 @@ class _Repair:
         self.removed = 0
 
     async def check(self, key: str, count: int) -> None:
+        """Check the timer under `key`, of which the store has `count` writes."""
         entry, is_deleted = await self._last_value(key, count)
         if entry is None or (found := timer_rows.ROWS.if_readable(self._store, entry)) is None:
             return
@@ -66,6 +71,7 @@ class _Repair:
             await self._check(found, is_deleted)
 
     async def _check(self, entry: Row[Timer], is_deleted: bool) -> None:
+        """Gather the evidence on one timer, and remove it unless its task still waits."""
         timer = entry.value
         known = Evidence(
             kind=timer.kind,
@@ -88,7 +94,7 @@ class _Repair:
         self.removed += not is_deleted
 
     async def _last_value(self, key: str, count: int) -> tuple[Entry | None, bool]:
-        """The key's newest value, and whether it lies below a tombstone."""
+        """Return the key's newest value, and whether a later write has deleted it."""
         if count == 1:
             return await self._store.get(TIMERS, key), False
         entries = [write.entry for write in await self._store.writes(TIMERS, key)]
@@ -98,11 +104,12 @@ class _Repair:
     async def _remove_row(self, timer: Timer, entry: Row[TaskRow] | None) -> None:
         """Erase the task's row if it still says that this timer delays the task.
 
-        Such a row would turn each new task with its id away. So would an older value that returns.
+        With such a row, a new task with the same id would be taken for a repeat.
         """
         if entry is None or timer.kind != "due":
             return
-        # The row of a release or of a newer task stays. Older values beneath it could return.
+        # A row that a release into the inbox or a newer task has written stays. Only the older
+        # values beneath it are erased, because they could come back.
         is_of_this_timer = entry.value.due_at == timer.at
         through = entry.revision if is_of_this_timer else entry.revision - 1
         await self._store.erase(TASKS, entry.key, through)

@@ -58,6 +58,7 @@ async def prompt(node: NodeParts, args: OfTurn, caller: Caller) -> Rows:
 
 
 async def _text(node: NodeParts, turn: Turn) -> str:
+    """Build the system prompt of a seat with a model or a program. Return '' for others."""
     company = node.company
     handle = turn.seat.handle
     spec = company.handler_of(agent_seat(node, handle))

@@ -1,6 +1,7 @@
 """Verbs that list, show and call a seat's tools, and log in to their servers, on the seat's node.
 
-They are streams, because a server may take a minute.
+A tool comes from an MCP server, or is one of crewlet's *own*, such as the tracker's. The verbs are
+streams (`follows`), because a server may take a minute, longer than a plain call may.
 """
 
 from __future__ import annotations
@@ -131,7 +132,7 @@ async def ls(node: NodeParts, args: ListTools, caller: Caller) -> Rows:
 def _findings(
     toolbox: Toolbox, spec: ToolServerSpec, listing: Sequence[ListedTool]
 ) -> Iterator[tuple[str, str]]:
-    """Yield the level and the text of all that an operator should know about a server."""
+    """Yield the level and the text of each error, warning and note about a server."""
     try:
         offer.check_rules(spec, listing)
     except ToolsUnavailable as error:
@@ -196,14 +197,18 @@ async def call(node: NodeParts, args: CallTool, caller: Caller) -> Rows:
 
 
 async def _call_server(node: NodeParts, args: CallTool, offered: Offered) -> ToolResult:
+    """Call a server's tool as the operator, who answers its questions with `args.answers`.
+
+    If the server asks a question that has no fitting answer, the result is a failure that shows it.
+    """
     operator = calls.Caller(await _scope(node, args.handle), args.answers)
     result = await _toolbox(node).call_offered(args.handle, offered, args.arguments, operator)
     assert isinstance(result, ToolResult)  # this caller never waits
     if operator.unanswered is None:
         return result
     why = f"the answer did not fit: {operator.fault}" if operator.fault else "give it with --answer"
-    asked = forms.question(offered.tool.name, operator.unanswered)
-    text = f"{asked}\nThe question was cancelled; {why}. The server then said: {result.text}"
+    question = forms.question(offered.tool.name, operator.unanswered)
+    text = f"{question}\nThe question was cancelled; {why}. The server then said: {result.text}"
     return ToolResult(text, failed=True, unknown=result.unknown)
 
 
@@ -238,6 +243,7 @@ async def logout(node: NodeParts, args: OneServer, caller: Caller) -> Rows:
 
 
 def _with_login(node: NodeParts, args: OneServer) -> ToolServerSpec:
+    """Return the seat's server of that name. Raises Refused unless it has an OAuth login."""
     servers = {spec.name: spec for spec in agent_seat(node, args.handle).tools}
     if (spec := servers.get(args.server)) is None:
         why = f"{args.handle} has no tool server {args.server[:SHOWN]!r}"
@@ -250,6 +256,7 @@ def _with_login(node: NodeParts, args: OneServer) -> ToolServerSpec:
 
 @contextmanager
 def _refusing(spec: ToolServerSpec) -> Iterator[None]:
+    """Turn a failed step of a login into Refused."""
     try:
         yield
     except StartFailed as error:
@@ -294,7 +301,10 @@ async def _own_tools(node: NodeParts, handle: str) -> Mapping[str, tuple[Tool, T
 
 
 def stand_in(node: NodeParts, handle: str) -> Turn:
-    """Return a turn of the seat that has no id and no events, and is over."""
+    """Return an empty turn of the seat, for listing or calling its tools outside any turn.
+
+    It has no id and no events, and its context is already closed.
+    """
     seat = agent_seat(node, handle)
     handler = node.current.handlers.get(handle)
     turn = Turn(
@@ -318,6 +328,7 @@ def _toolbox(node: NodeParts) -> Toolbox:
 
 
 def _row(spec: ToolServerSpec, name: str, description: str, tool: Tool | None) -> dict[str, Any]:
+    """Describe a server's tool. `tool` is None if the seat is not offered it."""
     access = "not offered" if tool is None else "write" if tool.writes else "read"
     return {
         "tool": full_name(spec.name, name),

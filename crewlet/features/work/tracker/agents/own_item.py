@@ -46,7 +46,11 @@ def confined(run: Run) -> Run:
 
 
 def _named(args: Any) -> Iterator[str | None]:
-    """Yield each item key that a call names. A missing parent is yielded too, and is refused."""
+    """Yield each item key that a call names.
+
+    For a call that would create an item without a parent, or remove a parent, yield None. Such an
+    item would be outside the turn's own, so the caller refuses it.
+    """
     if isinstance(args, ListItems | Create):
         yield args.parent
     else:
@@ -65,8 +69,8 @@ async def _is_within(access: Access, key: str, goal: str) -> bool:
 
     Ids are compared, because an item that was moved has several keys.
     """
-    own = await read_item(access.service, goal, stale=True)
+    goal_item = await read_item(access.service, goal, stale=True)
     item = await read_item(access.service, key)
-    while own and item and item.id != own.id and item.parent:
+    while goal_item and item and item.id != goal_item.id and item.parent:
         item = await read_item(access.service, item.parent.key)
-    return own is not None and item is not None and item.id == own.id
+    return goal_item is not None and item is not None and item.id == goal_item.id

@@ -1,4 +1,8 @@
-"""Lists of items: filters, orders and pages."""
+"""Lists and searches the tracker's items, a page at a time.
+
+A *condition* is a piece of SQL and the values for its placeholders. A page's `next` is a *cursor*,
+which the caller passes as `after` to get the following page.
+"""
 
 # ruff: noqa: S608 - statements are built from constants; all values are bound
 
@@ -54,14 +58,15 @@ def search_items(tables: Tables, args: Filter, search: Search) -> Listing:
         raise _bad_cursor()
     start = int(args.after.partition("/")[2] or 0)
     found = search(args.text, args.project, MAX_MATCHES)
-    partial = found.matched == "some"
-    # A list has no mark for the items that lack a word.
-    ids = [one.id for one in found.matches if partial or one.matched == "all" or one.close]
+    is_partial = found.matched == "some"
+    # An item that lacks a word is listed only if it is close in meaning, or if the whole result is
+    # marked as a partial match. A single item has no such mark.
+    ids = [one.id for one in found.matches if is_partial or one.matched == "all" or one.close]
     if (named := find(tables, args.text.upper())) is not None:
         # The index has no keys. After the item itself come only those that mention its key.
         others = (one.id for one in found.matches if one.id != named.id and one.matched == "all")
         ids = [named.id, *others]
-        partial = False
+        is_partial = False
     where, values = _where(_conditions(tables, args))
     rows = tables.all(
         "SELECT item.* FROM (SELECT key AS place, value AS found FROM json_each(?))"
@@ -73,13 +78,14 @@ def search_items(tables: Tables, args: Filter, search: Search) -> Listing:
         items=items,
         next=f"match/{start + args.limit}" if len(rows) > args.limit else None,
         indexing=found.indexing,
-        partial_match=bool(items) and partial,
+        partial_match=bool(items) and is_partial,
         ranking=found.ranking,
         unembedded=found.unembedded,
     )
 
 
 def _listed(tables: Tables, item: Item, query: str) -> Summary:
+    """Return the item's summary, with a snippet of its text unless its heading has every word."""
     fields = summary_of(tables, item)
     heading = f"{item.key} {item.title}".casefold()
     if not all(word in heading for word in query.casefold().split()):
@@ -117,7 +123,12 @@ def summary_of(tables: Tables, item: Item) -> dict[str, Any]:
 
 
 def _conditions(tables: Tables, args: Filter) -> list[tuple[str, list[Value]]]:
-    given = (
+    """Turn the filter into conditions.
+
+    By default only open items are listed, but a search by text, reference or open question covers
+    all.
+    """
+    optional = (
         ("project = ?", args.project),
         ("assignee = ?", args.assignee),
         ("parent = ? AND parent != ''", args.parent and by_key(tables, args.parent).id),
@@ -126,14 +137,15 @@ def _conditions(tables: Tables, args: Filter) -> list[tuple[str, list[Value]]]:
         (_TAGGED.format("references"), args.reference),
         (_ASKED, args.asked_of),
     )
-    conditions: list[tuple[str, list[Value]]] = [(sql, [value]) for sql, value in given if value]
+    conditions: list[tuple[str, list[Value]]] = [(sql, [value]) for sql, value in optional if value]
     state = args.state or ("all" if args.text or args.reference or args.asked_of else "open")
     if state != "all":
         # The `+` keeps SQLite off the index by assignee, with which it would sort all open items.
         column = "open" if args.assignee or args.unassigned else "+open"
         conditions.append((f"{column} = ?", [int(state in ("open", *OPEN_STATES))]))
     elif args.assignee:
-        conditions.append(("open IN (0, 1)", []))  # that index starts with `open`
+        # Always true. It lets SQLite use the index by assignee, whose first column is `open`.
+        conditions.append(("open IN (0, 1)", []))
     if state not in ("all", "open", "closed"):
         conditions.append(("state = ?", [state]))
     if args.unassigned:
@@ -149,12 +161,16 @@ def _where(conditions: list[tuple[str, list[Value]]]) -> tuple[str, list[Value]]
 
 
 def _cursor(args: Filter, last: Item) -> str:
-    """Name the last item's place in the order, so that changes in between skip no other item."""
+    """Return the cursor after the item `last`, such as `high/POSITION` or `newest/POSITION`.
+
+    It names a place in the order and not an offset, so that changes between two pages skip no item.
+    """
     place = token(last.changed if args.order == "changed" else last.opened)
     return f"{last.priority if args.order == 'priority' else args.order}/{place}"
 
 
 def _after(args: Filter) -> tuple[str, list[Value]]:
+    """Turn the cursor in `args.after` into a condition. Raises Rejected if it does not fit."""
     kind, _, place = args.after.partition("/")
     try:
         position = start_of(place)

@@ -1,6 +1,8 @@
-"""Declares each read of the tracker as a `Question` of its state log.
+"""The reads of the tracker. Each is a `Question`: a function of the tables of a node's copy.
 
-Each names its *scope*: the projects or items whose records can change its answer.
+Each also names its *scope*: the projects or items whose records can change its answer. If the node
+cannot apply a record, only the reads with that record in their scope are affected. The empty scope
+is the whole log.
 """
 
 # ruff: noqa: S608 - statements are built from constants; all values are bound
@@ -66,16 +68,19 @@ _ENTRIES: Final = "SELECT position, at_us, key, author, field, old, new, turn FR
 
 
 def _show(tables: Tables, args: Show) -> Detail:
+    """Return all about one item: its fields, relations, comments, recent history and costs."""
     item = by_key(tables, args.key)
-    this = (item.id,)
-    below = "FROM item WHERE parent = ? AND parent != ''"
-    children = tables.all(f"SELECT * {below} ORDER BY open DESC, opened LIMIT {MAX_CHILDREN}", this)
+    item_id = (item.id,)
+    from_children = "FROM item WHERE parent = ? AND parent != ''"
+    children = tables.all(
+        f"SELECT * {from_children} ORDER BY open DESC, opened LIMIT {MAX_CHILDREN}", item_id
+    )
     latest = f"ORDER BY position DESC, n DESC LIMIT {MAX_LATEST_CHANGES}"
-    history = tables.all(f"{_ENTRIES} WHERE item = ? AND field != 'comment' {latest}", this)
+    history = tables.all(f"{_ENTRIES} WHERE item = ? AND field != 'comment' {latest}", item_id)
     turns = tables.all(
         "SELECT turn, seat, outcome, tokens, seconds, cost_usd, at_us FROM cost WHERE item = ?"
         f" ORDER BY at_us DESC, turn DESC LIMIT {MAX_TURNS}",
-        this,
+        item_id,
     )
     return Detail(
         **summary_of(tables, item),
@@ -85,13 +90,13 @@ def _show(tables: Tables, args: Show) -> Detail:
         opened_by=item.opened_by,
         parent=_related([by_id(tables, item.parent)])[0] if item.parent else None,
         children=_related(Item(*row) for row in children),
-        child_count=tables.all(f"SELECT count(*) {below}", this)[0][0],
+        child_count=tables.all(f"SELECT count(*) {from_children}", item_id)[0][0],
         blocked_by=_related(blockers_of(tables, item)),
         blocks=_related(dependents_of(tables, item)),
         followers=sorted(tags_of(tables, item, "followers")),
         references=sorted(tags_of(tables, item, "references")),
         comments=_comments(tables, item, args),
-        comment_count=tables.all("SELECT count(*) FROM comment WHERE item = ?", this)[0][0],
+        comment_count=tables.all("SELECT count(*) FROM comment WHERE item = ?", item_id)[0][0],
         history=[_entry(row, whole=False) for row in reversed(history)],
         turns=[_turn(*row) for row in reversed(turns)],
         cost=_cost(tables, args),
@@ -102,6 +107,7 @@ def _show(tables: Tables, args: Show) -> Detail:
 
 
 def _parts_tokens(tables: Tables, item: Item) -> int:
+    """Return the tokens that were used on all items below this one."""
     sql = f"{PARTS} SELECT total(tokens) FROM part JOIN cost ON cost.item = part.id"
     return int(tables.all(sql, (item.id,))[0][0])
 
@@ -125,6 +131,7 @@ def _turn(
 
 
 def _comments(tables: Tables, item: Item, args: Show) -> list[CommentView]:
+    """Return the latest comments before `args.comments_before`, oldest first."""
     rows = tables.all(
         "SELECT number, author, at_us, text, turn, ask, options, answered_in, answers, choice"
         " FROM comment WHERE item = ? AND number < ? ORDER BY number DESC LIMIT ?",
@@ -152,17 +159,24 @@ def _history(tables: Tables, args: ItemHistory) -> History:
 
 
 def _changes(tables: Tables, args: Changes) -> History:
+    """Return a page of the history of one project, or of all projects."""
     if not args.project:
         return _page(tables, "1", [], args, whole=False)
-    left = "field = 'key' AND old GLOB ?"  # a move is also news in the project that the item left
-    where = f"(project = ? OR {left})"
+    moved_out = (
+        "field = 'key' AND old GLOB ?"  # a move is also news in the project that the item left
+    )
+    where = f"(project = ? OR {moved_out})"
     return _page(tables, where, [args.project, f"{args.project}-*"], args, whole=False)
 
 
 def _page(
     tables: Tables, where: str, values: list[Value], args: ItemHistory | Changes, whole: bool
 ) -> History:
-    """Return the entries of at most `limit` records. A page never ends within a record."""
+    """Return the history after `args.since` that matches the SQL condition `where`.
+
+    A page has the entries of at most `args.limit` records. One record can make several entries, and
+    a page never ends among them. Without `whole`, old and new bodies are shortened.
+    """
     start = start_of(args.since)
     where = f"WHERE {where} AND position > ?"
     positions = tables.all(
@@ -238,6 +252,7 @@ def _projects(tables: Tables, args: Arguments) -> Projects:
 
 
 def _labels(tables: Tables, args: LabelsWith) -> Labels:
+    """Return the labels that contain the text: an exact match first, and then the most used."""
     text = args.text.strip().lower()
     found = tables.all(
         "SELECT value FROM tag WHERE kind = 'labels' AND instr(value, ?)"

@@ -91,11 +91,13 @@ def _project_of(tables: Tables, args: CreateItem) -> str:
 
 
 def _create_scope(tables: Tables, args: CreateItem) -> tuple[str, ...]:
+    """Return the paths that a creation reads: the project's keys, parent and blockers."""
     named = _paths_of_keys(tables, [args.parent, *args.blocked_by])
     return (keys_path(_project_of(tables, args) or "_"), *named)
 
 
 def _create(tables: Tables, args: CreateItem, deciding: Deciding) -> Draft:
+    """Draft the record of a new item. Its id derives from the operation id."""
     parents = [by_key(tables, args.parent)] if args.parent else []
     blockers = [by_key(tables, key) for key in args.blocked_by]
     if not (project := _project_of(tables, args)):
@@ -136,6 +138,11 @@ def _update_scope(tables: Tables, args: UpdateItem) -> tuple[str, ...]:
 
 
 def _update(tables: Tables, args: UpdateItem, deciding: Deciding) -> Draft | Unchanged:
+    """Draft a record with the fields that differ, or return `Unchanged` if none does.
+
+    Its scope has the item and each item that the change touches: blockers, parents, and for a new
+    state the items that it blocks. Raises Rejected.
+    """
     item = by_key(tables, args.key)
     check_version(item, args.if_match)
     changed = _changed_fields(tables, item, args, deciding)
@@ -179,8 +186,9 @@ def _parent_follows(
 ) -> dict[str, SetEdit]:
     """Return an edit that makes the parent's assignee a follower of a part that is being closed.
 
-    That wakes the seat. It is put into the record, and not left to a rule when the record is
-    applied, because nodes of every release must derive the same wakes from it.
+    A *part* is a child item. As a follower, the parent's seat is woken by the closing. The edit is
+    put into the record, and not derived when the record is applied, because nodes of every release
+    must get the same wakes from one record.
     """
     parent = by_id(tables, parent_id) if parent_id else None
     edit = tags.get("followers", SetEdit())
@@ -226,6 +234,7 @@ def _changed_fields(
 
 
 def _taker(item: Item, args: UpdateItem, deciding: Deciding) -> str:
+    """Return the author's seat, which takes the item. Raises Rejected if it may not."""
     if not (seat := deciding.by.seat):
         message = f"{deciding.by.name} has no seat and cannot take an item: name an assignee"
         raise Rejected("no_seat", message)
@@ -265,12 +274,15 @@ def _tag_edits(args: UpdateItem) -> dict[str, SetEdit]:
 
 
 def _tags_differ(tables: Tables, item: Item, edits: dict[str, SetEdit]) -> bool:
-    now = {kind: tags_of(tables, item, kind) for kind in edits}
-    return any(edit.applied_to(now[kind]) != now[kind] for kind, edit in edits.items())
+    current = {kind: tags_of(tables, item, kind) for kind in edits}
+    return any(edit.applied_to(current[kind]) != current[kind] for kind, edit in edits.items())
 
 
 def _new_mentions(tables: Tables, item: Item, args: UpdateItem) -> tuple[str, ...]:
-    """Leave out the seats that the body mentioned before, unless the comment mentions them."""
+    """Return the seats that the update mentions anew.
+
+    A seat that the old body already mentioned is left out, unless the update's comment mentions it.
+    """
     if not args.mentions:
         return ()
     before = {name.lower() for name in mentions(body_of(tables, item))}
@@ -279,6 +291,7 @@ def _new_mentions(tables: Tables, item: Item, args: UpdateItem) -> tuple[str, ..
 
 
 def _comment(tables: Tables, args: AddComment, deciding: Deciding) -> Draft:
+    """Draft a comment, which may ask a question or answer an earlier one."""
     item = by_key(tables, args.key)
     record = CommentRecord(
         item=item.id,
@@ -299,10 +312,12 @@ def _comment(tables: Tables, args: AddComment, deciding: Deciding) -> Draft:
 
 
 def _turn(tables: Tables, args: TurnCost, deciding: Deciding) -> Draft:
+    """Draft the record that adds a turn's cost to the item."""
     item = by_key(tables, args.key)
     spent = structs.asdict(args)
     del spent["key"]
-    # Keep the turn's outcome if it has one, because a later attempt of it may have ended already.
+    # The cost of an interrupted attempt may arrive after a later attempt of the same turn has
+    # ended. That attempt's outcome must stay.
     if args.outcome == "interrupted":
         sql = "SELECT outcome FROM cost WHERE item = ? AND turn = ?"
         (spent["outcome"],) = tables.one(sql, (item.id, args.turn)) or (args.outcome,)
