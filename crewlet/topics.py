@@ -70,7 +70,7 @@ def inbox(handle: str) -> str:
 
 
 def control(handle: str) -> str:
-    """The topic that starts and ends long runs. It is separate because they hold the inbox."""
+    """The topic that starts and ends long runs. It stays open while a run holds the inbox."""
     return _agent(handle, "control")
 
 
@@ -134,6 +134,7 @@ def derived_record(domain: str, *ids: str) -> str:
 
 
 def _plain(id: str) -> str:
+    """Return an id as one subject segment: itself if it is short and simple, else its digest."""
     if _PLAIN_ID.fullmatch(id) is None:
         return "~" + hashlib.sha256(id.encode(errors="surrogatepass")).hexdigest()
     return id

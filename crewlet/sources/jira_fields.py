@@ -28,6 +28,8 @@ _ELSEWHERE: Final = frozenset(
     {"summary", "description", "issuetype", "project", "status", "priority", "labels"}
     | {"assignee", "reporter", "security", "comment"}
 )
+"""The fields that other parts of the notification cover."""
+
 _BOOKKEEPING: Final = frozenset(
     {"created", "creator", "updated", "lastViewed", "statuscategorychangedate", "workratio"}
     | {"watches", "votes", "progress", "aggregateprogress"}

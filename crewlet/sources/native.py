@@ -25,13 +25,16 @@ NODE: Final = "crewlet"
 POSITION: Final = "trigger_position"
 
 OUTSIDERS_SEAT: Final = "outsiders_seat"
-"""In a change's metadata: the seat that caused it, if an outsider had woken that seat."""
+"""A metadata key of a change: the seat that made it, if an outsider had woken that seat."""
+
 FROM_OUTSIDER: Final = "from_outsider"
-"""In an event's metadata: its own recipient is that seat."""
+"""A metadata key of an event: true if its recipient is the seat named by OUTSIDERS_SEAT."""
 
 FILED_IN_A_ROW: Final = "filed_in_a_row"
-"""In the metadata of an item that an agent has filed: 1, or one more than for the item whose filing
-woke that agent."""
+"""A metadata key of an item that an agent has filed: its number in a chain of such items.
+
+It is 1, or, if the filing of another item woke that agent, one more than that item's.
+"""
 
 BY_MACHINE: Final = "by_machine"
 """In an event's metadata: a machine, an assistant or a guest wrote it, so it teaches nothing."""
@@ -41,10 +44,13 @@ NAMESAKE_OF: Final = "namesake_of"
 that agent's hands, so its comment never merges that agent's work."""
 
 ASK_PERSON: Final = "tool:ask_person"
-"""The author's name in the record of that tool's question. Readers see only the author's seat."""
+"""The author's name in the record of a question that the tool `ask_person` has posted.
+
+Readers see only the author's seat.
+"""
 
 UNASKED_RESULT: Final = "answer:unasked"
-"""Likewise for a posted answer that no change has asked for. It wakes no seat."""
+"""The author's name for a posted answer that no change has asked for. It wakes no seat."""
 
 FOLLOWED: Final = "followed"
 UNBLOCKED: Final = "unblocked"
@@ -62,7 +68,10 @@ RETAINED: Final = "record.retained"
 
 
 def filed_in_a_row(source: str, metadata: Mapping[str, object]) -> int:
-    """A custom webhook chooses its own metadata, so only the tracker's counts."""
+    """Return an event's FILED_IN_A_ROW, or 0.
+
+    Only the tracker's metadata is trusted, because a custom webhook chooses its own.
+    """
     return int(str(metadata.get(FILED_IN_A_ROW, 0))) if source == TRACKER else 0
 
 

@@ -11,7 +11,7 @@ ATTACHED_PART: Final = re.compile(r"^(?:> )?\[attached\](?:\n>.*)++", re.MULTILI
 """Matches what `attached` writes, also inside a forwarded message."""
 
 TEACHES_NOTHING: Final = "teaches_nothing"
-"""In the metadata, if a line `remember:` of the text may be another person's."""
+"""A metadata key: take no lesson from this text, as its `remember:` line may be a quotation."""
 
 
 def attached(text: str) -> str:

@@ -14,6 +14,7 @@ _IN_FORM: Final = re.compile(rb"((?:^|&)token=)[^&]{0,500}")
 _JSON_IN_FORM: Final = re.compile(
     rb"(%22token%22(?:%20|\+){0,9}(?:%3A|:)(?:%20|\+){0,9}%22)[^&%]{0,500}(?=%22)", re.IGNORECASE
 )
+"""A `token` in JSON that is URL-encoded in a form: `%22` is a double quote."""
 
 _SIGNING_TOKEN: Final = b"whsec_"
 

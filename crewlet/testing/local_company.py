@@ -178,6 +178,7 @@ class LocalCompany:
             await asyncio.sleep(POLL_S)
 
     def _check(self, failures: bool) -> None:
+        """Raise an error of the model's script and, unless `failures` are expected, of a turn."""
         if self.model.errors:
             raise self.model.errors.pop(0)
         new = self.turns[self._checked :]
@@ -192,7 +193,10 @@ class LocalCompany:
                 raise AssertionError(f"{seat.handle} is not set up correctly: {outage.reason}")
 
     async def _busy(self) -> str:
-        """Name some unfinished work, in the order in which work moves."""
+        """Describe some unfinished work, or return "" if there is none.
+
+        The checks follow the order in which work moves: wakes, mailboxes, turns.
+        """
         parts = self.node.parts
         if not await parts.features.get(WakeSingleton).has_published_all():
             return "a change of the tracker or the pages has woken no seat yet"

@@ -23,8 +23,11 @@ _LENGTH: Final = re.compile(rb"\ncontent-length: ?(\d{1,12})\r")
 
 
 class _Limits(asyncio.Protocol):
-    """A connection is closed if a head is incomplete `head_s` seconds after its first byte, or
-    after connecting. Connections above `most` get a 503."""
+    """Adds two limits to one of uvicorn's HTTP protocols.
+
+    A connection is closed if a request's head is incomplete `head_s` seconds after its first byte,
+    or after connecting. Connections above `most` get a 503.
+    """
 
     transport: asyncio.Transport
     loop: asyncio.AbstractEventLoop
@@ -87,7 +90,7 @@ class _Limits(asyncio.Protocol):
 
 
 class BoundedProtocol(_Limits, H11Protocol):
-    """On h11, which also serves WebSockets."""
+    """HTTP with the h11 parser, which is strict and can hand over to a WebSocket."""
 
     def handle_websocket_upgrade(self, event: h11.Request) -> None:
         self._hand_over()
@@ -109,10 +112,12 @@ class BoundedProtocol(_Limits, H11Protocol):
 
 
 class FastProtocol(_Limits, HttpToolsProtocol):
-    """On httptools, for as long as each read begins with a plain POST, as those of webhooks do.
+    """HTTP with the faster httptools parser, but only for plain POSTs, such as webhooks.
 
-    At any other request the connection passes to a `BoundedProtocol`. httptools has no limit for a
-    head, and it drops the body of a request that offers an upgrade, as Java's client does."""
+    At any other request, the connection passes to a `BoundedProtocol` for good. httptools has no
+    limit for a head, and it drops the body of a request that offers an upgrade, as Java's client
+    does.
+    """
 
     _body_left = 0
     _waiting = b""
@@ -147,6 +152,7 @@ class FastProtocol(_Limits, HttpToolsProtocol):
         self.transport.close()
 
     def _pass_on(self, data: bytes) -> None:
+        """Hand the connection, with the unparsed `data`, to a `BoundedProtocol`."""
         if self.transport.is_closing():
             return
         if not self._between_requests():  # a pipelined request waits for this one's response
@@ -165,7 +171,7 @@ class FastProtocol(_Limits, HttpToolsProtocol):
 
 
 class _JoinedWrites:
-    """The transport of one response. It writes the head of a 202 together with its body."""
+    """Wraps the transport of one response, to send a 202's head and body in a single write."""
 
     def __init__(self, transport: asyncio.Transport) -> None:
         self._transport = transport

@@ -63,12 +63,16 @@ class SlackContext:
         return {name: value for name, value in found.items() if value not in ("", _NO_KIND)}
 
     def _is_answer(self, event: Payload) -> bool:
-        """Reactions of agents do not count, or two agents could wake each other forever."""
+        """Whether a reaction is a person's, to an agent's message.
+
+        Reactions of agents do not count, or two agents could wake each other forever.
+        """
         author = identifier(event, "item_user")
         sender = identifier(event, "user")
         return self._is_agent(author) and not self._is_agent(sender)
 
     async def _learn(self, event: Payload) -> None:
+        """Store a message's channel type and, for an agent's reply, its thread."""
         channel = identifier(event, "channel")
         kind = fields.name(event, "channel_type")
         if kind and await self._get(channel) != kind:
@@ -78,6 +82,7 @@ class SlackContext:
             await FACTS.put(self._store, _key(channel, stamp(event, "ts")), thread)
 
     async def _await_kind(self, channel: str) -> str:
+        """Return the channel's type, waiting briefly for a `message` event to store it."""
         for _ in range(round(TWIN_WAIT_S / POLL_S)):
             if kind := await self._get(channel):
                 return kind
@@ -85,6 +90,7 @@ class SlackContext:
         return (await FACTS.claim(self._store, _key(channel), _NO_KIND)).value
 
     async def _locate(self, item: Payload, found: dict[str, str]) -> None:
+        """Add to `found` the channel type and the thread of the message that got a reaction."""
         channel = identifier(item, "channel")
         found[CHANNEL_KIND] = await self._get(channel)
         found[THREAD] = await self._get(channel, stamp(item, "ts"))

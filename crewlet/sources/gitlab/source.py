@@ -19,7 +19,7 @@ TOLERANCE_S: Final = 300
 """Maximum difference between a signed time and the arrival time."""
 
 _DESCRIBED: Final = (*rules.ITEMS, "note", "pipeline", "push", "tag_push")
-"""The body and the metadata have what a person sees of these."""
+"""The kinds of event whose content the body and the metadata already cover."""
 
 _CONTEXT: Final = (*rules.ITEMS, "object_kind", "project", "repository", "user")
 

@@ -94,13 +94,13 @@ class Mattermost(Source):
 
 def _read(event: str, reading: PostReading) -> list[Parsed]:
     """Return the notification, plus a skip if the post is malformed or has no key."""
-    read = _notification(event, reading)
+    notification = _notification(event, reading)
     if reading.fault:
-        return [read, _refused(event, reading.fault)]
-    keyless = reading.from_human and not reading.place.partition
-    if keyless and event != posts.COMMAND:
-        return [read, _refused(event, "the post does not name its channel and id")]
-    return [read]
+        return [notification, _refused(event, reading.fault)]
+    has_no_place = reading.from_human and not reading.place.partition
+    if has_no_place and event != posts.COMMAND:
+        return [notification, _refused(event, "the post does not name its channel and id")]
+    return [notification]
 
 
 def _notification(event: str, reading: PostReading) -> Notification:
@@ -129,6 +129,10 @@ def _notification(event: str, reading: PostReading) -> Notification:
 
 
 def _verdict(event: str, reading: PostReading, partition: str) -> Verdict:
+    """Return `wake` for a command, a webhook or an addressed post, else `follow` or `nothing`.
+
+    `follow` tells only the conversation's followers, and needs a person's post with a known place.
+    """
     if event == posts.COMMAND:
         return "wake"
     if not reading.from_human or not partition:

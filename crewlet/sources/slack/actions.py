@@ -22,8 +22,10 @@ def form_type(payload: Payload) -> str:
 
 
 def command(payload: Payload) -> SlackReading:
-    """Read a slash command. It has no message, so it has a conversation only in a direct
-    channel."""
+    """Read a slash command.
+
+    It has no message to start a thread, so it has a conversation only in a direct channel.
+    """
     channel = identifier(payload, "channel_id")
     sender = identifier(payload, "user_id") or UNKNOWN
     facts = {
@@ -44,7 +46,10 @@ def command(payload: Payload) -> SlackReading:
 
 
 def _direct(channel: str, payload: Payload, *name: str) -> bool:
-    """Detect a direct channel by its id or group name. Forms do not include the channel type."""
+    """Detect a direct channel by its id, or by its name at the path `name`.
+
+    Forms do not include the channel type. The name of a group message starts with `mpdm-`.
+    """
     return is_direct({}, channel) or fields.text(payload, *name).startswith("mpdm-")
 
 
@@ -60,10 +65,10 @@ def action(payload: Payload) -> SlackReading:
         (identifier(payload, "channel", "id"), identifier(payload, "container", "channel_id"))
     )
     message = fields.obj(payload, "message")
-    own = stamp(message, "ts") or stamp(payload, "container", "message_ts")
+    ts = stamp(message, "ts") or stamp(payload, "container", "message_ts")
     place = ChatPlace(
         channel=channel,
-        message=own,
+        message=ts,
         thread=stamp(message, "thread_ts") or stamp(payload, "container", "thread_ts"),
         direct=_direct(channel, payload, "channel", "name"),
     )
@@ -71,7 +76,7 @@ def action(payload: Payload) -> SlackReading:
         "event": fields.short(payload, "type"),
         "channel": channel,
         "channel_name": fields.short(payload, "channel", "name"),
-        "ts": own,
+        "ts": ts,
         "thread_ts": place.thread,
         "timestamp": moment(stamp(payload, "action_ts")),
         "sender_name": fields.name(payload, "user", "username")

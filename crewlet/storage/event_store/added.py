@@ -46,12 +46,15 @@ class Added(NamedTuple):
 
 
 class AddedPage(NamedTuple):
+    """Events, the cursor from which to go on, and whether the file has rows after it."""
+
     events: list[Added]
     cursor: Cursor
     more: bool
 
 
 def last_row(db: apsw.Connection, up_to: int = 2**62) -> Cursor:
+    """Return the cursor of the last row whose number is at most `up_to`."""
     return Cursor._make(db.execute(_LAST, (up_to,)).fetchone() or Cursor())
 
 

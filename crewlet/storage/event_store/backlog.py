@@ -21,10 +21,15 @@ MAX_EVENTS: Final = 10_000
 MAX_BYTES: Final = 32 * 2**20
 BATCH: Final = 1000
 LINGER_S: Final = 0.05
+"""How long the thread waits for more events before it commits."""
+
 BUSY_LINGER_S: Final = 0.25
 BUSY_RATE: Final = 500
-"""Events a second above which a commit waits longer: it rewrites a page of each index, however few
-events it has. A read ends either wait."""
+"""Events a second above which a commit waits for up to BUSY_LINGER_S instead.
+
+Each commit rewrites a page of every index, however few events it has. A read ends either wait.
+"""
+
 INLINE_BATCH: Final = 200
 
 TOO_FAST: Final = "events came faster than the disk took them"
@@ -42,7 +47,10 @@ def further_wait_s(events: int, span_s: float) -> float:
 
 
 class Backlog:
-    """Without a thread, `submit` and every 200th `add` write in the caller."""
+    """Queues events and jobs for the writer's thread.
+
+    Without a thread, the caller does the writing: in each `submit`, and in every 200th `add`.
+    """
 
     def __init__(self, writer: Writer, gaps: Gaps) -> None:
         self._writer = writer
@@ -114,6 +122,7 @@ class Backlog:
                 self._guarded(self._writer.tidy)
 
     def _turn(self) -> None:
+        """Write the events that wait now, and then run the jobs that wait."""
         jobs = [self._jobs.popleft() for _ in range(len(self._jobs))]
         left = len(self._events)
         while left:
@@ -139,6 +148,7 @@ class Backlog:
 
     @staticmethod
     def _guarded(work: Callable[[], None]) -> bool:
+        """Run `work`, and log its error. Return whether it succeeded."""
         try:
             work()
         except Exception:

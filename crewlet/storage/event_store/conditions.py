@@ -29,8 +29,11 @@ class Conditions(Struct, frozen=True):
 
 
 def conditions_of(wanted: Filter) -> Conditions:
-    """Use the most selective index. The planner has no statistics, and for one seat and one type
-    it would choose the type."""
+    """Return the filter's conditions, with the index of its most selective field.
+
+    SQLite's planner is not left to choose. It has no statistics, and for one seat and one type it
+    would take the type's index.
+    """
     ranked = {
         "trace": packed(wanted.trace),
         "turn": wanted.turn,

@@ -23,7 +23,10 @@ def copy_day(source: Path, target: Path) -> None:
 
 
 def restored_folder(data: Path, node: str) -> Path:
-    """Only the node that stored the events may take them: usage is counted for each node."""
+    """Return the folder in which a restore leaves the events of `node`.
+
+    Only that node may take them over, because usage is counted for each node.
+    """
     return data / f"{FOLDER}.of-{quote(node, safe='')}"
 
 
@@ -36,5 +39,6 @@ def restored_nodes(data: Path) -> list[str]:
 
 
 def take_restored(data: Path, node: str) -> None:
+    """Make the node's restored events its event store, unless it still has one."""
     with contextlib.suppress(OSError):  # there is none, or the node still has its own
         restored_folder(data, node).rename(data / FOLDER)

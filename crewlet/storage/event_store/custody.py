@@ -69,6 +69,7 @@ class Custody:
                 await self._resolve(batch)
 
     async def _resolve(self, batch: Batch) -> None:
+        """Claim a staged batch, insert it if this node is its owner, and remove it from staging."""
         if (await OWNERS.claim(self._claims, batch.id, self._node)).value == self._node:
             await self._record.insert([bytes(event) for event in batch.events])
         await self._staging.remove(batch.id)
@@ -124,7 +125,10 @@ class CustodyReader:
         await self._broker.settle([(delivery, Done())])
 
     async def _requeue_overdue(self) -> None:
-        """Spare the batches of a dead node the ack window of 30 minutes."""
+        """Requeue the batches that were already in flight at the previous look.
+
+        Their node may be dead, and the broker would deliver them again only after 30 minutes.
+        """
         held = await self._broker.outstanding(self._mailbox)
         overdue = held & self._held
         self._held = held
@@ -143,6 +147,7 @@ def read_batch(body: bytes) -> Batch | None:
 
 
 async def _until_done(step: Callable[[], Awaitable[None]]) -> None:
+    """Repeat a step until it succeeds. An error is logged only if its type is new."""
     reported = ""
     while True:
         try:

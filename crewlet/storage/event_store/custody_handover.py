@@ -1,4 +1,4 @@
-"""Sends the events of a node that keeps no record to the data nodes, in batches."""
+"""Sends the events of a node that has no event store to the data nodes, in batches."""
 
 from __future__ import annotations
 
@@ -42,10 +42,10 @@ class Batch(Struct, frozen=True):
 
 
 class Handover:
-    """`run` sends what `add` has queued. Events that are never sent become gaps.
+    """Its `chore` sends what `add` has queued. Events that are never sent are noted as gaps.
 
-    `mark` is a file with the time before which all events were sent. A process that finds it knows
-    that its predecessor did not finish.
+    `mark` is a file with the time before which all events were sent, and a clean stop deletes it.
+    So a process that finds it knows that its predecessor may have lost events.
     """
 
     def __init__(self, broker: Broker, gaps: Gaps, clock: Clock, mark: Path | None) -> None:
@@ -64,7 +64,7 @@ class Handover:
         self._write_mark()
 
     def add(self, event: Event, body: bytes) -> None:
-        """The publisher's recorder. Never waits."""
+        """Queue a published event, or note a gap if the queue is full. Never waits."""
         if types.category(event.type) is None:
             return
         at = micros(event.timestamp)

@@ -19,9 +19,14 @@ from crewlet.storage.event_store.rows import moment
 from crewlet.storage.event_store.schema import DAY, TABLES, VERSION
 
 OPEN_DAYS: Final = 3
+"""The most files that the writer keeps open."""
+
 CHECKPOINT_PAGES: Final = 100
-"""A checkpoint syncs all these pages at once. A broker on the same disk waits for that, and with it
-every turn."""
+"""The length of the WAL at which SQLite moves it into the file.
+
+It is short, because all those pages are synced at once. A broker on the same disk waits for that,
+and with it every turn.
+"""
 
 CORRUPT: Final = (*sqlite.CORRUPT, zlib.error, UnicodeDecodeError)
 FAILURES: Final = (apsw.Error, OSError, *CORRUPT)
@@ -170,6 +175,7 @@ class DaysInMemory(DayFiles):
 
 
 def _has_tables(db: apsw.Connection) -> bool:
+    """Whether the file has been set up. Raises OSError if it has an unknown format."""
     version = db.pragma("user_version")
     if version not in (0, VERSION):
         raise OSError(f"it has format {version}, which a newer version of crewlet wrote")

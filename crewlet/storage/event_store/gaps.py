@@ -70,6 +70,7 @@ class Gaps:
             self.refill_from(since)
 
     def refill_from(self, since: int) -> None:
+        """Ask for the events since this time to be copied from the broker."""
         with self._lock:
             was_due = self._due is not None
             self._due = _earlier(self._due, since)
@@ -84,6 +85,7 @@ class Gaps:
             return self._refilling
 
     def end_refill(self) -> None:
+        """Mark the gaps as refilled, unless another refill has become due meanwhile."""
         with self._lock:
             self._refilling = None
             if self._due is None:
@@ -92,10 +94,12 @@ class Gaps:
                 )
 
     def withdraw(self, reason: str) -> None:
+        """Remove the gaps with this reason, because their events can be read again."""
         with self._lock:
             self.all = tuple(gap for gap in self.all if gap.reason != reason)
 
     def forget(self, before: int) -> None:
+        """Remove the gaps that ended before this time."""
         with self._lock:
             self.all = tuple(gap for gap in self.all if micros(gap.until) >= before)
 

@@ -82,7 +82,10 @@ class Refill:
                 await asyncio.sleep(next(waits))
 
     async def _refill(self, since: int) -> bool:
-        """Return whether all was copied. A day that cannot be written does not hold up the rest."""
+        """Copy this node's events since `since` from the broker. Return whether all were stored.
+
+        A day that cannot be written does not hold up the others.
+        """
         added = 0
         failure = ""
         try:
@@ -102,6 +105,7 @@ class Refill:
         return not failure
 
     def _own(self, page: Sequence[bytes], floor: int) -> list[bytes]:
+        """Return the encoded events of a page that this node published, at `floor` or later."""
         own = []
         for body in page:
             if self._stamp in body:  # spares decoding most events of other nodes

@@ -35,7 +35,10 @@ class Retention:
         return steady_s >= self._trust_at_s
 
     def expired(self, days: Sequence[int], now: int, steady_s: float) -> list[int]:
-        """Return the days to delete. Until the clock is trusted, as many files stay as a full
-        history has, so that a clock that is wrong for a while cannot delete it."""
+        """Return the days to delete.
+
+        Until the clock is trusted, the newest `keep_days + 1` files stay whatever their dates. So a
+        clock that is wrong for a while cannot delete the history.
+        """
         candidates = days if self.trusted(steady_s) else days[: -(self.keep_days + 1)]
         return [day for day in candidates if day < now // DAY - self.keep_days]

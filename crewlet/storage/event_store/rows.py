@@ -51,6 +51,7 @@ def micros(at: datetime) -> int:
 
 
 def moment(microseconds: int) -> datetime:
+    """Return the UTC time for microseconds since 1970."""
     return EPOCH + timedelta(microseconds=microseconds)
 
 

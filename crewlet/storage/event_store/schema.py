@@ -19,7 +19,10 @@ MINUTE: Final = 60_000_000
 HOUR: Final = 60 * MINUTE
 DAY: Final = 24 * HOUR
 TALLIES: Final = {"hour_tally": HOUR, "tally": MINUTE}
+"""The tables of event counts, coarsest first, with the microseconds that one row covers."""
+
 COMPRESS_ABOVE: Final = 1024
+"""The bytes above which a body is stored compressed."""
 
 SUMS: Final = ("rounds", "input", "output", "cached", "cost", "unpriced")
 
@@ -95,7 +98,7 @@ def entry_of(event: Event, body: bytes) -> Entry | None:
 
 
 def _compressed(body: bytes) -> bytes:
-    """With zlib's default `memLevel`, getting its memory takes longer than compressing an event."""
+    """Compress with a low `memLevel`. At zlib's default, allocating takes longer than the work."""
     compressor = zlib.compressobj(1, memLevel=6)
     return compressor.compress(body) + compressor.flush()
 

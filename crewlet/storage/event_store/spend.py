@@ -1,7 +1,8 @@
 """The sums of spend for a period, which are kept between reads and then only corrected.
 
-A page asks for almost the same period again and again. The `spend` table of a day only grows, so
-the next answer differs by the rows that were added and by those at the two ends of the period.
+The dashboard asks for almost the same period again and again. The `spend` table of a day only
+grows, so the next answer differs only by the rows that were added and by those at the two ends of
+the period.
 """
 
 # ruff: noqa: S608 - statements are built from constants; all values are bound
@@ -23,7 +24,7 @@ from crewlet.storage.event_store.schema import DAY, SUMS
 
 KEPT_PERIODS: Final = 16
 KEPT_GROUPS: Final = 100_000
-"""The groups of all kept periods together. More are summed again at each read."""
+"""The most sums that all kept periods may have together. The oldest periods are dropped."""
 
 _AMOUNTS: Final = [f"round(cost * {NANO})" if name == "cost" else name for name in SUMS]
 """A cost is a whole number of nanodollars. SQLite keeps it a float, which cannot overflow."""
@@ -31,6 +32,8 @@ _AMOUNTS: Final = [f"round(cost * {NANO})" if name == "cost" else name for name 
 _OUTSIDE: Final = (
     "SELECT 1 FROM spend WHERE at < :since UNION ALL SELECT 1 FROM spend WHERE at >= :until LIMIT 1"
 )
+"""Finds a row of the day that lies outside the period."""
+
 _BY_TIME: Final = "INDEXED BY spend_by_time WHERE rowid <= :last"
 _ADDED: Final = "NOT INDEXED WHERE rowid > :last"
 
@@ -63,7 +66,7 @@ class Period:
         self.sums: dict[tuple[str, str], Sum] = {}
 
     def change(self, db: apsw.Connection, day: int, generation: int) -> Change | None:
-        """Read how a day differs from what is counted. Return None if its file is another one."""
+        """Read how a day differs from what the sums include. None if its file was replaced."""
         since = min(max(self.since, day * DAY), (day + 1) * DAY)
         until = min(max(self.until, since), (day + 1) * DAY)
         with db:  # one snapshot, because the writer may add rows between the statements
@@ -83,6 +86,7 @@ class Period:
         return self._difference(db, old, new)
 
     def _all(self, db: apsw.Connection, new: Counted) -> list[Any]:
+        """Return all of a day's rows in the period, from `day_spend` if none lies outside it."""
         if new.last is None:
             return []
         if db.execute(_OUTSIDE, {"since": new.since, "until": new.until}).get:
@@ -92,6 +96,7 @@ class Period:
         return db.execute(sql, {"seat": self.seat}).fetchall()
 
     def _difference(self, db: apsw.Connection, old: Counted, new: Counted) -> list[Any]:
+        """Return the rows added since `old`, and those that the period's ends gained or lost."""
         last = old.last[0]
         rows = self._part(db, _ADDED, last, new.since, new.until)
         for sign, one, other in ((1, new, old), (-1, old, new)):
@@ -112,6 +117,7 @@ class Period:
         return db.execute(sql, values).fetchall()
 
     def apply(self, changes: dict[int, Change]) -> None:
+        """Add the changes of these days to the sums by day, seat, model and work item."""
         for day, change in changes.items():
             self.days[day] = change.counted
             if change.counted.since == change.counted.until:

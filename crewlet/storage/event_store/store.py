@@ -51,7 +51,10 @@ CATCH_UP_S: Final = 0.25
 STOP_S: Final = 2.0
 READERS: Final = 2
 REMEMBERED: Final = 100
-"""Erasures that also apply to events that come late, from a refill or from a leaf."""
+"""How many erasures are remembered, to apply them to events that arrive later.
+
+Those come from a refill, or from a node that has no store of its own.
+"""
 
 log = structlog.get_logger(__name__)
 
@@ -240,6 +243,7 @@ class EventStore:
         return await self._read(lambda reader: reader.added(day, after, types, span))
 
     async def _read[T](self, read: Callable[[Reader], T]) -> T:
+        """Run a read within the time budget, after a short wait for the events that are queued."""
         if self._stopped:
             raise NoEventStore("the event store has stopped")
         deadline = time.monotonic() + READ_S

@@ -27,7 +27,10 @@ class Member(Struct, frozen=True):
 
 
 class Missing(Struct, frozen=True):
-    """Why a node's part was missing. If it has left, no read reaches its time after `ends`."""
+    """Why a node's part of an answer was missing.
+
+    For a node that has left, `ends` is when its last events expire, so that no read lacks it.
+    """
 
     node: str
     error: str

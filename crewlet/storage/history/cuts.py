@@ -12,11 +12,15 @@ from crewlet.storage.history.wire import NO_BODY
 
 
 def size(item: object) -> int:
+    """Return the bytes of an item in a JSON list, with its comma."""
     return len(msgspec.json.encode(item)) + 1
 
 
 def fitting(items: Iterable[object], room: int) -> int:
-    """Count the leading items that fit. The first always counts, so that a walk advances."""
+    """Count the leading items that fit into `room` bytes. The first counts even if it is too large.
+
+    Otherwise paging would never get past it.
+    """
     count = 0
     for item in items:
         room -= size(item)

@@ -58,7 +58,11 @@ log = structlog.get_logger(__name__)
 
 
 class LocalHistory:
-    """Turns a `Question` into a `Reply` of at most `room` bytes, plus its envelope."""
+    """Turns a `Question` into a `Reply` of at most `room` bytes, plus its envelope.
+
+    A question called `rows` is answered by the method `_rows`, and so on. A page that does not fit
+    is cut, and its `stop` says where the next one goes on.
+    """
 
     def __init__(
         self,
@@ -170,6 +174,7 @@ class LocalHistory:
         return Reply(version=VERSION, marks=marks, events=tuple(kept), omitted=omitted)
 
     async def _conversations(self, question: Question) -> Reply:
+        """Sum as many of the conversations in `ids` as time and room allow."""
         shares: list[ConversationShare | None] = []
         until = self._monotonic() + SUMS_S
         for key in question.ids:
@@ -206,7 +211,10 @@ class LocalHistory:
         return Reply(version=VERSION, sums=kept, omitted=len(sums) - count)
 
     async def _deliveries(self, question: Question) -> Reply:
-        """The last delivery of each source in `ids` may be older than the period."""
+        """Count the deliveries of a period.
+
+        For a source in `ids` that had none, look further back for the time of its last one.
+        """
         wanted = question.filter
         assert wanted.since is not None and wanted.until is not None
         tallies = await self._store.deliveries(micros(wanted.since), micros(wanted.until))
@@ -217,6 +225,7 @@ class LocalHistory:
         return Reply(version=VERSION, tallies=tuple(tallies))
 
     async def _find(self, question: Question) -> Reply:
+        """Say what kinds of thing have this id. If none has, return the ids that begin with it."""
         id = question.ids[0]
         kinds = []
         for kind, wanted in (
@@ -238,6 +247,7 @@ def _failed(error: str) -> Reply:
 
 
 def _sendable(event: StoredEvent) -> StoredEvent:
+    """Return the event, without its body if that is too large for a reply."""
     return event if size(event) <= MAX_EVENT_REPLY_BYTES else StoredEvent(event.row, NO_BODY)
 
 

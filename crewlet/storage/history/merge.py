@@ -17,10 +17,12 @@ USUAL_BARS: Final = 120
 def merge_pages[T](
     pages: Iterable[tuple[Sequence[T], Key | None]], key: Callable[[T], Key], limit: int
 ) -> tuple[list[T], Key | None]:
-    """Merge pages of (items, stop) into one, newest first, with each key once.
+    """Merge the nodes' pages into one, newest first and with each key once. Also return its stop.
 
-    Items below the newest stop are left to the next page, because the node that stopped there may
-    have newer ones than these."""
+    A page is (items, stop): its node has returned everything down to the key `stop`, or all that it
+    has if that is None. Items below the newest stop are left to the next page, because the node
+    that stopped there may still have items that belong before them.
+    """
     pages = list(pages)
     edge = max((stop for _, stop in pages if stop is not None), default=None)
     found = {key(item): item for items, _ in pages for item in items}

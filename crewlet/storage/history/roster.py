@@ -12,10 +12,11 @@ from crewlet.storage.history.coverage import Member
 
 
 class Departures:
-    """The earliest time at which this node knew that a session had ended.
+    """Keeps, for each ended session of a node, when this node first knew of that end.
 
-    A node that starts sees all past departures as new. The file keeps the earlier times, so that a
-    restart does not make recent answers partial again."""
+    To a node that starts, all past departures look new. The file keeps the earlier times. Otherwise
+    a restart would make answers about the recent past count as partial again.
+    """
 
     def __init__(self, file: Path | None) -> None:
         self._file = file

@@ -49,7 +49,9 @@ Send: TypeAlias = Callable[[str, bytes, float], Awaitable[bytes]]
 class Scatter:
     """One read of the fleet's history, in one or more rounds of questions to all nodes.
 
-    A node that fails in one round is not asked in the next.
+    A node that fails in one round is not asked in the next. `own` is this node's id; its questions
+    go to `local`. `instant` is when the read began and `floor` is `days` earlier, both in
+    microseconds.
     """
 
     def __init__(
@@ -95,6 +97,11 @@ class Scatter:
         self._began = self._clock.monotonic()
 
     def coverage(self, since: int, until: int) -> Coverage:
+        """Return which nodes have answered completely for the period from `since` to `until`.
+
+        A gap that was refilled from the broker is ignored, unless a question needed events that the
+        broker does not retain.
+        """
         replies = self.replies
         if not self.needs_unretained:
             replies = {id: without_refilled_gaps(reply) for id, reply in replies.items()}

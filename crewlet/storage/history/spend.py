@@ -50,6 +50,7 @@ def groups_of(
 
 
 def total_of(sums: Iterable[Sum]) -> SpendGroup:
+    """Return the grand total. Each dimension has all spending, so only the days are added."""
     return _group(sum((each for each in sums if each.dimension == "day"), Sum("day", "")))
 
 

@@ -43,6 +43,7 @@ def tasks_of(events: Sequence[StoredEvent], inputs: Sequence[StoredEvent]) -> li
 
 
 def is_woken_by_seat(start: StoredEvent) -> bool:
+    """Whether a turn's start event names another seat's question or reply as its cause."""
     woken_as = (event.value("woken_as", str, "") for event in _of_type([start], start.row.type))
     return any(kind in (types.A2A_REQUEST, types.A2A_MESSAGE) for kind in woken_as)
 
@@ -59,6 +60,7 @@ def message_for(start: StoredEvent, sent: Sequence[StoredEvent]) -> list[StoredE
 
 
 def input_of(stored: StoredEvent) -> TurnInput:
+    """Return a trigger with its text: a task's, or a notification's subject and body."""
     text = ""
     if (event := opened(stored)) is not None:
         notification = event.value("notification", dict[str, object], {})
@@ -73,6 +75,7 @@ def answer_of(events: Sequence[StoredEvent]) -> str | None:
 
 
 def asked_of(events: Sequence[StoredEvent]) -> str:
+    """Return the colleagues that the turn asked, if its answer is only the receipts for that."""
     receipt = ASK_RECEIPT.format(handle=r"([\w-]+)", channel=r"[\w-]+")
     answer = answer_of(events) or ""
     if re.sub(receipt, "", answer).strip():

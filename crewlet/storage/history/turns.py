@@ -1,4 +1,8 @@
-"""Folds events into turns and conversations, whichever nodes recorded them."""
+"""Sums events up into turns and conversations, whichever nodes recorded them.
+
+Each node reduces the relevant events to *marks*: a turn's start, its end, or an amount spent. The
+node that asks merges the marks of all nodes. A *share* is one node's sums for one conversation.
+"""
 
 from __future__ import annotations
 
@@ -38,6 +42,7 @@ def opened(stored: StoredEvent) -> Event | None:
 
 
 def marks_of(events: Iterable[StoredEvent]) -> list[Mark]:
+    """Return a mark for each readable event that starts or ends a turn, or has its spend."""
     marked = ((stored, opened(stored)) for stored in events if stored.row.type in _MARKED)
     return [_mark(stored, event) for stored, event in marked if event is not None]
 
@@ -90,9 +95,9 @@ def fold_turn(marks: Sequence[Mark], restarts: Mapping[str, int] | None = None) 
     ends = [mark for mark in marks if mark.kind == "end"]
     first = (starts or ends or marks)[0]
     began = marks[0].key.microseconds
-    latest = starts[-1].key.microseconds if starts else began
-    end = ends[-1] if ends and ends[-1].key.microseconds >= latest else None
-    was_killed = bool(starts) and latest < (restarts or {}).get(starts[-1].node, 0)
+    last_start = starts[-1].key.microseconds if starts else began
+    end = ends[-1] if ends and ends[-1].key.microseconds >= last_start else None
+    was_killed = bool(starts) and last_start < (restarts or {}).get(starts[-1].node, 0)
     spend = total(mark.spend for mark in marks)
     return TurnRow(
         id=first.turn,
@@ -117,7 +122,7 @@ def fold_turn(marks: Sequence[Mark], restarts: Mapping[str, int] | None = None) 
 
 
 def _worked_s(marks: Sequence[Mark]) -> float:
-    """Sum the attempts that have ended."""
+    """Return the seconds from start to end, summed over the attempts that have ended."""
     bounds = (mark for mark in marks if mark.kind != "spend")
     spans = (pair for pair in pairwise(bounds) if (pair[0].kind, pair[1].kind) == ("start", "end"))
     return sum(end.key.microseconds - start.key.microseconds for start, end in spans) / SECOND
@@ -181,8 +186,10 @@ def conversation_share(marks: Sequence[Mark], wanted: Filter) -> ConversationSha
 def conversations_of_page(
     shares: Iterable[ConversationShare], before: Key | None
 ) -> list[ConversationRow]:
-    """Add up the shares, latest first. A conversation with a start at or above `before` was on an
-    earlier page."""
+    """Add up the nodes' shares of each conversation, and return the latest conversation first.
+
+    One whose last start is at or above `before` is left out, because an earlier page had it.
+    """
     grouped: dict[str, list[ConversationShare]] = defaultdict(list)
     for share in sorted(shares, key=lambda share: share.last):
         grouped[share.key].append(share)

@@ -86,6 +86,7 @@ def _time(op_id: str) -> int:
 
 
 def _spelled(at: datetime, bits: int, step: str) -> str:
+    """Format a UUID of version 7 from a time and 74 further bits, and append `.step` if any."""
     prefix = lowest_since((at - _1970) // timedelta(microseconds=1))
     tail = f"{0b10 << 62 | bits & (2**62 - 1):016x}"
     op_id = f"{prefix}-7{bits >> 62:03x}-{tail[:4]}-{tail[4:]}" + (f".{step}" if step else "")

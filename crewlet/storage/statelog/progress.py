@@ -35,14 +35,14 @@ class Progress:
         self.log: LogState | None = None
         self.log_bytes = 0
         self._barrier = barrier_subject
-        self._through = 0
+        self._through = 0  # the last sequence that was delivered, or is our own barrier
         self._own_barriers: set[int] = set()
-        self._pending = 0
+        self._pending = 0  # records that the broker has yet to deliver, by its own count
         self._end = 0
         self._end_at_start = 0
         self._empty_through = 0
         self._news_s: float | None = None
-        self._drained = 0.0
+        self._drained = 0.0  # recently applied records; `_drain_s` is the time that they took
         self._drain_s = 0.0
 
     @property
@@ -116,6 +116,7 @@ class Progress:
             self._fill_holes()
 
     def _fill_holes(self) -> None:
+        """Advance over those of our own barriers that directly follow the delivered records."""
         if self._own_barriers:
             while self._through + 1 in self._own_barriers:
                 self._through += 1

@@ -81,7 +81,7 @@ Plan: TypeAlias = Refuse | Barrier | Wait | Serve
 
 
 def fault_of(freshness: Freshness, stream: str) -> str:
-    """Why a request is invalid on every node; empty if it is valid."""
+    """Return why a request is invalid on every node, or "" if it is valid."""
     floor = freshness.min_position
     if floor is not None and floor.stream != stream:
         return f"min_position {floor} is on another log; this read is about {stream}"
@@ -100,7 +100,10 @@ def fault_of(freshness: Freshness, stream: str) -> str:
 
 
 def plan(freshness: Freshness, health: Health) -> Plan:
-    """What a valid request needs before its transaction. The caller checks coverage."""
+    """Return what a valid read must do first: be refused, wait, or nothing (`Serve`).
+
+    The caller checks whether a retained record affects the rows that it reads.
+    """
     if (refusal := unfit(freshness, health)) is not None:
         return refusal
     if freshness.level == "linearizable":

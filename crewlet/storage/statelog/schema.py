@@ -80,8 +80,11 @@ class UnusableFile(CrewletError):
 class Checkpoint(Struct, frozen=True, kw_only=True):
     """The last record in a copy, which is never a barrier, and the copy's state there.
 
-    `identity` is that of the log that the copy follows. `retained_because` gives the reason for
-    the record at `first_retained`. `wrong_stream` is this node's own finding."""
+    `identity` is that of the log that the copy follows. `retained` counts the records that are kept
+    aside because this node cannot apply them, and `retained_because` gives the reason for the
+    first. `scope_unknown` says that one of them may affect any row. `wrong_stream` says why this
+    node takes the broker's log for another one, if it does.
+    """
 
     stream: str
     identity: str = ""
@@ -157,7 +160,7 @@ class Writing(Reading):
 
 
 def prepare(db: apsw.Connection, domain: Domain) -> None:
-    """Create the tables of a new file, and run the domain's statements that a file has not run."""
+    """Create the tables of a new file, and run the domain's schema statements it lacks."""
     with db:
         if not db.pragma("user_version"):
             db.execute(TABLES)
@@ -250,6 +253,7 @@ def on_log(tables: Tables, subject: str) -> Mark:
 
 
 def deleted_at(tables: Tables, subject: str) -> Mark | None:
+    """Return the record that deleted this subject for good, or None."""
     sql = "SELECT generation, seq FROM log_deleted WHERE subject = ? ORDER BY 1, 2 LIMIT 1"
     return tables.one(sql, (subject,))
 
@@ -282,6 +286,7 @@ def incomplete(tables: Tables, stream: str, paths: Sequence[str]) -> Incomplete 
     Without paths, the whole domain is meant.
     """
     select = "SELECT path, generation, seq, version FROM log_retained_paths"
+    # Paths that start with `@` are the log's own, and not the domain's.
     rows = [] if paths else tables.all(f"{select} WHERE path < '@' OR path >= 'A'")
     for path in paths:
         rows += tables.all(f"{select} WHERE path >= ? AND path < ?", scope.below(path))
@@ -299,6 +304,7 @@ def incomplete(tables: Tables, stream: str, paths: Sequence[str]) -> Incomplete 
 
 
 def wakes(tables: Tables, after: Mark, limit: int) -> WakePage:
+    """Return the wakes, the notifications for seats, of up to `limit` records after `after`."""
     at = checkpoint(tables)
     rows = tables.all(
         "SELECT generation, seq, at_us, author, wakes FROM log_wakes"

@@ -15,10 +15,12 @@ from crewlet.storage.statelog.surfaces import SURFACES
 
 
 class CopyStatus(Struct, frozen=True, kw_only=True):
-    """`refusal` is the code that a default read would get, and `detail` its detail.
+    """The state of one copy. `refusal` and `detail` say why a default read would fail, if so.
 
     `truncated` says why writes are refused although stale reads are not. `lag` is in records, None
-    if unknown. `ceiling` is the size at which ordinary appends stop, 0 if unknown."""
+    if unknown. `bytes` is the log's size, and `ceiling` the size at which ordinary appends stop, 0
+    if unknown.
+    """
 
     domain: str
     refusal: str = ""
@@ -35,6 +37,7 @@ class CopyStatus(Struct, frozen=True, kw_only=True):
 def status_of(
     domain: str, health: Health, usage: tuple[int, int], unsaved: bool = False
 ) -> CopyStatus:
+    """Return the status of a running copy. `usage` is the log's size and ceiling, in bytes."""
     refusal = reads.unfit(Freshness(level=SURFACES["rest"].default), health)
     return CopyStatus(
         domain=domain,

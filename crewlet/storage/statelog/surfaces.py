@@ -19,7 +19,10 @@ from crewlet.storage.statelog.refusals import BadParams
 
 
 class SurfaceRule(Struct, frozen=True):
-    """`floored`: a read includes the node's own writes and the changes that woke its turns."""
+    """How one surface reads: at the level `default`, unless its caller `may_choose` another.
+
+    If `floored`, a read includes the node's own writes and the changes that woke its turns.
+    """
 
     default: Level
     may_choose: bool
@@ -83,7 +86,9 @@ def resolve(
 ) -> Resolved:
     """Choose the level of a read of `stream`. Raises BadParams, whatever state the node is in.
 
-    A `ranked` search reads an index that no position describes: it is stale and has no floor."""
+    `floor` is the position that a `floored` surface must include. A `ranked` search reads an index,
+    whose state matches no position of the log, so it is at best `stale` and ignores `floor`.
+    """
     rule = SURFACES[surface]
     level = rule.default
     if rule.may_choose:

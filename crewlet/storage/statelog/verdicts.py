@@ -34,8 +34,17 @@ Verdict: TypeAlias = Literal[
     "raced",
     "apply",
 ]
-"""`foreign`: written in a generation that this copy does not know. `copy`: the operation is in the
-ledger. `expired`: the operation is too old for the ledger to tell."""
+"""What to do with a record. Only `apply` changes the domain's rows.
+
+`abandoned` and `overtaken`: it is from an earlier generation, which was given up or has ended.
+`foreign`: it is from a generation that this copy does not know. `evicted`: its writer is evicted.
+`deleted`: its subject was deleted for good.
+
+`retain`: keep it for later. `halt`: it can be neither applied nor retained, so the applier stops.
+
+`copy`: its operation is already in the ledger of results. `expired`: the operation is too old for
+the ledger to tell. `raced`: what its writer had read has changed since.
+"""
 
 DROPS: Final = frozenset({"abandoned", "overtaken", "evicted", "deleted"})
 
@@ -78,7 +87,7 @@ class Facts(Struct, kw_only=True):
 
 
 def judge(record: Envelope, facts: Facts) -> Verdict:
-    """The first question that a record fails gives its verdict."""
+    """Return the verdict of the first check that the record fails, or `apply`."""
     if record.gen > facts.generation:
         return "foreign"
     if facts.scope_unknown:
@@ -99,8 +108,8 @@ def judge(record: Envelope, facts: Facts) -> Verdict:
         return "expired"
     if facts.ledger is not None and facts.ledger.verdict != "void":
         return "copy"
-    # A writer that was told `evicted`, or that closed the operation, relies on a late record
-    # having no effect.
+    # The record was decided before its writer's readmission, or before its operation was voided.
+    # Its caller may have been told that it had no effect, so it must have none.
     if record.seen < facts.admitted or (facts.ledger and record.seen < facts.ledger.mark):
         return "raced"
     # The broker compares only the record's own subject. Whatever else the writer has read is

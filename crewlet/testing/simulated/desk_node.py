@@ -79,8 +79,11 @@ class _Core:
 
 
 class DeskNode:
-    """`ids` maps the ids of events to the tasks'. `latest_s` returns the latest time that any
-    node's clock has shown."""
+    """The desks, the scheduler and the calls about tasks in one simulated process.
+
+    `ids` maps the id of a task's event to the task's id. `latest_s` returns the latest time that
+    any node's clock has shown.
+    """
 
     def __init__(
         self,
@@ -171,7 +174,7 @@ class DeskNode:
         return await self._pipeline.run(seat, partition)
 
     async def _work(self, turn: Turn) -> str | Nak:
-        """The answer names the turn."""
+        """The desks' handler. Its answer names the turn, so a result can be traced to its turn."""
         self._turns += 1
         name = f"turn {self._turns} of {self._name}"
         seat = turn.seat.handle

@@ -1,6 +1,7 @@
 """The environment of `crewlet simulate`: the seats with the minimal turn, and two desks.
 
-A desk is no seat of the workload. Only the records of tasks describe its messages and turns.
+A desk is an extra seat that takes tasks with ids, which can be delayed, cancelled or expire. The
+ordinary workload sends it nothing, and the history has only the records of its tasks.
 """
 
 from __future__ import annotations
@@ -90,10 +91,12 @@ class DeskEnvironment(MemoryEnvironment):
         self.fleet.world.create_task(self._send_last_task())
 
     async def _send_last_task(self) -> None:
-        """The scheduler's first read of it times out. The end of each other fault repeats all rows
-        to the watches, which hides a scheduler that has dropped a timer.
+        """Send a delayed task after all faults, and let the scheduler's first read time out.
 
-        It is sent by the earliest clock, so that it is soon due on all."""
+        That finds a scheduler that drops a timer after a failed read. Other faults hide this,
+        because their end sends all rows to the watches again. The node with the earliest clock
+        sends the task, so that it is soon due on all.
+        """
         await asyncio.sleep(WORN_OFF_S)
         job = self._callers.last_job()
         self._unanswered.add(key_of("due", job.seat, named_id(job.seat, job.id)))
@@ -122,7 +125,10 @@ class DeskEnvironment(MemoryEnvironment):
         return self._latest
 
     def _on_rows(self, desk: str, rows: Mapping[str, bytes], written: bool) -> None:
-        """Rows of the ledger have passed the fence. They are not `written` if one was there."""
+        """Note the results in ledger rows that passed the fence.
+
+        `written` is False if the store refused them because one of them existed.
+        """
         add = partial(self.fleet.history.add, seat=desk)
         for row in map(_decoded, rows.values()):
             if row.result is not None and row.result.outcome == DONE:
@@ -138,6 +144,7 @@ class DeskEnvironment(MemoryEnvironment):
     # -- the operator ---------------------------------------------------------------------
 
     def _on_fault(self, record: Record) -> None:
+        """When the operator moves or holds a seat, sometimes do the same to a desk."""
         self._latest_s()  # a clock may be about to jump or stop
         is_hold = record.kind == "hold"
         if self.temper.calm or not (is_hold or record.code == "move"):

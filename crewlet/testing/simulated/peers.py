@@ -40,7 +40,7 @@ class PeerBroker:
     async def publish(
         self, topic: str, body: bytes, *, message_id: str, within_s: float = PUBLISH_S
     ) -> Receipt:
-        """The node may be killed right after it has published to a seat."""
+        """Publish a message. After one to a seat, the node passes a point at which it may die."""
         receipt = await self._broker.publish(topic, body, message_id=message_id, within_s=within_s)
         if mailbox_of(topic) is not None and self._host.point("after_effect"):
             await self._connection.process.create_future()
@@ -70,7 +70,7 @@ class PeerBroker:
         return ()
 
     def _route(self, subject: str, body: bytes, replies: asyncio.Future[Sequence[bytes]]) -> None:
-        """At the broker's end."""
+        """At the broker's end, pass a request to the subject's server, and its reply back."""
         reply = partial(self._connection.back, _resolve, replies)
         if subject not in self._servers or not self._servers[subject][0].open:
             reply(())

@@ -63,9 +63,12 @@ def operations(calls: Iterable[Call]) -> dict[str, list[Call]]:
 
 
 def _merged(attempts: list[Call]) -> Call:
-    """Any attempt may be the one that took effect, so the write begins with the first.
+    """Merge the attempts of one write into a single call.
 
-    The earliest `done` ends the write. A rejection does not end an attempt that is still open."""
+    It begins with the first attempt, because any of them may be the one that took effect. Its
+    outcome is the first of `done`, `unknown`, `pending` and `rejected` that any attempt has. So a
+    rejection does not close an attempt that is still open.
+    """
     began = min(one.began for one in attempts)
     for outcome, pick in (("done", min), ("unknown", max), ("pending", max), ("rejected", min)):
         if found := [one for one in attempts if one.outcome == outcome]:

@@ -61,7 +61,11 @@ def after(call: Call, value: Scalar) -> tuple[Scalar, ...]:
 
 
 class _Search:
-    """A depth-first search that uses an `unknown` write only if no order works without it."""
+    """A depth-first search for a valid order of one object's calls.
+
+    All `_closed` calls, whose outcome is known, must be in the order. An `unknown` write may or may
+    not have happened, and is used only if no order works without it.
+    """
 
     def __init__(self, key: str, calls: Sequence[Call]) -> None:
         ordered = sorted(calls, key=lambda call: call.began)
@@ -108,6 +112,7 @@ class _Search:
         return ready, limit
 
     def _successors(self, state: _State) -> Iterator[_State]:
+        """Yield the states after each call that may come next, in the order to try them."""
         first, mask, value, used = state
         ready, limit = self._ready(first, mask)
         for at in ready:
@@ -131,6 +136,7 @@ class _Search:
 
 
 def _with(first: int, mask: int, at: int) -> tuple[int, int]:
+    """Mark the call `at` as ordered, and move `first` past all ordered calls."""
     mask |= 1 << (at - first)
     while mask & 1:
         first = first + 1

@@ -32,6 +32,8 @@ MAX_NAME: Final = 200
 MAX_REASON: Final = 500
 
 _entered: ContextVar[Phase | None] = ContextVar("phase", default=None)
+"""The innermost phase that the current task or thread has entered."""
+
 _unfinished: Final = Tasks()
 
 
@@ -217,6 +219,7 @@ class Phase:
         await self._complete(ended_at)
 
     def _register(self) -> None:
+        """Add the phase to its attempt's list, and number it from 1 as `iteration`."""
         if self.iteration:
             raise RuntimeError("a phase runs once: call `turn.phase` again")
         self._phases.append(self)
@@ -246,6 +249,7 @@ class Phase:
         return structs.replace(item, ms=ms, started_at=in_utc(started_at))
 
     def _names(self) -> dict[str, Any]:
+        """Return the fields that identify this phase in its events."""
         return {
             "turn_id": self._turn_id,
             "agent_role": self._handle,
@@ -255,6 +259,7 @@ class Phase:
         }
 
     def _announce(self) -> None:
+        """Publish that the phase has started. An auxiliary phase has no such event."""
         if not self.auxiliary:
             summary = f"{self._handle}: phase {self.name} started"
             body = AgentPhaseStarted(**self._names(), summary=summary)

@@ -50,7 +50,7 @@ class _Epoch:
         found = _CURSOR.fullmatch(cursor)
         goes_on = found is not None and found[1] == self._id and int(found[2]) <= self._length
         start = int(found[2]) if found and goes_on else 0
-        # An empty text is news only for a reader that shows an older one.
+        # At the end there is nothing to send, unless the reader must clear an older epoch's text.
         if start == self._length and (goes_on or not cursor):
             return None
         self._text.seek(start)
@@ -76,6 +76,7 @@ class Draft:
         self._epoch: _Epoch | None = None
 
     def write(self, text: str, *, replace: bool = False) -> None:
+        """Append text, or with `replace` start again with it."""
         with self._lock:
             if replace:
                 self._unread = []

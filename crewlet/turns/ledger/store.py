@@ -181,6 +181,7 @@ class Ledger:
                 await self._list(seat, fence)
 
     async def _list(self, seat: str, fence: Fence) -> None:
+        """Load the keys of the seat's rows, so that a message without a row needs no read."""
         if isinstance(self._store, KeyListing):
             with suppress(StoreUnavailable):  # the owner goes on reading its rows
                 keys = await self._store.keys(LEDGER, f"{seat}.", fence, MOST_LISTED)
@@ -188,6 +189,7 @@ class Ledger:
                     self._keys.listed(seat, fence, keys)
 
     async def _fenced(self, seat: str, rows: Sequence[Worked], fence: Fence) -> None:
+        """Write the rows under the fence. If some exist already, write the rest without them."""
         left = {ledger_key(seat, row.event_id): WORKED.codec.encode(row) for row in rows}
         if all(self._keys.is_free(seat, key, fence) for key in left):
             left = Unwritten(left)

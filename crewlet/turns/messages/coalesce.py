@@ -105,7 +105,7 @@ def digest(constituents: Sequence[Constituent]) -> str:
 
 
 def _without_common_title(constituents: Sequence[Constituent]) -> Sequence[Constituent]:
-    """The heading has a title that all share. If the titles differ, each message shows its own."""
+    """Clear the subjects if they are all the same, because the digest's heading shows that."""
     titles = {_line(one.subject) for one in constituents} - {""}
     return constituents if len(titles) > 1 else [replace(one, subject="") for one in constituents]
 

@@ -224,6 +224,10 @@ class ProviderHealth:
     # -- during an outage --------------------------------------------------------------
 
     async def _wait(self, handle: str, current: _SeatOutage) -> None:
+        """Probe the provider after each backoff until it works, and then lift the hold.
+
+        Without a probe, the hold is lifted after the first wait, and the next turn is the test.
+        """
         while True:
             await asyncio.sleep(current.outage.wait_s)
             hold = current.outage.hold
@@ -250,7 +254,10 @@ class ProviderHealth:
     async def _wait_for_budget(
         self, handle: str, current: _SeatOutage, error: BudgetExhausted
     ) -> None:
-        """Sleep in short spans, because a window ends by the wall clock, which may jump."""
+        """Lift the hold once the budget admits calls again.
+
+        It sleeps in short spans, because a budget's window ends by the wall clock, which may jump.
+        """
         while True:
             if error.until is None:
                 await asyncio.sleep(BUDGET_CHECK_S)
@@ -265,6 +272,7 @@ class ProviderHealth:
         await self._lift(handle, BUDGET)
 
     async def _lift(self, handle: str, hold: str) -> None:
+        """Lift the hold, and repeat that until the seat replies."""
         while True:
             try:
                 if not await self._holds.lift(handle, hold):
@@ -299,6 +307,7 @@ class ProviderHealth:
 
 
 def remedies_for(failure: Misconfigured, handle: str) -> tuple[Remedy, ...]:
+    """Return the commands that would fix a wrong set-up."""
     if failure.secrets:
         return tuple(map(set_secret, failure.secrets))
     if failure.budget:

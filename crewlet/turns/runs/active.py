@@ -58,6 +58,7 @@ class ActiveRuns:
         return bool(self._holding[handle])
 
     def asking(self, handle: str) -> Sequence[Run]:
+        """Return the runs that wait for the next message of their conversation as their answer."""
         return [run for run in self.of(handle) if run.state is RunState.ASKING and not run.request]
 
     def begin(self, handle: str, rows: Sequence[StoredRun]) -> None:
@@ -68,6 +69,7 @@ class ActiveRuns:
             self.remember(stored)
 
     def remember(self, stored: StoredRun) -> StoredRun:
+        """Cache a row and return it. A run whose end was published (`told`) leaves the cache."""
         run = stored.run
         if run.holds_inbox:
             self._holding[run.handle].add(run.run_id)
@@ -118,9 +120,8 @@ class ActiveRuns:
     async def update_hold(self, handle: str) -> None:
         """Set or lift the hold to match the seat's runs. TimeoutError if the seat does not
         reply."""
-        async with self._hold_locks[
-            handle
-        ]:  # the later of two concurrent calls sees the final state
+        # With the lock, the later of two concurrent calls sees the final state.
+        async with self._hold_locks[handle]:
             if self.holds(handle):
                 await self._holds.hold(handle, RUN)
             else:

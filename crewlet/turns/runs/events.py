@@ -38,14 +38,17 @@ HELD_FOR: Final = "held_for"
 
 
 def said(event_type: str, run_id: str, text: str, at: datetime, of: Sequence[str] = ()) -> Event:
-    """Build a control message."""
+    """Build a control message, which ends the run `run_id` or asks a question for it."""
     body = RunSaid(run_id=run_id, text=text)
     payload = {"of": list(of)} if of else {}
     return Event.new(event_type, at=at, trace=Trace.current(), payload=payload, body=body)
 
 
 def timed_out(run: Run, at: datetime) -> Event:
-    """The control message that ends a run after its `timeout_s`. Each node gives it one id."""
+    """Build the control message that ends a run after its `timeout_s`.
+
+    Every node derives the same id, so the broker stores it once.
+    """
     event = said(types.RUN_FAILED, run.run_id, TIMED_OUT, at)
     return msgspec.structs.replace(event, id=derived_id(run.handle, run.run_id, run.fails_at))
 
@@ -109,7 +112,10 @@ def ended(run: Run, end: RunNotice, advice: str = "") -> Event:
 
 
 def handed_back(run: Run, reply: RunReply) -> Event:
-    """An untaken reply as an ordinary message. It gets a new id: the ledger has the original."""
+    """Return a reply that the run did not take, as an ordinary message for the seat.
+
+    It gets a new id, because the ledger lists the original as handled.
+    """
     event = decode(reply.event.encode())
     id = derived_id(reply.event_id, run.handle, run.run_id, "handed back")
     return msgspec.structs.replace(event, id=id)
@@ -151,6 +157,7 @@ def triggers_of(events: Sequence[Event]) -> tuple[str, ...]:
 
 
 def _of(run: Run) -> dict[str, Any]:
+    """Return the fields that all events of a run have."""
     origin = run.origin
     return {
         "agent_id": origin.agent_id,

@@ -88,7 +88,7 @@ class RunFinisher:
         return await self._active.change(run.handle, run.run_id, Told())
 
     async def _end_dropped(self, run: Run) -> None:
-        """A "no" to the loop guard drops the held messages, and so ends the tasks among them."""
+        """Record the held tasks as stopped, if a person's "no" to the loop guard dropped them."""
         if run.request is None or run.request.released:
             return
         for handle, event in notices.held_events(run):

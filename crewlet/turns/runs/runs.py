@@ -219,6 +219,7 @@ class Runs:
             await asyncio.gather(*map(self._take_over, waiting[at : at + AT_ONCE]))
 
     async def _take_over(self, run: Run) -> None:
+        """Adopt a run of a newly acquired seat, and finish what its last owner left undone."""
         if run.reply is not None:
             self._ledger.expect(run.handle, [run.reply.event_id])
         if await self._is_superseded(run):
@@ -241,7 +242,7 @@ class Runs:
                 )
 
     async def _is_superseded(self, run: Run) -> bool:
-        """Whether a fenced turn opened the run and another turn has handled its triggers.
+        """Whether the turn that opened the run lost its seat, and another one handled its triggers.
 
         A resumed turn keeps its id on another node, so both turn id and node are compared.
         """
@@ -255,7 +256,7 @@ class Runs:
         )
 
     async def forget(self, run: Run) -> None:
-        """The row of this run was deleted. Lift its hold."""
+        """Drop a run whose row was deleted from the cache, and lift its hold."""
         self._active.forget(run.handle, run.run_id)
         await self._active.try_update_hold(run.handle)
 

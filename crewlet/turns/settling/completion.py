@@ -73,6 +73,8 @@ class CompletionRecorder:
         return await self._retried(turn, lambda: self._record(turn, ids, fence))
 
     async def _retried[T](self, turn: CompletedTurn, write: Callable[[], Awaitable[T]]) -> T | None:
+        """Repeat a write while the store is unavailable. Return None after LEDGER_TRIES."""
+
         def failed(error: Exception) -> None:
             log.warning("ledger_unwritable", turn=turn.turn_id, error=str(error))
 

@@ -48,6 +48,7 @@ EVENTS: Final = StoreTable(
 """The `turn_completed` events that are not published yet."""
 
 _TOMBSTONES: Final = EVENTS.aged(24 * 3600.0)
+"""The same table, for deleting: the marker of a deleted row then expires after a day."""
 
 PUBLISH_S: Final = 10.0
 AGAIN_S: Final = 1.0
@@ -179,7 +180,10 @@ async def send_unsent(store: Store, queue: Publisher, handle: str, row: Worked) 
 
 
 async def erase_unsent(store: Store, open_ids: Container[str], before: datetime) -> None:
-    """Erase the old events whose messages will not come again. Raises StoreUnavailable."""
+    """Erase the events from before `before` whose messages will not come again.
+
+    `open_ids` has the ids of the messages that still may. Raises StoreUnavailable.
+    """
     for row in await EVENTS.readable(store):
         event = row.value
         is_open = any(one.id in open_ids for one in event.value("turn", _Turn, _Turn()).events)

@@ -36,6 +36,7 @@ log = structlog.get_logger(__name__)
 
 
 def run_origin(turn: Turn, node_id: str, agent_id: str, triggers: tuple[str, ...]) -> Origin:
+    """Return what a run must remember of the turn that opens it, to resume that turn later."""
     fence = fence_of(turn)
     return Origin(
         turn_id=turn.turn_id,

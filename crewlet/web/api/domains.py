@@ -44,24 +44,28 @@ def write_args(request: Request, endpoint: Endpoint, body: object) -> dict[str, 
     """Join a write's body, its path and `If-Match`. Raises Refused if two of them disagree."""
     if not isinstance(body, dict):
         raise Refused("bad_args", "the body must be a JSON object", exit=2)
-    outside = path_args(request)
+    from_path_and_header = path_args(request)
     if (version := request.headers.get("if-match", "*").strip()) != "*":
         if IF_MATCH not in endpoint.operation.args.__struct_encode_fields__:
             raise Refused("bad_args", f"{endpoint.verb} takes no If-Match", exit=2)
-        outside[IF_MATCH] = version.removeprefix("W/").strip('"')
-    for name, value in outside.items():
+        from_path_and_header[IF_MATCH] = version.removeprefix("W/").strip('"')
+    for name, value in from_path_and_header.items():
         if str(body.get(name, value)) != str(value):
             raise Refused("bad_args", f"{name!r} is given twice", exit=2)
-    return {**body, **outside}
+    return {**body, **from_path_and_header}
 
 
 def status_and_headers(endpoint: Endpoint, answer: bytes) -> tuple[int, dict[str, str]]:
-    """A write that may not have taken effect yet is 202. A version is also sent as `ETag`."""
+    """Return the status and headers for an encoded answer.
+
+    A write that may not have taken effect yet gets 202. If the verb's `etag` names a field of the
+    answer by a dotted path, its value is also sent as `ETag`.
+    """
     verb = endpoint.operation
     if not (endpoint.of_log and (verb.acts or verb.etag)):
         return 200, {}
     version = reply = msgspec.json.decode(answer)
     for name in verb.etag.split("."):
         version = version.get(name) if isinstance(version, dict) else None
-    open_outcome = verb.acts and reply["outcome"] in ("pending", "unknown")
-    return 202 if open_outcome else 200, {} if version is None else {"etag": f'"{version}"'}
+    is_undecided = verb.acts and reply["outcome"] in ("pending", "unknown")
+    return 202 if is_undecided else 200, {} if version is None else {"etag": f'"{version}"'}

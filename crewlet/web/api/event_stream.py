@@ -27,9 +27,10 @@ _HEADERS: Final = [
 
 
 class EventStream(Response):
-    """Closes when the rows end, the client leaves, or `access_ends` returns.
+    """A response that sends rows until they end, the client leaves, or `access_ends` returns.
 
-    An error before the first row is answered like that of any request."""
+    An error before the first row is answered like that of any request.
+    """
 
     def __init__(self, rows: Rows, access_ends: Callable[[], Awaitable[object]]) -> None:
         super().__init__()
@@ -63,6 +64,7 @@ class EventStream(Response):
 
 
 def _event(row: object) -> bytes:
+    """Encode a row as an event. None becomes an empty comment, which keeps the connection alive."""
     if row is None:
         return b":\n\n"
     data = msgspec.json.encode(row)

@@ -60,7 +60,7 @@ async def _answer(tools: ServedTools, scope: Scope, receive: Receive, send: Send
 
 
 def _again(body: object, receive: Receive) -> Receive:
-    """Hand over the body that the guard has read within its limits."""
+    """Return a `receive` that first repeats the body, which was already read to check its size."""
     waiting: list[Message] = [{"type": "http.request", "body": msgspec.json.encode(body)}]
 
     async def replay() -> Message:

@@ -26,13 +26,21 @@ class Origins:
         self._hosts = {*_LOOPBACK, settings.host.lower(), public.hostname} - set(WILDCARDS)
 
     def allows_host(self, header: str, own_address: str) -> bool:
-        """Refuse unknown names, which a web page can point at this machine (DNS rebinding)."""
+        """Whether the Host header names loopback, a configured host or the socket's own address.
+
+        Other names are refused, because a web page can point its own at this machine (DNS
+        rebinding).
+        """
         found = _HOST.fullmatch(header.lower())
         return found is not None and (found[1] or found[2]) in {*self._hosts, own_address}
 
     def allows_origin(self, origin: str, host: str) -> bool:
-        """The port counts: a page on another port of this machine is sent the same cookies."""
+        """Whether the Origin is this listener's own, by the Host header, or the public URL's.
+
+        The port counts: a page on another port of this machine is sent the same cookies.
+        """
         own = f"http://{host.lower()}"
-        if self._public == own.replace("http", "https", 1):  # its plain twin could be forged
+        # If the public URL has TLS, refuse the same host without it: that page could be forged.
+        if self._public == own.replace("http", "https", 1):
             own = self._public
         return bool(origin) and origin.lower() in (own, self._public)

@@ -19,6 +19,7 @@ from crewlet.web.api.tokens import SESSION_S, Grant
 
 
 def visitor_of(email: str, subject: str, join: JoinSettings | None) -> Visitor:
+    """Describe who signs in, and the role in which their address lets them join, if any."""
     role = join.role if join is not None and join.covers(email) else None
     return Visitor(email=email, subject=subject, joins_as=role)
 
@@ -34,16 +35,21 @@ class TrustedProxy:
         self._clock = clock
 
     def speaks_in(self, connection: HTTPConnection) -> bool:
+        """Whether the request has the proxy's header, in a company that uses `iam`."""
         return self._header in connection.headers and self._bindings.company().iam
 
     async def grant_of(self, connection: HTTPConnection) -> Grant:
-        """Raises Refused. A repeated header may be a client's own, which the proxy passed on."""
+        """Return a grant for the person whose e-mail address the proxy sent. Raises Refused.
+
+        A repeated header is refused, because one copy may be the client's own. The role `admin` is
+        only a ceiling: the person's own role is applied later.
+        """
         emails, secrets = (_values(connection, one) for one in (self._header, PROXY_SECRET_HEADER))
         if len(emails) != 1 or len(secrets) != 1 or Secret(secrets[0]) != self._secret:
             why = f"{self._header} counts only once, and with the proxy's {PROXY_SECRET_HEADER}"
             raise Refused("unauthorized", why)
-        reads = connection.scope.get("method") in ("GET", "HEAD")
-        if not reads and "origin" not in connection.headers:  # the proxy's login is a cookie too
+        is_read = connection.scope.get("method") in ("GET", "HEAD")
+        if not is_read and "origin" not in connection.headers:  # the proxy's login is a cookie too
             raise Refused("bad_origin", "through the proxy this request needs an Origin")
         person = await self._bindings.people.sign_in(visitor_of(emails[0], "", self._join))
         now = self._clock.now()

@@ -1,7 +1,8 @@
 """Removes the secrets that this process knows from JSON answers.
 
-Clients edit pages and items and write them back. So these lose only the secrets that the node
-itself uses, say that they did, and do not take the mask back.
+Pages and work items are treated differently, because clients edit them and write them back. Only
+the node's own secrets and crewlet's tokens are masked there. The answer then has `masked: true`,
+and a write that would store the mask is refused.
 """
 
 from __future__ import annotations
@@ -23,7 +24,8 @@ _TOKEN: Final = re.compile(OWN_TOKEN.pattern.encode())
 def as_shown_to(caller: Caller, body: bytes) -> bytes:
     """Empty the tracebacks for a viewer, because they have the handler's code and paths.
 
-    Answers hold events as encoded JSON, in which a bare quote cannot be part of a text."""
+    Searching the encoded JSON is safe: a quote inside a text is escaped, so it cannot match.
+    """
     if is_local(caller) or includes(caller.role, "operator"):
         return body
     return _TRACEBACK.sub(b"", body)
@@ -43,6 +45,7 @@ def masked_document(body: bytes) -> bytes:
 
 
 def fields_with_mask(change: Mapping[str, object]) -> list[str]:
+    """Return the names of the fields whose new value contains the mask of a secret."""
     return [name for name, value in change.items() if HIDDEN in str(value)]
 
 
@@ -64,6 +67,7 @@ def _secrets_in(body: bytes) -> list[str]:
 
 
 def _own_secrets_in(body: bytes) -> list[str]:
+    """Return the secrets in a body that the node itself uses, or that are crewlet's tokens."""
     own = {one.strip() for one in node_secrets()}
     return [one for one in _secrets_in(body) if one in own or OWN_TOKEN.fullmatch(one)]
 

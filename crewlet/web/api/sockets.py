@@ -27,7 +27,7 @@ POLICY_VIOLATION: Final = 1008
 TRY_AGAIN_LATER: Final = 1013
 
 _ANSWER: Final = '{"type":"answer",'
-"""How a frame starts whose body the runner has already masked, as it does for REST."""
+"""The start of a query's answer. The runner has masked its secrets, so it is sent as it is."""
 
 
 class Sockets:

@@ -41,7 +41,10 @@ _KEPT_EXPIRED: Final = timedelta(minutes=5)
 
 
 class Holder(Struct, frozen=True):
-    """Whose a grant is. Without `iam: true`, `person` is a human seat and the rest is empty."""
+    """The person whom a grant belongs to. Their `epoch` rises when all their logins are ended.
+
+    Without `iam: true`, `person` is a human seat and the rest is empty.
+    """
 
     person: str = ""
     person_id: str = ""
@@ -59,11 +62,12 @@ def holder_of(person: Person) -> Holder:
 class Grant(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """What a secret allows, and until when.
 
-    The session of an `invited` person is renewed. A row has no `seat`, and its `role` is only a
-    ceiling: `Bindings.resolve` finds both for each request.
+    The stored row has no `seat`, and its `role` is only a ceiling: `Bindings.resolve` finds both
+    for each request. The session of an `invited` person is renewed when it is used.
 
-    `makers` has the `id` of the token that made it, after those of that token's makers. It ends
-    with any of them. An unused link also ends with the logins of its `inviter`."""
+    `makers` is the chain of tokens that led to this one, by `id`, with its direct maker last. The
+    grant ends when any of them does. An unused link also ends with the logins of its `inviter`.
+    """
 
     name: str
     kind: Kind
@@ -121,6 +125,7 @@ def _new_secret(name: str) -> str:
 
 
 def _made_by(maker: Grant, grant: Grant) -> Grant:
+    """Return the grant with `maker` added to its makers, and expiring no later than that."""
     if len(maker.makers) >= MOST_MAKERS:
         why = f"{maker.name} is at the end of a chain of {MOST_MAKERS} tokens; use an earlier one"
         raise Refused("forbidden", why)
@@ -217,7 +222,10 @@ class Tokens:
         return code
 
     async def bind(self, grant: Grant, holder: Holder) -> tuple[Grant, bool]:
-        """Give a holder to a grant from before `iam: true`. Return it, and if this call wrote."""
+        """Give a holder to a grant from before `iam: true`.
+
+        Return the bound grant, and whether this call was the one that stored it.
+        """
         fields = msgspec.structs.asdict(holder)
 
         def bound(stored: Grant | None) -> Grant | None:
@@ -253,9 +261,11 @@ class Tokens:
         return [row.value for row in await GRANTS.readable(self._store)]
 
     async def revoke(self, name: str) -> Entry | None:
-        """Delete a row, which ends those that it made. Return it; None if there is none.
+        """Delete a grant's row and return it, or None if there is none.
 
-        It need not be readable, because a later version may still accept it."""
+        The grants that it made end with it. A row that this version cannot read is deleted too,
+        because a later version might accept it.
+        """
         entry = await self._store.get(TOKENS, name) if NAME.fullmatch(name) else None
         if entry is not None:
             await GRANTS.delete(self._store, name)

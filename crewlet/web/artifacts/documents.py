@@ -38,11 +38,12 @@ def is_shown(kind: str) -> bool:
 
 
 def share_page(artifact: ArtifactDetail, files_url: str, chosen: str) -> str:
+    """Return the page that frames the file `chosen`, or the entry file if that is unknown."""
     types = {file.path: file.type for file in artifact.files}
     path = chosen if chosen in types else artifact.entry
     address = escape(f"{files_url}{quote(path)}")
     links = "".join(f'<li><a href="?file={quote(one)}">{escape(one)}</a></li>' for one in types)
-    others = f"<details><summary>{len(types)} files</summary><ul>{links}</ul></details>"
+    file_menu = f"<details><summary>{len(types)} files</summary><ul>{links}</ul></details>"
     view = f'<iframe sandbox="allow-scripts" title="{escape(path)}" src="{address}"></iframe>'
     if not is_shown(types[path]):
         view = f'<article><p>Download <a href="{address}">{escape(path)}</a> to open it.</article>'
@@ -50,7 +51,7 @@ def share_page(artifact: ArtifactDetail, files_url: str, chosen: str) -> str:
         artifact.title,
         f'<body class="share"><header><h1 class="title">{escape(artifact.title)}</h1>'
         f"<span>Version {artifact.version}, {artifact.at:%Y-%m-%d}</span>"
-        f'{others * (len(types) > 1)}<a href="{address}">Download</a></header>{view}',
+        f'{file_menu * (len(types) > 1)}<a href="{address}">Download</a></header>{view}',
     )
 
 

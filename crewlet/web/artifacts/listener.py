@@ -1,6 +1,7 @@
-"""The port that shows artifacts. An agent's HTML is a stranger's, so it gets its own origin.
+"""The port that shows artifacts. An agent's HTML is not trusted, so it gets its own origin.
 
-Browsers send the dashboard's cookie here too. This module never reads it."""
+Cookies ignore ports, so browsers send the dashboard's cookie here too. This module never reads it.
+"""
 
 from __future__ import annotations
 
@@ -34,6 +35,8 @@ RENDERED_BYTES: Final = 512 * 1024
 """Longer Markdown is shown as plain text."""
 
 _PATH: Final = re.compile(r"/([ts])/([A-Za-z0-9_-]{32})(?:/(.*))?", re.DOTALL)
+"""The kind (`t` for a ticket, `s` for a share), its secret, and the path of a file."""
+
 _HEADERS: Final = {
     b"content-security-policy": b"sandbox; default-src 'none'",
     b"x-content-type-options": b"nosniff",
@@ -45,7 +48,11 @@ _HEADERS: Final = {
 
 
 def policy(base: str, parent: str) -> str:
-    """Scripts run, and load only what lies below `base`. The parent stops them from navigating."""
+    """Return the Content-Security-Policy of an artifact's files.
+
+    Scripts may run, but load only URLs below `base`. Only the origin `parent` may frame the page,
+    and that page's own policy keeps the frame from navigating away.
+    """
     return (
         f"sandbox allow-scripts; default-src {base} data: blob: 'unsafe-inline' 'unsafe-eval'; "
         f"form-action 'none'; base-uri 'none'; frame-ancestors {parent}"
@@ -83,8 +90,8 @@ class Listener:
             raise Refused("not_found", "there is nothing at this address")
         kind, secret, path = found.groups()
         access = self._access()
-        own = access.use(Hosting).files_url
-        base = f"{own}/{kind}/{secret}/"
+        files_url = access.use(Hosting).files_url
+        base = f"{files_url}/{kind}/{secret}/"
         if kind == "t":
             ticket = await self._tickets.check(secret)
             id = ticket.artifact
@@ -93,7 +100,7 @@ class Listener:
         else:
             id = await operations.shared(access, secret)
             version = 0
-            parent = own
+            parent = files_url
             if not path:
                 shown = (await operations.show(access, ShowArtifact(artifact=id))).value
                 page = share_page(shown, base, request.query_params.get("file", ""))
@@ -102,8 +109,8 @@ class Listener:
             path += "index.html"
         framed = request.headers.get("sec-fetch-dest") == "iframe"
         present = partial(_presented, policy(base, parent), framed)
-        asked = OfFile(artifact=id, version=version, path=path or "")
-        return self._sender.file(access, asked, present)
+        file = OfFile(artifact=id, version=version, path=path or "")
+        return self._sender.file(access, file, present)
 
 
 def _page_policy(base: str) -> str:
@@ -114,9 +121,11 @@ def _page_policy(base: str) -> str:
 
 
 async def _presented(rules: str, framed: bool, path: str, data: bytes) -> Response:
-    """Outside a frame nothing would stop a page from navigating away, so there it is a download.
+    """Return a file with the security policy `rules`. `framed` says that an iframe asks for it.
 
-    A page's scripts, styles and images load all the same."""
+    Outside a frame, nothing would stop a page from navigating away, so there the file is marked as
+    a download. Browsers ignore that mark for a page's scripts, styles and images.
+    """
     kind = names.type_of(path)
     headers = {"content-security-policy": rules, "access-control-allow-origin": "*"}
     if not framed:
@@ -135,7 +144,7 @@ async def _presented(rules: str, framed: bool, path: str, data: bytes) -> Respon
 
 
 def _refusal(error: Exception) -> Response:
-    """A visitor without a login learns nothing about the node."""
+    """Return an error as plain text. An unexpected one is only logged: a visitor has no login."""
     if isinstance(error, Rejected) and error.reason == "not_found":
         return PlainTextResponse("There is no such file, or this link has ended.\n", 404)
     failure = failure_of(error) if isinstance(error, Refused) else None

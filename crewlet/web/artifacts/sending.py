@@ -29,6 +29,8 @@ class Sender:
         self._waiting = 0
 
     def file(self, access: Access, asked: OfFile, present: Present) -> ASGIApp:
+        """Return an ASGI application that sends the file, or refuses if too much is in memory."""
+
         async def respond(scope: Scope, receive: Receive, send: Send) -> None:
             found = (await access.read(questions.LOCATE, asked)).value
             if self._waiting + found.content.size > MAX_WAITING_BYTES:
@@ -44,7 +46,7 @@ class Sender:
 
 
 async def _send(response: Response, send: Send) -> None:
-    """Each piece waits until the client has taken the one before it."""
+    """Send the body in pieces of 1 MiB, and give up if the client takes none for STALLED_S."""
     start = {"status": response.status_code, "headers": response.raw_headers}
     await send({"type": "http.response.start", **start})
     body = response.body

@@ -35,11 +35,17 @@ HELD: Final[Mapping[str, tuple[str, str]]] = {
 """The states that hold a seat, each with its description and the command that helps."""
 
 _OF_ADVICE: Final = ("secret.set", "budget.ls")
-"""A handler's advice may quote a provider, so no other command in it becomes a button."""
+"""The verbs in a handler's advice that may become buttons.
+
+No others do, because the advice may quote a provider's text.
+"""
 
 
 def with_condition(seat: LiveSeat, found: Condition, *, barred: str = "") -> LiveSeat:
-    """`barred` says why no node may work the seat, if none may."""
+    """Return the seat with the state, detail and remedies of the condition `found`.
+
+    `barred` says why no node may run the seat, if none may.
+    """
     if found.code == "absent" and seat.node:
         return held(seat, "not_here")
     if found.code == "absent":
@@ -58,6 +64,7 @@ def with_condition(seat: LiveSeat, found: Condition, *, barred: str = "") -> Liv
 
 
 def held(seat: LiveSeat, state: str, detail: str = "", hold: str = "") -> LiveSeat:
+    """Return the seat in a state of HELD, with its description and the command that helps."""
     described, fix = HELD[state]
     fix = fix.format(handle=seat.handle, node=seat.node, hold=argument(hold))
     seat = replace(seat, state=state, held=True, detail=detail or described, fix=fix)

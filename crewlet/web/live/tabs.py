@@ -47,8 +47,11 @@ def encode(frame: Frame) -> str:
 
 
 class Tab:
-    """One client. If it is MAX_FRAMES behind, its queue is dropped, and it gets a snapshot once
-    its socket takes data again."""
+    """One client of the live stream.
+
+    If it falls MAX_FRAMES behind, its queue is dropped, and it gets a new snapshot once its socket
+    takes data again.
+    """
 
     def __init__(self, socket: Socket, query: RunQuery) -> None:
         self._socket = socket
@@ -56,8 +59,8 @@ class Tab:
         self._frames: deque[tuple[str, int]] = deque()
         self._queued = asyncio.Event()
         self._writing = asyncio.Lock()
-        self._in_step = False
-        self._greeted = False
+        self._in_step = False  # whether the next delta continues what the client has
+        self._greeted = False  # whether its first snapshot was queued
         self._missed: Missed | None = None
         self._tasks = Tasks()
         self._code: asyncio.Future[int] = asyncio.get_running_loop().create_future()
@@ -83,7 +86,11 @@ class Tab:
         self._in_step = False
 
     def offer(self, delta: str, events: int, snapshot: Callable[[Missed | None], str]) -> None:
-        """Queue the delta, or a snapshot if the client needs one. Never waits."""
+        """Queue the delta, or a snapshot if the client needs one. Never waits.
+
+        `events` is the number of events that the delta stands for. `snapshot` encodes one that says
+        how much the client has missed.
+        """
         if self._in_step and len(self._frames) < MAX_FRAMES:
             self._frames.append((delta, events))
         elif self._frames or (self._writing.locked() and not self._in_step):
@@ -101,6 +108,7 @@ class Tab:
         self._queued.set()
 
     def _miss(self, dropped: list[int]) -> None:
+        """Count dropped frames, given as the number of events in each, for the next snapshot."""
         if self._greeted:
             old = self._missed or Missed(0, 0)
             self._missed = Missed(old.frames + len(dropped), old.events + sum(dropped))

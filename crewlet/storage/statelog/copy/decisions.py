@@ -80,6 +80,7 @@ Decision = Proposal | NoChange | Written
 
 
 def operation(command: Command[Any], args: Any, by: Author, op_id: str) -> Operation:
+    """Return the operation for a call, with a digest that tells a repeat from another request."""
     # Defaults are left out, so that a build that adds an argument computes the same digest.
     names = args.__struct_fields__
     defaults = args.__struct_defaults__
@@ -151,6 +152,7 @@ def recall(tables: Tables, stream: str, op: Operation) -> Written | None:
 
 
 def is_voided(tables: Tables, op: Operation) -> bool:
+    """Whether a void record has cancelled the attempts of this operation."""
     entry = schema.ledger(tables, op.id)
     return entry is not None and entry.verdict == "void"
 
@@ -185,6 +187,7 @@ def answer_of(entry: LedgerEntry, stream: str, op: Operation) -> Written:
 
 
 def answer_unchanged(decision: NoChange, op: Operation) -> Written:
+    """Return the outcome `unchanged`, or raise the rejection that the command decided on."""
     if isinstance(decision.answer, Rejected):
         raise decision.answer
     result = msgspec.json.decode(msgspec.json.encode(dict(decision.answer.result)))
@@ -210,6 +213,7 @@ def _check_not_superseded(tables: Tables, op: Operation, entry: LedgerEntry) -> 
 def _propose(
     tables: Tables, domain: Domain, node: str, op: Operation, draft: Draft, seen: Mark
 ) -> Proposal:
+    """Wrap a draft into a record. `seen` is the position of the rows that it was decided from."""
     if not draft.scope or not all(map(scope.is_path, (*draft.scope, *draft.rests_on))):
         raise ValueError(f"{op.command.name} drafted a record with the invalid scope {draft.scope}")
     record = Envelope(

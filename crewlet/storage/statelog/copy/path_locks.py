@@ -22,7 +22,7 @@ class PathLocks:
         return True
 
     async def wait(self, path: str, within_s: float) -> bool:
-        """Take the path, unless others keep it for `within_s`."""
+        """Take the path, waiting up to `within_s` for it. Return whether it was taken."""
         if self.take(path):
             return True
         turn: asyncio.Future[None] = asyncio.get_running_loop().create_future()
@@ -32,13 +32,14 @@ class PathLocks:
                 try:
                     await turn
                 except asyncio.CancelledError:
-                    if not turn.cancelled():
+                    if not turn.cancelled():  # the lock was handed over just now: pass it on
                         self.release(path)
                     raise
                 return True
         return False
 
     def release(self, path: str) -> None:
+        """Hand the path to the first waiter that still waits, or free it."""
         waiting = self._waiting[path]
         while waiting:
             if not (turn := waiting.popleft()).cancelled():

@@ -28,7 +28,10 @@ def ask[A: Struct, R](
 def coverage[A: Struct](
     tables: Tables, stream: str, question: Question[A, Any], args: A
 ) -> Incomplete | None:
-    """The retained records that could change a set. Raises ReadRefused for a point read."""
+    """Describe the retained records that could change the answer, or return None if none could.
+
+    A list can be returned as incomplete, but a read of one object (`point`) raises ReadRefused.
+    """
     if schema.retained_at(tables, scope.EVERYTHING) is not None:
         raise ReadRefused("deferred_scope_unknown")
     try:

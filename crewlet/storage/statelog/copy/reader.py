@@ -1,7 +1,6 @@
-"""Answers questions from one copy at the level that they ask for, or refuses them.
+"""Answers questions from one copy, once it is as fresh as their *level* asks, or refuses them.
 
-The level says how fresh the copy must be. It is one node's SQLite database of a state log, and may
-lag behind.
+A copy is one node's SQLite database of a state log, and may lag behind the log.
 """
 
 from __future__ import annotations
@@ -38,6 +37,7 @@ class Reader:
     async def read[A: Struct, R](
         self, question: Question[A, R], args: A, freshness: Freshness
     ) -> Answer[R]:
+        """Wait until the copy is fresh enough, and run the question. Raises ReadRefused."""
         if freshness.level is None:
             raise BadParams("a read of a replica needs a level")
         if fault := reads.fault_of(freshness, self._stream):
@@ -75,7 +75,10 @@ class Reader:
         return self._node_id in schema.checkpoint(tables).evicted
 
     async def run[T](self, job: Callable[[Reading], T], *, light: bool) -> T:
-        """Run a job in one read transaction. An error of the disk is the refusal `stalled`."""
+        """Run a job in one read transaction. An error of the disk is the refusal `stalled`.
+
+        A `light` job runs on the event loop, and any other in a thread.
+        """
         try:
             return self._store.read_now(job) if light else await self._store.read(job)
         except FAULTS as error:

@@ -45,10 +45,13 @@ _SYSTEM: Final = Author(name="crewlet", role=SYSTEM)
 
 
 class Replica:
-    """Starts once. `path` is its SQLite file; None or a MemoryFile needs no disk and no thread.
+    """Keeps a copy up to date with its log, and reads and writes it. It can be started once.
 
-    `max_bytes` is the capacity of a log that this replica creates. `check` is awaited before each
-    follower starts and says whether the log is still this copy's; replace it before `start`.
+    `path` is its SQLite file; None or a MemoryFile needs no disk and no thread. `max_bytes` is the
+    capacity of the log, if this replica has to create it.
+
+    `check` is awaited before each subscription to the log, and says whether the log is still the
+    one that this copy was built from. To use another check, replace it before `start`.
     """
 
     def __init__(
@@ -110,7 +113,10 @@ class Replica:
     async def read[A: Struct, R](
         self, question: Question[A, R], args: A, freshness: Freshness
     ) -> Answer[R]:
-        """Raises ReadRefused, BadParams, and the question's Rejected."""
+        """Answer a question from a copy that is as current as `freshness` asks.
+
+        Raises ReadRefused, BadParams, and the question's Rejected.
+        """
         if self.indexer is None or question.search is None:
             return await self._reader.read(question, args, freshness)
         return await self.indexer.read(
@@ -126,10 +132,11 @@ class Replica:
         op_id: str | None = None,
         fresh: bool = False,
     ) -> Written:
-        """Raises WriteRefused, BadParams, and the domain's Rejected.
+        """Run a command through the log. Raises WriteRefused, BadParams and the domain's Rejected.
 
-        `fresh` promises that `op_id` was never sent before, which spares a rejected write its void
-        record."""
+        `fresh` promises that `op_id` was never sent before. A rejected write then need not append a
+        void record, which would cancel earlier attempts.
+        """
         try:
             if op_id is None:
                 op_id = operation_id.new_op_id(self._clock.now(), self._random)
@@ -142,7 +149,7 @@ class Replica:
         return await self._writer.write(op, fresh=fresh)
 
     async def evict(self, node: str, *, by: Author = _SYSTEM, op_id: str | None = None) -> Written:
-        """Append the record from which on a node's records are dropped. It fits a full log."""
+        """Append a record after which those of `node` are dropped. Even a full log takes it."""
         return await self.write(decisions.EVICT, Eviction(node, True), by=by, op_id=op_id)
 
     async def readmit(
@@ -241,10 +248,11 @@ class Replica:
                 self.indexer.replaced()
 
     async def _checked(self) -> bool:
+        """Call whichever function is `check` now, since it may be replaced after `__init__`."""
         return await self.check()
 
     async def _is_own_log(self) -> bool:
-        """The default `check`. It knows no published floor but the one of `set_floor`."""
+        """The default `check`. It reads no published floor, but uses that of `set_floor`."""
         at = self.checkpoint
         stream = self.domain.stream
         record = await self.logs.at(stream, at.seq) if at.seq else None

@@ -21,7 +21,10 @@ if TYPE_CHECKING:
     from crewlet.storage.statelog.copy.replica import Replica
 
 RESTARTS: Final = Supervision(most=1000, within_s=300.0, backoff_s=0.25, backoff_cap_s=15.0)
-"""`most` cannot be reached at this backoff: `ReplicaSlot` decides when to halt."""
+"""How a failed replica is restarted.
+
+At this backoff the limit `most` is never reached, so that only `ReplicaSlot` decides to halt.
+"""
 
 MAX_BUGS: Final = 5
 """Failures in a row that neither broker nor disk explains, after which the domain halts."""
@@ -44,7 +47,7 @@ CompanionFactory: TypeAlias = "Callable[[Replica], Companion | None]"
 
 
 class ReplicaSlot:
-    """A domain's running replica, or the `error` because of which it has none."""
+    """Holds a domain's running replica across restarts. Without one, `error` may say why."""
 
     def __init__(
         self,

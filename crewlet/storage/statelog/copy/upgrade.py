@@ -25,7 +25,10 @@ class Migration:
         self._steps: Iterator[object] | None = None
 
     def step(self, db: apsw.Connection) -> bool:
-        """Return True when nothing is left."""
+        """Migrate for about STEP_S of CPU time in one transaction. Return True if all is done.
+
+        At the end, a file that is mostly free pages is shrunk.
+        """
         if self._domain.migrate is None:
             return True
         steps = self._steps or self._domain.migrate(Writing(db))

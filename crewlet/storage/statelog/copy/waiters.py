@@ -25,6 +25,7 @@ class Waiters:
             del self._waiting[future]
 
     def check(self) -> None:
+        """Wake the tasks whose conditions hold. Call it after each change that may affect one."""
         for future, condition in self._waiting.items():
             if condition():
                 _release(future)

@@ -1,6 +1,8 @@
 """Sends a read or a write to the other data nodes, least lag first, until one of them answers.
 
-A node without data does so for every request, and a data node when its own copy refuses."""
+Those nodes are the *holders* of a state log's copies. A node without data asks them for every
+request, and a data node when its own copy refuses.
+"""
 
 from __future__ import annotations
 
@@ -43,10 +45,16 @@ BUDGET_S: Final = 20.0
 """After this time no further holder is asked."""
 
 EXPIRES_S: Final = 120.0
-"""A holder that was frozen drops a write that is older. The margin is for wrong clocks."""
+"""A holder drops a write that is older than this, as after its process was frozen.
+
+The time is generous, to allow for clocks that differ.
+"""
 
 LIST_S: Final = 2.0
-"""How long a request waits for the list of holders, and how old it may be after all failed."""
+"""How long a request waits for the list of holders.
+
+After all known holders have failed, a list that is older than this is also read again.
+"""
 
 DEMOTED_S: Final = 60.0
 """How long a holder that did not serve a request is asked after the others."""
@@ -73,6 +81,7 @@ _OF_ONE_HOLDER: Final = _OF_ONE_COPY | {
     "broker_unreachable",
     "no_quorum",
 }
+"""The refusals of one holder after which the next one is still worth asking."""
 
 Positions: TypeAlias = Callable[[str], Awaitable[Sequence[NodePosition]]]
 """Returns what the data nodes last reported about a domain. Raises StoreUnavailable."""
@@ -81,7 +90,9 @@ Positions: TypeAlias = Callable[[str], Awaitable[Sequence[NodePosition]]]
 class Holders:
     """The other data nodes, as the node `node_id` reaches them.
 
-    In a `mode` other than normal the node appends nothing, so it has no holder append for it."""
+    In a `mode` other than normal, this node must not append to a log, so it does not ask a holder
+    to append for it either.
+    """
 
     def __init__(
         self,
@@ -114,7 +125,11 @@ class Holders:
         freshness: Freshness,
         own: ReadRefused | None = None,
     ) -> Answer[R]:
-        """Read at the level of `freshness`. If no holder answers, `own` is raised if given."""
+        """Read from the first holder that answers, at the level of `freshness`.
+
+        `own` is the refusal of this node's own copy, if it has one. It is raised if no holder
+        answers.
+        """
         if self._mode != "normal" and freshness.level == "linearizable":
             raise own or ReadRefused("maintenance", self._mode)
         request = wire.ReadRequest(
@@ -146,10 +161,13 @@ class Holders:
         floor: Position | None = None,
         own: WriteRefused | None = None,
     ) -> Written:
-        """Write under one operation id, whichever holders it takes.
+        """Try the write on one holder after another, always under the same operation id.
 
-        Once a holder may have stored the record, or may still do so, only a position settles the
-        outcome. Any other reply then gives `unknown`, because a refusal promises no effect."""
+        Once a holder may have stored the record, or may still do so, only `applied` or `pending`
+        from a later one is returned. Otherwise the outcome is `unknown`, because a refusal would
+        promise that the write had no effect. A holder first catches up to `floor`. `own` is as in
+        `read`.
+        """
         if self._mode != "normal":
             raise own or WriteRefused("broker_refused", f"this node is in {self._mode} mode")
         op_id = op_id or new_op_id(self._clock.now(), self._random)
@@ -187,7 +205,11 @@ class Holders:
     async def _replies(
         self, domain: str, data: bytes, within_s: float
     ) -> AsyncIterator[tuple[str, wire.Reply]]:
-        """Ask one holder after the other. A holder is demoted if the caller wants the next."""
+        """Yield the reply of one holder after another, until the caller stops or time runs out.
+
+        A caller that goes on has rejected the last reply, so that holder is asked last for
+        DEMOTED_S.
+        """
         began = self._clock.monotonic()
         asked = {self._node_id}
         for max_age_s in (HEARTBEAT_S, LIST_S):  # a node may have joined since the list was read
@@ -216,7 +238,11 @@ class Holders:
         return [row.node for row in sorted(rows, key=lambda row: self._rank(domain, row))]
 
     def _rank(self, domain: str, row: NodePosition) -> tuple[Any, ...]:
-        """Among equals, each node prefers another holder, which spreads the load."""
+        """Return a holder's sort key: recent failures and faults last, then by how current it is.
+
+        The final digest makes each node prefer a different one among equals, which spreads the
+        load.
+        """
         failed_at = self._failed_at.get((domain, row.node))
         return (
             failed_at is not None and self._clock.monotonic() - failed_at < DEMOTED_S,
@@ -238,7 +264,7 @@ def _answer_of[A: Struct, R](reply: wire.Answered, question: Question[A, R]) -> 
 def _raise_if_final[Refusal: (ReadRefused, WriteRefused)](
     node: str, reply: wire.Reply, kind: type[Refusal]
 ) -> None:
-    """Raise what every other holder would reply as well."""
+    """Raise the reply's error if every other holder would give the same one."""
     if isinstance(reply, wire.RuleRejected):
         raise reply.error()
     if isinstance(reply, wire.Invalid):
@@ -250,7 +276,7 @@ def _raise_if_final[Refusal: (ReadRefused, WriteRefused)](
 def _unserved[Refusal: (ReadRefused, WriteRefused)](
     misses: Sequence[tuple[str, wire.Reply]], kind: type[Refusal], code: str
 ) -> LogRefusal | BadParams:
-    """The error for a request that no holder served. A refusal that may clear comes first."""
+    """Return the error for a request that no holder served. Prefer one that is worth a retry."""
     refusals = [
         _refusal(node, reply, kind)
         for node, reply in misses

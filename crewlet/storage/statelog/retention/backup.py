@@ -69,10 +69,11 @@ class BackedUpSchedule(Struct, frozen=True):
 
 
 class Manifest(Struct, frozen=True, kw_only=True):
-    """The parts are of moments between `began` and `created`. Version 0.2 copied no streams.
+    """Lists a backup's files. Each was copied at some moment between `began` and `created`.
 
-    `missing` says why each damaged part was left out. `logins` has a seat and a tool server for
-    each login that a restore needs."""
+    A backup of version 0.2 has no streams. `missing` says why each damaged part was left out.
+    `logins` has a seat and a tool server for each login that a restore needs.
+    """
 
     format: int = FORMAT
     version: str
@@ -102,9 +103,10 @@ def make_folder(folder: Path) -> None:
 
 
 async def copy_of(keeper: LogKeeper, folder: Path) -> tuple[BackedUpLog, str]:
-    """Copy a running log's rows. Also return why they do not fit the log, if so.
+    """Copy a running log's rows into `folder`. Raises UnusableFile if the copy is damaged.
 
-    Raises UnusableFile if the copy is damaged."""
+    Return the manifest's entry, and why the rows do not fit the log, or '' if they do.
+    """
     name = keeper.replica.domain.name
     own = keeper.position()
     path = file_of(folder, name)
@@ -131,7 +133,7 @@ def days_in(data: Path) -> list[Path]:
 
 
 def copy_of_day(source: Path, folder: Path) -> BackedUpDay:
-    """Blocks. Raises UnusableFile."""
+    """Copy one day of the event store into `folder`. Blocks; raises UnusableFile."""
     path = file_of(folder, source.stem)
     try:
         copies.copy_day(source, path)
@@ -176,7 +178,7 @@ def verify(folder: Path, domains: Mapping[str, Domain]) -> Manifest:
 
 
 def stage(folder: Path, manifest: Manifest, data: Path, progress: Callable[[int], None]) -> None:
-    """Leave the streams in a stopped node's data folder, for its next start."""
+    """Put the streams and stored events into a stopped node's data folder, for its next start."""
     staged = data / snapshots.STAGED
     for path in staged.glob("*"):
         is_ours = path.name == snapshots.PLAN or path.name.startswith(disk.DRAFT)

@@ -33,6 +33,8 @@ from crewlet.storage.statelog.position import NEVER, Position
 from crewlet.storage.statelog.retention.keeper import LogKeeper
 
 LISTED: Final = 20
+"""The most records that a plan describes one by one."""
+
 READ_S: Final = 20.0
 
 log = structlog.get_logger(__name__)
@@ -70,7 +72,10 @@ class Plan(Struct, frozen=True, kw_only=True):
 
 
 async def plan(keeper: LogKeeper) -> Plan:
-    """Changes nothing. Raises NodeRefused if the copy needs no re-anchor."""
+    """Return what a re-anchor on this node would keep and give up, without doing it.
+
+    Raises NodeRefused if the copy needs no re-anchor.
+    """
     replica = keeper.replica
     name = keeper.replica.domain.name
     await keeper.beat()
@@ -116,7 +121,10 @@ async def plan(keeper: LogKeeper) -> Plan:
 
 
 async def re_anchor(keeper: LogKeeper, agreed: Plan, by: Author) -> Position:
-    """Open the generation of a plan, and return the position of its first record."""
+    """Carry out the plan that the operator agreed to. Return the new generation's first position.
+
+    Raises NodeRefused if the copy has changed since the plan was made.
+    """
     replica = keeper.replica
     name = keeper.replica.domain.name
     if (mode := replica.health().mode) != "normal":
@@ -150,7 +158,10 @@ def _subject(keeper: LogKeeper, generation: int) -> str:
 
 
 async def _unused(keeper: LogKeeper, generation: int) -> int:
-    """Skip the generations that have a record although no node has reported them."""
+    """Return the first generation, from this one on, that has no record on the log.
+
+    A re-anchor that was interrupted may have left a record that no node has reported.
+    """
     replica = keeper.replica
     with contextlib.suppress(LogMissing):
         while await replica.logs.last(replica.domain.stream, _subject(keeper, generation)):
@@ -159,7 +170,11 @@ async def _unused(keeper: LogKeeper, generation: int) -> int:
 
 
 async def _append(keeper: LogKeeper, kept: Position, body: Generation, by: Author) -> LogEntry:
-    """The record continues no checkpoint (`after` is NEVER), so every other node has to adopt."""
+    """Append the record that opens the new generation, and return it as stored.
+
+    It continues no node's checkpoint (`after` is NEVER), so every other node has to adopt a
+    snapshot of this copy.
+    """
     replica = keeper.replica
     subject = _subject(keeper, body.generation)
     record = Envelope(
@@ -195,11 +210,11 @@ def _rewrite(path: Path, identity: str, entry: LogEntry, body: Generation, node:
         )
         abandons = msgspec.json.encode(body.abandons)
         db.execute("INSERT INTO log_generations VALUES (?, ?, ?)", (*mark, abandons))
-        # The node may be the only one left that could write a readmission.
+        # Readmit this node in case it was evicted: there may be no other node left to do that.
         db.execute("INSERT INTO log_evictions VALUES (?, ?, ?, 0)", (*mark, node))
-        # The cursor of the wakes was lost or set back with the broker; seats would hear them twice.
+        # The broker has lost track of which wakes were published, so seats would get them twice.
         db.execute("DELETE FROM log_wakes")
-        # The records that waited behind these are judged again when the file is installed.
+        # Give up unreadable records. Those that waited for them are judged again at the install.
         for one in schema.unreadable(schema.Reading(db)):
             db.execute("DELETE FROM log_retained WHERE seq = ? AND body = ?", (one.seq, one.body))
 

@@ -1,6 +1,8 @@
 """Moves a snapshot from one data node to another, in chunks that the receiver asks for.
 
-Each request and each reply is JSON, except that a chunk follows its reply after a line break.
+The receiver sends `offer` to learn how far the other copy is, `prepare` until the snapshot is made,
+`chunk` for each piece, and `release` at the end. Each request and each reply is JSON, except that a
+chunk follows its reply after a line break.
 """
 
 from __future__ import annotations
@@ -49,7 +51,10 @@ class Offer(Struct, frozen=True, kw_only=True):
 
 
 class Request(Struct, frozen=True):
-    """`asker` and `transfer` name a snapshot. A node gets one at a time."""
+    """One step of a transfer. `asker` is the receiving node, and `transfer` an id of its choice.
+
+    The server keeps one snapshot for each asker, so preparing a new transfer discards the last.
+    """
 
     step: Literal["offer", "prepare", "chunk", "release"]
     asker: str
@@ -116,23 +121,25 @@ class SnapshotServer:
     async def _answer(self, request: Request) -> tuple[Reply, bytes]:
         if request.step == "offer":
             return Reply(offer=self._offer()), b""
-        held = self._open.get(request.asker)
-        if held is None or held.transfer != request.transfer:
+        snapshot = self._open.get(request.asker)
+        if snapshot is None or snapshot.transfer != request.transfer:
             if request.step != "prepare" or self._offer() is None:
                 return Reply(error="it has no snapshot to give"), b""
             self._discard(request.asker)
             path = self._scratch.path(f"offered-{next(self._numbers)}")
-            held = self._open[request.asker] = _Snapshot(request.transfer, path, self._make(path))
+            snapshot = self._open[request.asker] = _Snapshot(
+                request.transfer, path, self._make(path)
+            )
         if request.step == "release":
             self._discard(request.asker)
             return Reply(), b""
-        if held.timer is not None:
-            held.timer.cancel()
-        held.timer = asyncio.get_running_loop().call_later(IDLE_S, self._discard, request.asker)
+        if snapshot.timer is not None:
+            snapshot.timer.cancel()
+        snapshot.timer = asyncio.get_running_loop().call_later(IDLE_S, self._discard, request.asker)
         if request.step == "chunk":
-            return Reply(), await self._scratch.run(files.read_chunk, held.path, request.offset)
-        await asyncio.wait([held.made], timeout=PREPARE_S)
-        return held.made.result() if held.made.done() else Reply(pending=True), b""
+            return Reply(), await self._scratch.run(files.read_chunk, snapshot.path, request.offset)
+        await asyncio.wait([snapshot.made], timeout=PREPARE_S)
+        return snapshot.made.result() if snapshot.made.done() else Reply(pending=True), b""
 
     async def _make(self, path: Path) -> Reply:
         try:

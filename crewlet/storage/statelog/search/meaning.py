@@ -8,7 +8,7 @@ from typing import Final, NamedTuple, Protocol
 from crewlet.storage.statelog.corpus import Match, Matched
 
 DEPTH: Final = 100
-"""How many documents each half contributes."""
+"""How many documents the ranking by words, and the one by meaning, each contribute."""
 
 WORDS_WEIGHT: Final = 0.4
 ALL_WORDS_BONUS: Final = 0.2
@@ -28,7 +28,7 @@ class ByWords(NamedTuple):
 
 
 class Near(NamedTuple):
-    """A document's best window, and the digest of the text to which it belongs."""
+    """A document's most similar passage, and the digest of the text that was compared."""
 
     similarity: float
     offset: int
@@ -36,7 +36,10 @@ class Near(NamedTuple):
 
 
 class Similarities(Protocol):
-    """How close the documents are to one query. One without any of its words needs `floor`."""
+    """How close the documents are to one query.
+
+    A document that has none of the query's words is found only if its similarity reaches `floor`.
+    """
 
     @property
     def floor(self) -> float: ...
@@ -56,9 +59,14 @@ def hybrid(
     *,
     needs_words: bool,
 ) -> list[Match]:
-    """Return the documents of both halves, best first. Each half is divided by its best value."""
+    """Merge the documents found by `words` with those found by meaning, best first.
+
+    Each of the two scores is divided by its best value, and the results are weighted and added.
+    With `needs_words`, meaning only changes the order, and adds no document.
+    """
 
     def current(id: str) -> Near | None:
+        """Return a document's similarity, unless it is outside the group or has changed."""
         document = documents.get(id)
         if document is None or group not in ("", document.group):
             return None

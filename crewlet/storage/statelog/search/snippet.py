@@ -13,11 +13,16 @@ from msgspec import Struct
 from crewlet.storage.statelog.search.text import MAX_QUERY_CHARS, fold, pieces, symbol_names, terms
 
 WIDTH: Final = 240
+"""The characters of a snippet."""
+
 LEAD: Final = 60
+"""The most characters that are shown before the first matching word."""
+
 MAX_OCCURRENCES: Final = 200
 """Occurrences of one word that are compared."""
 
 _ENDING: Final = re.compile(r"(?<=[a-z]{3})(?:ations?|ments?|ing|ies|ed|es|[sey])$")
+"""English endings that are cut from a query's word, so that `shipped` also finds `shipping`."""
 
 
 class Snippet(Struct, frozen=True):
@@ -38,6 +43,7 @@ def snippet(body: str, query: str) -> Snippet:
 
 
 def snippet_at(body: str, start: int) -> Snippet:
+    """Return the passage from `start`, with `...` where it cuts the text."""
     start = min(start, len(body))
     end = start + WIDTH
     if end < len(body) and (space := body.rfind(" ", end - 20, end)) > 0:

@@ -1,4 +1,7 @@
-"""Injects the faults that last for a while. The method for each has its name in `plan.FAULTS`."""
+"""Injects the faults that last for a while.
+
+Each kind of fault in `plan.FAULTS` is the name of a method here, which `inject` calls.
+"""
 
 from __future__ import annotations
 
@@ -65,6 +68,7 @@ class Faults:
         await self._during("quorum_loss", "", lasts_s)
 
     async def stale_coordination(self, node: str, lasts_s: float) -> None:
+        """The node reads an old copy of the coordination store."""
         world = self._world
         old = dict(world.rows)
         await self._sleep(0.25 * lasts_s)
@@ -135,6 +139,7 @@ class Faults:
         self._callers.evict(node, False)
 
     async def hold(self, node: str, lasts_s: float) -> None:
+        """Another party keeps the log from being trimmed."""
         world = self._world
         key = f"hold.{NAME}.guest"
         row = msgspec.json.encode(Hold(node="guest", until_us=world.stamp_us() + 10**14))
@@ -196,6 +201,7 @@ class Faults:
             machine.start()
 
     async def _during(self, kind: str, node: str, lasts_s: float) -> None:
+        """Make the fault `kind` active on the node for a while. Two of a kind may overlap."""
         active = self._world.active
         key = (kind, node)
         active[key] = active.get(key, 0) + 1
@@ -205,7 +211,7 @@ class Faults:
             del active[key]
 
     def _reconnect(self, node: str) -> None:
-        """A connection that survived the fault only delivers late."""
+        """After a fault, either break the node's followers, or let them deliver late."""
         if self._random.random() < 0.5:
             self._world.interrupt_feeds(node)
         self._world.wake_feeds()

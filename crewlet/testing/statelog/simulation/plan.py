@@ -93,9 +93,10 @@ NEWER: Final = frozenset(command.name for command in (ADD2, BUMP2, PURGE2))
 
 
 def draw(random: Random, only: Sequence[str] = ()) -> Plan:
-    """Each seed uses only some kinds of faults, because one kind can hide another.
+    """Draw a plan with a few kinds of faults. With all at once, one kind could hide another.
 
-    `only` chooses them instead: names of FAULTS and CHANCES, `old_build` and `careless`."""
+    `only` chooses the kinds instead: names of FAULTS and CHANCES, `old_build` and `careless`.
+    """
     kinds = only or [
         *random.sample(list(FAULTS), random.randint(0, 6)),
         *(name for name in (*CHANCES, "old_build") if random.random() < 0.5),
@@ -117,6 +118,7 @@ def draw(random: Random, only: Sequence[str] = ()) -> Plan:
             at_s = max(0.5, random.choice(bursts) + random.choice((-4, -1, 0.02)) * random.random())
             at_s = random.choice(bursts) - 0.2 if kind == "polling" else at_s
             lasts_s = min(FAULTS[kind] * random.uniform(0.1, 1), DURATION_S - at_s)
+            # These kinds spare the first node, KEEPER.
             spared = kind in ("away", "eviction", "disk_loss", "power_loss")
             faults.append(Fault(at_s, kind, random.choice(NODES[spared:]), max(0.0, lasts_s)))
     chances = {name: random.choice((0.02, 0.1)) for name in CHANCES if name in kinds}
@@ -124,6 +126,7 @@ def draw(random: Random, only: Sequence[str] = ()) -> Plan:
 
 
 def _request(random: Random, at_s: float, key: str, mixed: bool) -> Request:
+    """Draw a read or a write. If the nodes' versions are `mixed`, some writes need version 2."""
     roll = random.random()
     newer = mixed and random.random() < 0.25
     if roll < 0.3:

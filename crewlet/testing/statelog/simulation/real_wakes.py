@@ -23,7 +23,10 @@ CHECK_S: Final = 5.0
 
 
 class WakeSingleton:
-    """A former holder keeps publishing until the cursor shuts it out, as a frozen node would."""
+    """Gives the job of publishing wakes to one random node after another.
+
+    A former holder keeps publishing until the cursor shuts it out, as a frozen node would.
+    """
 
     def __init__(self, world: World, truth: Truth, nodes: Sequence[RealNode]) -> None:
         self._world = world
@@ -42,6 +45,7 @@ class WakeSingleton:
                 link = self._take(random.choice(able))
 
     def unfinished(self) -> tuple[str, str] | None:
+        """Return (invariant, problem) if the wakes of a record are still unpublished, else None."""
         missing = self._missing(self._truth.head.copy.mark)
         return ("wakes", f"the wakes of {missing} were never published") if missing else None
 

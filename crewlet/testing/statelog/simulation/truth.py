@@ -68,6 +68,7 @@ class Truth:
         return self.fork is not None and mark[0] == self.fork[0] and mark > self.fork
 
     def stored(self, entry: LogEntry, node: str) -> None:
+        """Add the version after a record that the broker has just stored, and check it."""
         if entry.subject == BARRIER:
             self._world.note("broker.barrier", node, entry.seq)
             return
@@ -98,6 +99,7 @@ class Truth:
         self.by_mark.setdefault(version.copy.mark, []).append(version)
 
     def _check_effect(self, record: Envelope, before: Version, after: Version) -> None:
+        """Fail if a record repeats an operation, has an evicted writer or loses an update."""
         fail = self._world.fail
         where = after.copy.position
         if record.op in self.effects and any(one.op == record.op for one in before.history()):
