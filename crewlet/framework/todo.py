@@ -23,6 +23,7 @@ from crewlet.turns.runs.runs import Runs
 from crewlet.turns.runs.state_machine import Run, RunState
 
 FAILED_SHOWN: Final = 100
+"""The most dead letters that are listed."""
 
 _COMMANDS: Final = {"question": "crewlet answer {} TEXT", "failed": "crewlet dlq show {}"}
 
@@ -52,7 +53,10 @@ class Todo(Struct, frozen=True, kw_only=True):
     event_type: str = ""
 
     def shown_to(self, caller: Caller) -> Self:
-        """A viewer may not read lessons, which can quote a transcript."""
+        """Return the row as the caller may see it.
+
+        The text of a lesson is hidden from a viewer, because it can quote a transcript.
+        """
         if self.kind != "lesson" or is_local(caller) or includes(caller.role, "operator"):
             return self
         return structs.replace(self, text="Only operators can read a lesson.")
@@ -64,7 +68,7 @@ def command_of(kind: RequestKind | ReportKind, id: str) -> str:
 
 
 def has_lost_its_seat(row: Todo, company: Company) -> bool:
-    """Whether it is a request of a removed seat. Only the seat's node could take the answer."""
+    """Whether this is a request of a removed seat, which no node runs to take an answer."""
     seat = company.seat(row.handle)
     return row.kind in ("approval", "question", "loop") and not (seat and seat.is_agent)
 
@@ -75,7 +79,11 @@ async def open_requests(
     added: Iterable[Callable[[], Awaitable[Sequence[Todo]]]],
     disabled: Collection[str] = (),
 ) -> list[Todo]:
-    """Questions come first, the oldest first; then features' rows and the newest dead letters."""
+    """Return all that waits for a person.
+
+    The seats' requests come first, oldest first. Then come the rows that each function in `added`
+    returns, and the newest dead letters. `disabled` has the handles of people who cannot answer.
+    """
     asking = [run for run in await runs.all() if run.state is RunState.ASKING]
     rows = [request_row(as_shown(run, disabled)) for run in asking if not is_repeat(run, asking)]
     rows.sort(key=lambda row: row.since)
@@ -97,7 +105,11 @@ def failure_row(letter: LetterHead) -> Todo:
 
 
 def as_shown(run: Run, disabled: Collection[str]) -> Run:
-    """Leave out the people who cannot answer. A request that names none waits for an operator."""
+    """Return the run without the `disabled` people among those who may answer it.
+
+    If none is left, a request then shows as waiting for an operator. A plain question is returned
+    unchanged, because without names it would read as open to anybody.
+    """
     people = tuple(one for one in run.of if one not in disabled)
     return structs.replace(run, of=people) if people or run.request else run
 

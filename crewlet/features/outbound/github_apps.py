@@ -18,7 +18,7 @@ from crewlet.features.outbound.thread import moment
 from crewlet.sources import fields
 
 REUSED: Final = timedelta(minutes=10)
-"""How long a token is reused. Whoever gets it, such as a turn's git, has 50 minutes left."""
+"""How long a token is reused. So whoever gets one, such as a turn's git, has 50 minutes left."""
 
 LAST_USE: Final = timedelta(minutes=5)
 """During an outage a token is given out until this long before it expires."""
@@ -27,8 +27,8 @@ JWT_FROM_S: Final = -60
 JWT_UNTIL_S: Final = 8 * 60
 """The validity of the app's JWT, relative to now.
 
-It allows for a wrong clock: GitHub refuses a JWT from the future, or one that ends over 10 minutes
-from now.
+It allows for a wrong clock: GitHub refuses a JWT from the future, or one that ends more than 10
+minutes from now.
 """
 
 
@@ -50,7 +50,11 @@ class AppTokens:
         self._locks: dict[str, asyncio.Lock] = {}
 
     async def token(self, name: str, app: GitHubApp, url: str, transport: Any = None) -> str:
-        """Return a valid token of the API at `url`. Raises PostFailed."""
+        """Return a valid token of the app `name`, for the API at `url`. Raises PostFailed.
+
+        A token is minted anew after REUSED. If GitHub is down then, the old one serves while it
+        lasts.
+        """
         async with self._locks.setdefault(name, asyncio.Lock()):
             known = self._tokens.get(name)
             known = known if known is not None and known.origin == (app, url) else None
@@ -67,6 +71,7 @@ class AppTokens:
             return known.text
 
     async def _mint(self, name: str, app: GitHubApp, url: str, transport: Any) -> _Token:
+        """Ask GitHub for a new installation token, and register it for redaction."""
         now = self._clock.now()
         what = f"the GitHub App {name} got no token"
         fix = f"check `id`, `installation` and `key` of `github_apps.{name}`, and the node's clock"

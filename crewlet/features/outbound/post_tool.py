@@ -34,9 +34,13 @@ POST_ANSWER: Final = Tool(
 )
 POSTED: Final = "posted"
 ALREADY_WROTE: Final = "already_wrote"
+"""The outcome if the turn has itself commented the same text, so that nothing is posted."""
 LEFT_OUT: Final = "left_out"
+"""The outcome if the tracker did not take a result that nobody had asked for."""
 SHORTENED: Final = "shortened"
+"""The outcome if the answer was too long, and was posted without a part of it."""
 KEPT_IDS: Final = 20
+"""The most ids in `PostTool.seen`."""
 
 
 class OwedPost(Struct, frozen=True, kw_only=True):
@@ -93,18 +97,21 @@ class PostTool:
             return ToolResult(redacted(str(failure)), failed=True, unknown=unknown)
 
     async def _post(self, connection: Connection, text: str, place: Place) -> str:
-        """Post the answer, unless the seat has itself already commented the same in this turn."""
+        """Post the answer, unless the seat has itself already commented the same in this turn.
+
+        Return the outcome and the URL. Texts are compared without their white space.
+        """
         owed = self._owed
         posts = await connection.posts(text)
         found = await self._search(connection, place)
-        own = [
+        own_comments = [
             one
             for one in found
             if not one.marker and one.id not in self.seen and connection.is_own(one, owed.since)
         ]
-        self.seen = (*self.seen, *(one.id for one in own))[-KEPT_IDS:]
-        forms = (text.split(), " ".join(posts.texts).split())
-        same = next((one for one in own if one.text.split() in forms), None)
+        self.seen = (*self.seen, *(one.id for one in own_comments))[-KEPT_IDS:]
+        wordings = (text.split(), " ".join(posts.texts).split())
+        same = next((one for one in own_comments if one.text.split() in wordings), None)
         if same is not None and not any(one.marker == owed.marker for one in found):
             return f"{ALREADY_WROTE} {same.url}"
         url = await connection.post(place, posts, owed.marker, found)

@@ -12,22 +12,24 @@ _DEFINITIONS: Final = "#/$defs/"
 _NULL: Final = {"type": "null"}
 _OUTLINE: Final = ("type", "properties", "required", "items", "enum", "anyOf")
 _SET: Final = "set"
-"""A list's `set` still works, but `add` and `remove` can do the same."""
+"""The argument that replaces a whole list. A model is not shown it, but it still works."""
 
 _NO_LIMIT: Final = 10**9
-"""A bound from here on only protects the store."""
+"""A maximum this large only protects the store, so it is left out of the schema."""
 
 
 def schema_of(args: type[Struct]) -> dict[str, Any]:
-    """The schema has no references, which some providers refuse.
+    """Return the JSON schema of a tool's arguments.
 
-    It leaves out what tells a model nothing. The call still checks everything."""
+    References are written out, because some providers refuse them. What tells a model nothing, such
+    as a limit on length, is left out. The call still checks everything.
+    """
     schema = msgspec.json.schema(args)
     return _short(schema, schema.pop("$defs", {}))
 
 
 def outline_of(schema: Mapping[str, Any]) -> dict[str, Any]:
-    """Keep only names, types and choices, for a model, which may have a small context."""
+    """Return only the names, types and choices of a schema, to save a model's context."""
     own = {name: value for name, value in schema.items() if name in _OUTLINE}
     if "properties" in own:
         listed = (one for one in own["properties"].items() if one[0] != _SET)
@@ -50,6 +52,7 @@ def offer_of(schema: Mapping[str, Any], offers: Mapping[str, str]) -> dict[str, 
 
 
 def _short(schema: Mapping[str, Any], definitions: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the schema with its references written out, and without uninformative keywords."""
     own = dict(schema)
     if "$ref" in own:
         target = definitions[own.pop("$ref").removeprefix(_DEFINITIONS)]
@@ -68,7 +71,11 @@ def _short(schema: Mapping[str, Any], definitions: Mapping[str, Any]) -> dict[st
 def _choices(
     given: list[Any], definitions: Mapping[str, Any], *, has_default: bool
 ) -> dict[str, Any]:
-    """Keep null only where a Python handler clears a field with it. A list has `set` for that."""
+    """Shorten the alternatives of an `anyOf`. A single one that remains replaces it.
+
+    `null` is kept only where it clears a field. That is not so if the field has a default, nor for
+    the edit of a list, which is emptied with `set`.
+    """
     choices = [_short(one, definitions) for one in given]
     if has_default or any(one.get("type") == "object" for one in choices):
         choices = [one for one in choices if one != _NULL]
@@ -76,6 +83,7 @@ def _choices(
 
 
 def _informs(name: str, value: object) -> bool:
+    """Whether a schema's keyword with this value tells a model something."""
     if name in ("default", "required", "minimum"):
         return bool(value)
     if name in ("maximum", "exclusiveMaximum"):

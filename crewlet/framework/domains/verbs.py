@@ -1,6 +1,8 @@
-"""`state.read` and `state.write`: run a verb of a domain, such as `work.show`.
+"""The admin verbs `state.read` and `state.write`, which run a verb of a domain.
 
-A revision can turn a domain on, so its verbs are looked up at each call.
+A *domain* is a state log with its verbs, such as the tracker with `work.show`. A node's table of
+verbs is fixed at its start, but a revision can turn a domain on later. So these two verbs look the
+domain's verb up at each call.
 """
 
 from __future__ import annotations
@@ -33,14 +35,14 @@ class DomainCall(Struct, frozen=True, forbid_unknown_fields=True):
 
 
 def state_verbs(domains: Domains) -> dict[str, AnyOperation]:
-    """Each reply is one row. A refusal is raised as Refused, with its facts in `details`."""
+    """Return the two verbs. Each replies with one row, or raises Refused with `details`."""
 
     def inner(call: DomainCall) -> Operation[Run] | None:
         tables = (one.parts().verbs for one in domains.used_by(domains.company()))
         return next((verbs[call.verb] for verbs in tables if call.verb in verbs), None)
 
     def title(call: DomainCall) -> str:
-        """The name for the record, which takes no free text."""
+        """Return the name under which the call is audited. It is never a caller's free text."""
         return call.verb if inner(call) else WRITE
 
     for_turns = "a turn uses its seat's tools through `crewlet mcp`"
@@ -77,7 +79,10 @@ async def _run(domains: Domains, writes: bool, call: DomainCall, caller: Caller)
 
 
 def refused(error: LogRefusal | Rejected | BadParams) -> Refused:
-    """The exit code is 1 if a retry may help, 2 for invalid input, and otherwise 3."""
+    """Turn a domain's error into Refused.
+
+    The exit code is 1 if a retry may help, 2 for invalid input, and otherwise 3.
+    """
     details = refusal_of(error)
     code = details.pop("refused")
     _ = details.pop("message")

@@ -57,6 +57,7 @@ DEMO: Final = Path(__file__).parents[2] / "demo" / "company.yaml"
 
 DEMO_POLL_S: Final = 0.25
 DEMO_CALM_POLLS: Final = 6
+"""After this many polls in a row without a turn, the demo's output counts as finished."""
 
 REFUSAL_S: Final = 10.0
 """How long to wait for a start that lost its node id to raise its own error."""
@@ -133,6 +134,7 @@ def run_foreground(
 
 
 def _refused(error: Exception) -> int:
+    """Print the error, and return its exit code."""
     print(f"crewlet: {error}", file=sys.stderr)
     if not isinstance(error, CrewletError):
         return FAILED
@@ -206,6 +208,10 @@ def _arm_failpoints() -> None:
 def _settings(
     path: Path | None, port: int | None, mode: str | None = None, folder: Path | None = None
 ) -> NodeSettings:
+    """Read the node file, and apply the command line's port and retention mode.
+
+    If the webhooks' port is 0, meaning any free one, so is the dashboard's unless it is set.
+    """
     settings = node_settings(path, folder)
     retention = msgspec.structs.replace(settings.retention, mode=mode or settings.retention.mode)
     api = settings.api if port is None else msgspec.structs.replace(settings.api, port=port)
@@ -237,6 +243,11 @@ async def _start(node: Node, file: CompanyFile | None) -> None:
 async def _serve(
     node: Node, file: CompanyFile | None, data: Path, quiet: bool, secret: str, arguments: list[str]
 ) -> int:
+    """Start the node, print its progress until it is asked to stop, and return the exit code.
+
+    `file` is None for the demo, and `secret` is then its generated webhook secret, if any.
+    `arguments` are saved in the data folder, to tell later how the node was started.
+    """
     stop = _StopSignals(node)
     stop.install()
     starting = asyncio.ensure_future(_start(node, file))
@@ -255,7 +266,7 @@ async def _serve(
     reap_orphans()
     console = Console(quiet)
     dashboard = [] if quiet else await dashboard_lines(node)
-    plays = file is None and not quiet and not await relay.ran_elsewhere(node.state_logs, data)
+    plays_demo = file is None and not quiet and not await relay.ran_elsewhere(node.state_logs, data)
     left = await left_behind(node.parts, node.parts.company)
     if node.reconcile.notice:
         console.warn(node.reconcile.notice)
@@ -267,28 +278,30 @@ async def _serve(
         console.warn(node.reconcile.orphans)
     for warning in left:
         console.warn(warning)
-    beside = [asyncio.ensure_future(keep_awake(partial(has_work, node), inhibitors()))]
+    background = [asyncio.ensure_future(keep_awake(partial(has_work, node), inhibitors()))]
     if not quiet:
         node.queue.add_listener(progress.event)
-        beside.append(asyncio.ensure_future(progress.old_questions()))
-        beside.append(asyncio.ensure_future(progress.long_activities()))
-    key = node.edge.secret("github") if file is None and not node.reconcile.notice else None
-    if key:
-        beside.append(asyncio.ensure_future(_demo_relay(node, data, key, console, plays).run()))
-        beside += _demo_changes(node, console)
-    if key and not quiet and node.company.workspaces:
+        background.append(asyncio.ensure_future(progress.old_questions()))
+        background.append(asyncio.ensure_future(progress.long_activities()))
+    demo_secret = node.edge.secret("github") if file is None and not node.reconcile.notice else None
+    if demo_secret:
+        background.append(
+            asyncio.ensure_future(_demo_relay(node, data, demo_secret, console, plays_demo).run())
+        )
+        background += _demo_changes(node, console)
+    if demo_secret and not quiet and node.company.workspaces:
         from crewlet.demo import coding
 
         console.line(f"repository   {(data / coding.REPOSITORY).absolute()}")
-        beside.append(asyncio.ensure_future(coding.file_item(node.state_logs, data)))
-        if plays:
-            beside.append(asyncio.ensure_future(_point_to_demo_merge(node, console)))
+        background.append(asyncio.ensure_future(coding.file_item(node.state_logs, data)))
+        if plays_demo:
+            background.append(asyncio.ensure_future(_point_to_demo_merge(node, console)))
     for line in dashboard:
         console.line(line)
-    if key:
+    if demo_secret:
         console.line("")
     await stopping
-    for task in beside:
+    for task in background:
         task.cancel()
     return await _stop(node, console)
 
@@ -338,6 +351,7 @@ async def _point_to_demo_merge(node: Node, console: Console) -> None:
 
 
 async def _stop(node: Node, console: Console) -> int:
+    """Drain and stop the node, report what was cut short, and return the exit code."""
     bound_s = node.settings.drain_timeout_s
     running = counted(len(node.turns.all_running()), "turn")
     console.line(f"draining: {running} running, at most {bound_s:.0f} s; again to stop at once")

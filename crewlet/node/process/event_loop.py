@@ -17,10 +17,11 @@ VARIABLE: Final = "CREWLET_EVENT_LOOP"
 
 
 class _Loop(uvloop.Loop):
-    """uvloop with asyncio's child processes, on which handlers rely.
+    """uvloop, but with asyncio's way of starting child processes, on which handlers rely.
 
-    uvloop's own get sockets instead of pipes, so `/dev/stdout` cannot be opened, and it lacks
-    arguments such as `process_group` and `user`."""
+    uvloop's own children get sockets instead of pipes, so they cannot open `/dev/stdout`. It also
+    lacks arguments such as `process_group` and `user`.
+    """
 
     subprocess_exec: Any = asyncio.BaseEventLoop.subprocess_exec
     subprocess_shell: Any = asyncio.BaseEventLoop.subprocess_shell
@@ -40,6 +41,7 @@ class _Loop(uvloop.Loop):
         return transport
 
     def _wait_for(self, transport: Any) -> None:
+        """In a thread: wait until the child exits, and report its exit code to the loop."""
         try:
             code = os.waitstatus_to_exitcode(os.waitpid(transport.get_pid(), 0)[1])
         except ChildProcessError:  # reaped elsewhere; asyncio reports the same code
@@ -49,8 +51,11 @@ class _Loop(uvloop.Loop):
 
 
 def new_event_loop() -> asyncio.AbstractEventLoop:
-    """Return uvloop, which runs callbacks, timers and sockets in C. CREWLET_EVENT_LOOP=asyncio
-    chooses the standard loop, for libraries that patch it. Raises ConfigError."""
+    """Return uvloop, which runs callbacks, timers and sockets in C.
+
+    CREWLET_EVENT_LOOP=asyncio chooses the standard loop, for libraries that patch it. Any other
+    value than these two raises ConfigError.
+    """
     match os.environ.get(VARIABLE) or "uvloop":
         case "uvloop":
             return _Loop()

@@ -9,6 +9,7 @@ from typing import Final
 import yaml
 
 _MAY_HAVE_AUTO: Final = re.compile(r"""sandbox["']?\s*:\s*(&\S+\s+)?["']?auto""")
+"""A quick test for `sandbox: auto`, also quoted or with an anchor. It saves most parses."""
 
 
 def upgraded(text: str) -> str:
@@ -27,6 +28,7 @@ def upgraded(text: str) -> str:
 
 
 def _sandbox_values(level: yaml.Node | None) -> Iterator[yaml.Node]:
+    """Yield the value of `workspace.sandbox` at this level of the file, and at all below it."""
     if sandbox := _value(_value(level, "workspace"), "sandbox"):
         yield sandbox
     for key in ("roles", "units", "children"):

@@ -1,6 +1,8 @@
 """Builds the spec of a seat when the node acquires it: its consumers and its initial holds.
 
-The handlers are built earlier, with their company (crewlet.node.seat_handlers).
+A seat has a consumer for each of its three mailboxes: `inbox` for work, `control` for the results
+of its runs, and `reflect` for finished turns. A *hold* is a named reason for which the inbox hands
+out nothing. The handlers are built earlier, with their company (crewlet.node.seat_handlers).
 """
 
 from __future__ import annotations
@@ -113,6 +115,7 @@ class SeatFactory:
         return self._holds(handle, await _with_retries(lambda: self._pauses.holds_of(handle)))
 
     def _holds(self, handle: str, paused: Sequence[str]) -> list[str]:
+        """Return the seat's holds: for no handler, an outage, a pause, and its runs."""
         own = [NO_HANDLER] if self._handler_of(handle).handler is None else []
         if (outage := self._services.outages.holding(handle)) is not None:
             own.append(outage.hold)
@@ -125,11 +128,18 @@ class SeatFactory:
         return {INBOX: self.inbox, CONTROL: self.control, REFLECT: self.reflect}[box](handle)
 
     def inbox(self, handle: str) -> ConsumerSpec:
-        last = self._handler_of(handle)
-        gone = SeatHandler(last.seat, None, last.timeout_s)
+        """Return the consumer of the seat's inbox, which runs its turns.
+
+        Its functions look up the handler and the settings on each call, so that they follow
+        revisions.
+        """
+        at_acquisition = self._handler_of(handle)
+        without_handler = SeatHandler(at_acquisition.seat, None, at_acquisition.timeout_s)
 
         def run_as_fetched(partition: Partition) -> Awaitable[Outcome | PartialOutcome]:
-            return self._pipeline.run(self._current.handlers.get(handle) or gone, partition)
+            return self._pipeline.run(
+                self._current.handlers.get(handle) or without_handler, partition
+            )
 
         failed = FailedMessages(self._broker, run_as_fetched)
 
@@ -146,7 +156,7 @@ class SeatFactory:
             read_task,
             run,
             lambda: self._batch_options(handle),
-            retry=lambda: (self._current.company.seat(handle) or last.seat).retry,
+            retry=lambda: (self._current.company.seat(handle) or at_acquisition.seat).retry,
             head_starts=partial(self._head_starts, handle),
             admit=partial(self._admit, handle),
         )
@@ -163,9 +173,11 @@ class SeatFactory:
         return self.pace.admit(handle, partition)
 
     def has_model(self, handle: str) -> bool:
-        """Whether an `agent` or a `program` works the seat. Other handlers keep the plain order."""
-        at = self._current.handlers.get(handle)
-        return at is not None and (at.runs_model or bool(getattr(at.handler, "program", "")))
+        """Whether a model or an agent program runs the seat's turns."""
+        entry = self._current.handlers.get(handle)
+        return entry is not None and (
+            entry.runs_model or bool(getattr(entry.handler, "program", ""))
+        )
 
     def _batch_options(self, handle: str) -> BatchOptions:
         company = self._current.company
@@ -181,8 +193,10 @@ class SeatFactory:
     async def _head_starts(
         self, handle: str, waiting: Sequence[ReceivedMessage]
     ) -> dict[str, float]:
-        # No other turn starts while a run lacks its turn, so nothing may go before its messages.
+        """Return, by conversation, how far its waiting messages move ahead in the inbox."""
         awaited = self._services.runs.programs.triggers(handle)
+        # A program that outlived its turn waits for a new turn to adopt it, and no other turn
+        # starts until then. So the messages that start that turn must go first.
         if first := {one.conversation: math.inf for one in waiting if one.id in awaited}:
             return first
         found: dict[str, float] = {}

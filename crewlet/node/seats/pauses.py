@@ -82,7 +82,11 @@ class Pauses:
     async def pause(
         self, handle: str, by: str, *, stop_running: bool = False, reason: str = "", seat: str = ""
     ) -> bool:
-        """Pause a seat; return whether that changed it. Safe to repeat after StoreUnavailable."""
+        """Pause a seat, and return whether that changed anything.
+
+        `by` is the user, and `seat` is their own seat, if any. A second pause keeps the first one's
+        author and time. It is safe to repeat after StoreUnavailable.
+        """
 
         def paused(known: Pause | None) -> Pause | None:
             amended = known if known and known.paused else Pause(True, by, self._clock.now())
@@ -175,6 +179,7 @@ class PauseWatch:
         self._turns = turns
         self._runtime = runtime
         self._changed: asyncio.Queue[str] = asyncio.Queue()
+        # The seats whose last change may not have reached them, because they were not on this node.
         self._absent: set[str] = set()
         self.chore = Chore("pauses", self._follow, AGAIN_S, is_endless=True)
 
@@ -184,7 +189,11 @@ class PauseWatch:
             self._changed.put_nowait(handle)
 
     async def _follow(self) -> None:
-        """The watch first reports all existing rows, so a new round misses none."""
+        """Apply each change of a pause, until cancelled.
+
+        A new watch first reports all existing rows, so nothing is missed after a restart of this
+        loop.
+        """
         watch = await self._store.watch(PAUSES, f"{PAUSED}.", self._on_entry)
         loop = asyncio.get_running_loop()
         try:

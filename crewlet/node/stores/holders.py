@@ -1,4 +1,7 @@
-"""Connects a node's state logs to those of the other nodes. Imported once a domain is in use."""
+"""Lets a node without a copy of a state log use another node's copy.
+
+A node that has a copy is a *holder*. This module is imported only once the company uses a log.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +20,7 @@ AGAIN_S: Final = 1.0
 
 
 class HolderLink:
-    """Lets the service ask other nodes and, on a node with data, answers theirs."""
+    """Lets the node's service ask holders. On a data node, it also answers other nodes."""
 
     def __init__(
         self, service: StateLogService, broker: CompanyBroker, node_id: str, mode: str = "normal"

@@ -2,7 +2,8 @@
 
 One listener hears the events of turns for all callers of a node. It may miss an event, for example
 while the connection is down. So a caller that has heard nothing for REREAD_S, or that comes after
-the send, also reads what is stored.
+the send, also reads what is stored. For a *named* task, one that its sender gave an id, that
+includes the task's rows in the store. For others there are only the stored events.
 
 The node that runs the seat publishes a task's events itself, and hears them all while it stays
 connected. A caller on that node therefore *rests*: it stops reading until the node has lost its
@@ -47,7 +48,7 @@ was interrupted between publishing the task and writing its row.
 """
 
 REST_S: Final = 600.0
-"""When a resting caller reads all the same, in case its task has ended without an event."""
+"""After how long a resting caller reads anyway, in case its task ended without an event."""
 
 MAX_EXPECTED: Final = 128
 """For how many sent tasks the node collects events before any caller waits for them."""
@@ -74,9 +75,7 @@ class Waiter:
         self.ids: set[str] = set()
         """The task's id, and those of its suspended turns and of the replies that it waits for."""
         self.reads = reads
-        """How many reads of the stored events had begun when it last took part. It needs a later
-        one.
-        """
+        """The number of the last shared read of stored events that is not new to this waiter."""
         self.task: TaskRow | None = None
         """The row of a named task, as last read."""
         self.is_late = False
@@ -94,9 +93,7 @@ class Waiter:
         return at is not None and event.timestamp + SAME_TASK < at
 
     def stored(self, handle: str, receipt: Receipt, at: datetime) -> None:
-        """Note the receipt of the caller's own send. If the task is new, its row need not
-        be read.
-        """
+        """Note the receipt of the caller's own send. A new task's row then need not be read."""
         if not (self.is_late or receipt.duplicate):
             self.is_new = True
             self.task = TaskRow(handle, receipt.position, at=at)
@@ -190,8 +187,8 @@ class Answers:
         if (named or waiter.is_late) and not is_read_put_off:
             await self._catch_up(waiter, timeout_s, with_events=not named)
         while not (self._stopped and waiter.rows.empty()):
-            rests = waiter in self._resting
-            pause_s = FIRST_READ_S if is_read_put_off else REST_S if rests else REREAD_S
+            is_resting = waiter in self._resting
+            pause_s = FIRST_READ_S if is_read_put_off else REST_S if is_resting else REREAD_S
             try:
                 async with asyncio.timeout(min(pause_s, deadline - now())):
                     row = await waiter.rows.get()
@@ -219,6 +216,7 @@ class Answers:
         return waiter
 
     def _index(self, waiter: Waiter, id: str) -> None:
+        """Have the waiter get the events that mention `id`."""
         if id not in waiter.ids:
             waiter.ids.add(id)
             self._waiters.setdefault(id, []).append(waiter)
@@ -240,6 +238,7 @@ class Answers:
                         self._index(waiter, id)
 
     def _hear_result(self, row: Worked) -> None:
+        """Give a result that this node has written to the ledger to the task's waiters."""
         for waiter in self._waiters.get(row.event_id, ()):
             waiter.worked = row
             waiter.hearing = None  # the event of this result may get lost, so it must not rest
@@ -247,6 +246,7 @@ class Answers:
     # -- resting ----------------------------------------------------------------------
 
     def _hearing(self, waiter: Waiter) -> Hearing:
+        """Return the node's `Hearing` for the waiter's task, or None if it may miss an event."""
         reconnects = self._core.queue.reconnects()
         # The end of an inquiry may come from a colleague's node.
         if waiter.task is None or waiter.tracker.asking_seat or reconnects is None:
@@ -255,6 +255,7 @@ class Answers:
         return None if epoch is None else (epoch, reconnects)
 
     def _has_heard_all(self, waiter: Waiter) -> bool:
+        """Whether the node has missed no event of the task since the waiter's last read."""
         return waiter.hearing is not None and waiter.hearing == self._hearing(waiter)
 
     def _rest(self, waiter: Waiter) -> None:
@@ -316,6 +317,7 @@ class Answers:
             waiter.reads = self._reads_begun
 
     async def _read_rows(self, waiter: Waiter) -> None:
+        """Read a named task's rows. Queue its end, or follow the turn that it waits in."""
         if (task := await self._tasks.get(waiter.event_id)) is None:
             return
         waiter.task = task
@@ -324,7 +326,7 @@ class Answers:
         if row := final_row(task, worked):
             waiter.worked = worked
             waiter.rows.put_nowait(row)
-        elif worked is not None:  # the seat waits
+        elif worked is not None:  # its turn is suspended
             waiter.tracker.resumes_as(worked.turn_id)
             self._index(waiter, worked.turn_id)
             await self._read_events(waiter)

@@ -1,8 +1,8 @@
 """Stores which tasks of a seat are cancelled, and keeps a copy on the node that runs the seat.
 
-A cancelled task's message stays in the inbox. The seat drops it on arrival, because it finds the
-cancel here. So a cancel keeps its row for as long as a message of its task may come. The node reads
-the rows once for each lease on the seat, so a turn pays for no read.
+A cancelled task's message stays in the inbox. When the seat receives it, it finds the cancel here
+and drops the message. So a cancel is kept for as long as a message of its task may come. The node
+reads the rows only once after it acquires the seat, so that a turn needs no read.
 """
 
 from __future__ import annotations
@@ -58,9 +58,11 @@ _TOMBSTONES: Final = ROWS.aged(24 * 3600.0)
 
 
 class SeatCancels:
-    """The cancels of one seat, in `rows` by event id. Methods raise StoreUnavailable.
+    """A copy of one seat's stored cancels, in `rows` by the task's event id.
 
-    A removed seat has no owner. Any node acts for it, without a `lease`.
+    `is_current` says that the copy is loaded, and `changed` is set when there is new work in
+    `unfinished`. `lease` is None for a removed seat, which has no owner, so that any node acts for
+    it. Methods raise StoreUnavailable.
     """
 
     def __init__(self, store: Store, handle: str, lease: SeatLease | None) -> None:
@@ -77,7 +79,7 @@ class SeatCancels:
         self._reading = asyncio.Lock()
 
     async def load(self) -> None:
-        """Read the rows, unless this is done."""
+        """Read the stored cancels into the copy, unless it is current."""
         async with self._reading:
             if self.is_current:
                 return
@@ -122,10 +124,12 @@ class SeatCancels:
         self.unfinished.discard(task)
 
     async def remove_if_outdated(self, task: str, at: datetime) -> None:
+        """Remove the cancel if a task that was sent `at` is a new one with the same id."""
         if (cancel := self.rows.get(task)) is not None and cancel.is_outdated(at):
             await self.remove(task)
 
     def remember(self, task: str, cancel: Cancel) -> None:
+        """Add a stored cancel to the copy, as one that has yet to be carried out."""
         self.rows.setdefault(task, cancel)
         self.unfinished.add(task)
         self.changed.set()

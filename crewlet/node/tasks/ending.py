@@ -37,7 +37,7 @@ SEAT_REMOVED: Final = Result(STOPPED, reason="its seat was removed from the comp
 
 
 def messages_of(task: str, inquiries: Sequence[Inquiry]) -> set[str]:
-    """The task, and the colleagues' replies that continue it."""
+    """Return the ids of the task's message, and of the colleagues' replies that continue it."""
     return {task}.union(*(one.replies for one in inquiries))
 
 
@@ -67,7 +67,11 @@ class TaskEnder:
     async def record(
         self, handle: str, task: str, id: str, result: Result, fence: Fence | None
     ) -> None:
-        """Give the task this result, unless it has one. `task` is its event's id."""
+        """Give the task this result, unless it has one.
+
+        `task` is the id of its event, and `id` the one that its sender gave. `fence` makes the
+        write fail if this node has lost the seat.
+        """
         worked = await self._host.ledger.with_result(handle, task)
         if worked is None:
             await self._write(handle, task, result, fence)
@@ -80,6 +84,7 @@ class TaskEnder:
         await self.end_tasks(handle, await self._rows.waiting_on(handle, message), result)
 
     async def end_tasks(self, handle: str, messages: Iterable[str], result: Result) -> None:
+        """Record the result for each of these messages that is a task with an id, and close it."""
         for task in filter(is_named, messages):
             row = await self._rows.get(task)
             await self.record(handle, task, "" if row is None else row.id, result, fence=None)
@@ -129,6 +134,7 @@ class TaskEnder:
         await self._timers.delete(key_of("expiry", handle, task))
 
     async def _end_run(self, run: Run, reason: str, by: str) -> None:
+        """End a run of the task: stop its program, fail it, or withdraw its request."""
         runs = self._host.runs
         why = f"its task was {reason}"
         if run.process is not None:
@@ -139,5 +145,6 @@ class TaskEnder:
             verdict = Verdict(answer="no", at=self._host.clock.now(), by=by, is_withdrawal=True)
             with suppress(NoRun, IllegalInput):
                 await runs.decide(run, verdict, f"The request was withdrawn: {why}.")
-                # No later call gets this verdict, so another task asks anew for the same call.
+                # Mark the verdict as used. Otherwise a later task that makes the same call would
+                # get this no, instead of asking anew.
                 await runs.apply(run, Used(WITHDRAWN, WITHDRAWN))

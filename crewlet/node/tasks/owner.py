@@ -1,7 +1,11 @@
 """Carries out cancels and expiries on the seat's owner, which is the node that runs the seat.
 
 Only that node knows whether a task has a turn now. It stops such a turn, ends a task that has none,
-and takes the messages of ended tasks out of the pipeline before they get a turn.
+and drops the messages of ended tasks before they get a turn.
+
+A task may last longer than its first message. It can wait for a *run*, such as an approval, or for
+an *inquiry*, a question to colleagues. The run's end or the reply then *continues* the task. The
+*triggers* of a turn are the ids of the messages that it works for.
 
 A cancel can race with the start of a turn. A turn first enters `_serving` and then looks for
 cancels. A cancel is first stored and then looks for a turn. So one of them always sees the other,
@@ -48,6 +52,7 @@ SWEEP_S: Final = 600.0
 EXPIRED: Final = Result(STOPPED, reason="expired before it began")
 
 _CONTINUING: Final = frozenset({types.A2A_MESSAGE, *ENDS})
+"""The types of messages that continue a task: a colleague's reply, and a run's end."""
 
 OUTAGES: Final = (CrewletError, BrokerError, TimeoutError)
 """After one of these, the effect of a call is not known."""
@@ -103,7 +108,7 @@ class TaskOwner:
         )
 
     async def serving(self, handle: str) -> frozenset[str]:
-        """The tasks that have a turn."""
+        """Return the event ids of the seat's tasks that have a turn now."""
         turns = [work for work in self._serving if work.seat.handle == handle]
         messages = [message for work in turns for message in work.messages]
         return frozenset().union(*[await self._tasks_of(handle, one) for one in messages])
@@ -113,8 +118,8 @@ class TaskOwner:
     ) -> Literal["cancelled", "shared"]:
         """Store the cancel, and stop or end the task.
 
-        If a turn for this task and others has begun during the write, it is `shared` and nothing
-        changes. Stopping that turn would fail the others too.
+        If a turn that serves this task together with others has begun meanwhile, take the cancel
+        back and return `shared`. Stopping that turn would fail the other tasks too.
         """
         await seat.remove_if_outdated(task, cancel.at)
         await seat.store(task, cancel)
@@ -153,6 +158,7 @@ class TaskOwner:
         await self._ender.record(seat.handle, task, id, EXPIRED, seat.fence)
 
     def _turns_of(self, handle: str, messages: Collection[str]) -> list[PendingTurn]:
+        """Return the seat's running turns that serve any of these messages."""
         own = (work for work in self._serving if work.seat.handle == handle)
         return [work for work in own if any(trigger in messages for trigger in _triggers(work))]
 
@@ -161,7 +167,8 @@ class TaskOwner:
         if event_id not in seat.unfinished:
             return
         cancel = seat.rows[event_id]
-        if await self._is_forgotten(event_id, cancel):  # new rows would keep its id taken
+        # Write nothing for a forgotten task, because new rows would reserve its id again.
+        if await self._is_forgotten(event_id, cancel):
             seat.unfinished.discard(event_id)
             return
         if not await self._rows.mark_cancelled(seat.handle, event_id):
@@ -243,7 +250,10 @@ class TaskOwner:
         return await self._checked(work, self._drop)
 
     async def serve(self, work: PendingTurn, run: Callable[[], Awaitable[Outcome]]) -> Outcome:
-        """Call `run` for the messages whose tasks may still run, and let cancels find the turn."""
+        """Call `run` for the messages whose tasks may still run, and let cancels find the turn.
+
+        If a cancel stops the turn, its messages are acknowledged, so that they are not tried again.
+        """
         if (seat := self._seat_of(work)) is None:
             return await run()
         self._serving[work] = None
@@ -302,7 +312,8 @@ class TaskOwner:
             event_ids = await self._tasks_of(seat.handle, message) if has_cancels else set()
             await seat.read_again(event_ids)
             if event_ids and event_ids <= seat.rows.keys():
-                if message.id not in event_ids:  # else it would count as unheard, and be sent again
+                # Record a reply or a run's end as handled. Otherwise it would be sent again.
+                if message.id not in event_ids:
                     await self._record(seat, [message.id])
                 work.finish([message.id])
                 for event_id in sorted(event_ids):
@@ -314,8 +325,8 @@ class TaskOwner:
     async def _is_dead_letter(self, message: ReceivedMessage) -> bool:
         """Whether this very message is already stored as a dead letter.
 
-        It comes again if its node was killed right after storing that. If it ran, a task that reads
-        `failed` would finish, and a replay would then repeat it.
+        The broker delivers it again if its node was killed right after storing the letter. It must
+        not run then: its task already shows as `failed`, and a replay would run it a second time.
         """
         delivery = message.delivery
         if not is_named(message.id) or delivery.count == 1:
@@ -328,6 +339,7 @@ class TaskOwner:
         return letter is not None and letter.message_id == delivery.message_id
 
     async def _begin(self, seat: SeatCancels, work: PendingTurn) -> None:
+        """Prepare a turn: drop the messages that must not run, and note which may yet expire."""
         await self._drop(seat, work)
         work.finish([one.id for one in work.messages if await self._is_dead_letter(one)])
         work.resumed_ids = await self._resumed_ids(work)
@@ -335,6 +347,7 @@ class TaskOwner:
             work.start = Expiry(self._host, seat, expiring)
 
     async def _record(self, seat: SeatCancels, keys: list[str]) -> None:
+        """Record these messages in the ledger as handled, without a turn."""
         host = self._host
         now = host.clock.now()
         fence = seat.fence
@@ -358,7 +371,7 @@ class TaskOwner:
         return tuple(task_ids)
 
     async def _tasks_of(self, handle: str, message: ReceivedMessage) -> set[str]:
-        """The tasks that the message is, or continues."""
+        """Return the event ids of the tasks that the message is, or continues."""
         if not _may_be_of_task(message):
             return set()
         triggers = triggers_of([event_of(message)])
@@ -373,6 +386,7 @@ def _serves_others(seat: SeatCancels, event_id: str, triggers: Iterable[str]) ->
 
 
 def _may_be_of_task(message: ReceivedMessage) -> bool:
+    """Whether the message is a task with an id, or may continue one."""
     return is_named(message.id) or event_of(message).type in _CONTINUING
 
 

@@ -17,6 +17,7 @@ from crewlet.sources.fields import Payload
 
 _NAME: Final = re.compile(r"[a-z][a-z0-9_]{0,63}")
 _FORGE: Final = re.compile(r"avi:confluence:([a-z_]{1,40}):([a-z_]{1,40})(?::[\w:]{1,80})?", re.A)
+"""A Forge event name, such as `avi:confluence:created:page`: the action, then the object."""
 _ID: Final = re.compile(r"[1-9][0-9]{0,18}", re.ASCII)
 _PAGES: Final = frozenset({"page", "blogpost", "blog"})
 _DEPTH: Final = 5
@@ -33,7 +34,7 @@ FOLLOWED: Final[Mapping[str, frozenset[str]]] = {
 
 
 def event(headers: Mapping[str, str], payload: Payload) -> str:
-    """Return the normalised event name from the body, else the header, else the URL."""
+    """Return the event's name in the form `page_created`, or ''."""
     stated = vendors_name(headers, payload)
     forge = _FORGE.fullmatch(stated)
     if forge is None:
@@ -75,13 +76,16 @@ def identity(payload: Payload) -> str:
 
 
 def identifier(thing: Payload) -> str:
-    """Return an id as text. Cloud ids can exceed the integers that JSON keeps exactly."""
+    """Return the id of a page or comment as text, or ''.
+
+    `idAsString` is preferred, because Cloud ids can exceed the integers that JSON keeps exactly.
+    """
     for key in ("idAsString", "id"):
         stated = fields.text(thing, key)
         if _ID.fullmatch(stated):
             return stated
-    count = fields.number(thing, "id")
-    return str(count) if count else ""
+    number = fields.number(thing, "id")
+    return str(number) if number else ""
 
 
 def comment(payload: Payload) -> Payload:

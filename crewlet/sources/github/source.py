@@ -125,7 +125,7 @@ def _notification(
 
 
 def _verdict(event: str, action: str, others: tuple[str, ...], key: str) -> Verdict:
-    """Return whom the event wakes: those whom it addresses, only followers, or nobody."""
+    """Return whom the event wakes: the users in `others`, only followers, or only routes' seats."""
     if others:
         return "wake"
     return "follow" if key and rules.followed(event, action) else "nothing"

@@ -1,4 +1,7 @@
-"""Counts what a node publishes, in plain numbers that exporters read when they are asked."""
+"""Derives a node's metrics from the events that it publishes.
+
+They are kept as plain numbers. The Prometheus and OTLP exporters read them when they are asked.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +21,10 @@ Labels: TypeAlias = tuple[str, ...]
 Values: TypeAlias = Mapping[Instrument, Mapping[Labels, float]]
 
 MAX_NAMES: Final = 50
-"""Handlers choose the names of models and errors. Further names of each are counted as OTHER."""
+"""The most names of models, of providers and of errors that become labels.
+
+Handlers choose these names freely, and each makes a new series. Further ones count as OTHER.
+"""
 
 OTHER: Final = "_OTHER"
 
@@ -45,7 +51,9 @@ class Histogram:
 class Counts:
     """The counters and histograms of one node. `on_publish` is a listener of its publisher.
 
-    `forward` also gets each value of a histogram, because OTLP has no histogram that is read."""
+    If `forward` is set, it gets each value of a histogram too. OpenTelemetry can poll a counter,
+    but must be handed a histogram's values one by one.
+    """
 
     def __init__(self) -> None:
         # Series that start at 0 let a rate show their first increment.
@@ -144,6 +152,7 @@ def _models_of(company: Company) -> Iterator[tuple[str, str]]:
 
 
 def _template(topic: str) -> str:
+    """Return the topic without its seat or event type, so that there are few distinct labels."""
     if topic.startswith(_EVENTS):
         return _ANY_EVENT
     if topic.startswith(_AGENT):
@@ -152,6 +161,7 @@ def _template(topic: str) -> str:
 
 
 def _capped(name: str, known: set[str]) -> str:
+    """Return `name` and add it to `known`, or return OTHER if `known` is full."""
     if name and name not in known:
         if len(known) >= MAX_NAMES:
             return OTHER

@@ -30,8 +30,10 @@ from crewlet.framework.feature import Revisions
 
 MOST_CHANGES: Final = 20
 LISTED: Final = 5
+"""The most forbidden changes that a refusal names."""
 
 _LEVELS: Final = re.compile(rf"(?:(?:{'|'.join(NESTED)})\[\d+\]\.?)*")
+"""The start of a problem's path that leads to a unit or role, such as `units[0].roles[2].`."""
 
 
 class Edit(Struct, frozen=True, forbid_unknown_fields=True):
@@ -89,6 +91,7 @@ class Editor:
         return company_file.restart_warning(path) if path and self.file is None else ""
 
     async def edit(self, edit: Edit, by: str) -> Edited:
+        """Check the edit and, unless it is a dry run, apply it as `by`. Raises Refused."""
         if bool(edit.changes) == (edit.revert_to is not None):
             raise Refused("bad_args", "give either `changes` or `revert_to`", exit=2)
         # Finish even if the caller disconnects, or the revision could be active and the file not
@@ -179,6 +182,7 @@ def _refuse_namesakes(old: Company, new: Company) -> None:
 
 
 def _refuse(found: Sequence[str]) -> None:
+    """Raise Refused if `found` lists any change that may not be made from a browser."""
     if found:
         more = f"; and {len(found) - LISTED} more" if len(found) > LISTED else ""
         why = (
@@ -188,5 +192,6 @@ def _refuse(found: Sequence[str]) -> None:
 
 
 def diff_of(old: str, new: str) -> list[str]:
+    """Return the lines of a unified diff, without its two header lines."""
     lines = difflib.unified_diff(old.splitlines(), new.splitlines(), lineterm="", n=2)
     return list(lines)[2:] or (["@@ only the line ends differ @@"] if old != new else [])

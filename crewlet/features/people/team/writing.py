@@ -1,4 +1,7 @@
-"""Writes new values as a person would type them. A text is quoted only where it must be."""
+"""Writes values as YAML, the way a person would type them. No I/O.
+
+`rewrite.py` puts the results into a company file. A string is quoted only where it must be.
+"""
 
 from __future__ import annotations
 
@@ -11,17 +14,23 @@ from crewlet.company.scalars import NOTHING
 from crewlet.features.people.team.spans import Data
 
 STEP: Final = 2
+"""The spaces by which each level is indented."""
 SHORT: Final = 60
 """The longest list or mapping of texts that is written on one line."""
 
 _PLAIN: Final = re.compile(r"\w(?:[^:#]|:(?=\S)|(?<=\S)#)*(?<!\s)")
+"""A string that needs no quotes: it starts with a word, and has no `: `, ` #` or final space."""
 _SPECIAL_IN_FLOW: Final = re.compile(r"[,\[\]{}?:]")
 _FLAGS: Final = frozenset({"y", "n", "yes", "no", "on", "off"})
 """Other YAML readers, such as an editor's, take these for true and false."""
 
 
 def inline(data: Data, *, flow: bool = False, quote: str = "") -> str:
-    """Write any value on one line. `flow`: it stands within brackets."""
+    """Write any value on one line.
+
+    `flow` says that it stands inside `[...]` or `{...}`, where more characters need quotes. `quote`
+    is the quotation mark that strings should have, or '' to quote only where needed.
+    """
     if isinstance(data, dict):
         pairs = (pair(key, one, quote=quote) for key, one in data.items())
         return f"{{{', '.join(pairs)}}}"
@@ -33,9 +42,9 @@ def inline(data: Data, *, flow: bool = False, quote: str = "") -> str:
     if text.isprintable():
         if quote == "'":
             return "'" + text.replace("'", "''") + "'"
-        is_word = text in NOTHING or text.lower() in _FLAGS
+        is_reserved = text in NOTHING or text.lower() in _FLAGS
         is_special = flow and _SPECIAL_IN_FLOW.search(text)
-        if not (quote or is_word or is_special) and _PLAIN.fullmatch(text):
+        if not (quote or is_reserved or is_special) and _PLAIN.fullmatch(text):
             return text
     return f'"{"".join(map(_escaped, text))}"'
 
@@ -51,7 +60,10 @@ def _escaped(character: str) -> str:
 
 
 def fits_block(data: Data) -> bool:
-    """Whether a block (`|`) can hold this text without a mark of its indentation."""
+    """Whether this is a string that a plain `|` block can hold.
+
+    It cannot if the string has white space at either end, or control characters.
+    """
     is_text = isinstance(data, str) and data == data.strip()
     return is_text and data != "" and data.replace("\n", "").isprintable()
 
@@ -61,7 +73,10 @@ def indented(lines: list[str], column: int) -> list[str]:
 
 
 def entry_lines(key: str, data: Data, *, blocks: bool) -> list[str]:
-    """Write a key and its value in block style, at column 0."""
+    """Write a key and its value in block style, at column 0.
+
+    With `blocks`, a string of several lines becomes a `|` block.
+    """
     head = f"{inline(key)}:"
     if blocks and fits_block(data) and "\n" in data:
         return [f"{head} |", *indented(data.split("\n"), STEP)]
@@ -71,6 +86,7 @@ def entry_lines(key: str, data: Data, *, blocks: bool) -> list[str]:
 
 
 def item_lines(data: Data, *, blocks: bool) -> list[str]:
+    """Write an item of a list in block style, with its dash at column 0."""
     if not (isinstance(data, dict) and data):
         return [f"- {inline(data)}".rstrip()]
     first, *rest = _lines(data, blocks)

@@ -1,4 +1,8 @@
-"""Reserves the most that a call may cost in every budget of its seat, and corrects it later.
+"""Before a model call, reserves the most that it may cost. Afterwards, books the real cost.
+
+A call may fall under several budgets: its item's, its seat's, its units' and the company's. Each
+has an *account* in the shared store, and a reservation is a *claim* in each of them. A budget is
+*full* if what is spent leaves no room. If only open claims are in the way, the call waits.
 
 The accounts are claimed one by one, innermost first. If one refuses, the others are released, so a
 waiting turn holds no claim. A call is allowed only after the store has confirmed all claims.
@@ -100,7 +104,10 @@ class Budgets:
 
     @contextmanager
     def covering(self, turn: Turn, found: tuple[ItemBudget, ...], read: ReadItem) -> Iterator[None]:
-        """Apply the budgets of the turn's item too. They are read again before each call."""
+        """Apply the budgets of the turn's item too, for the duration of the block.
+
+        `found` has them as they are now. `read` reads them again before each call.
+        """
         self._items[turn.turn_id] = _OfItem(found, read)
         try:
             yield
@@ -111,12 +118,15 @@ class Budgets:
         return bool(self._budgets_of(turn))
 
     def counts_money(self, turn: Turn | None) -> bool:
-        """Whether a limit in USD covers the turn, or without one the company."""
+        """Whether a limit in USD covers the turn or, if `turn` is None, the company."""
         budgets = self._of_company() if turn is None else self._budgets_of(turn)
         return any(limit.measure == "USD" for one in budgets for limit in one.limits)
 
     def on_event(self, topic: str, event: Event) -> None:
-        """Once a phase has published its rounds, the accounts need not keep them."""
+        """When a phase has published its model calls, drop the accounts' copies of them.
+
+        They were kept only in case this node died first (see `interrupted.py`).
+        """
         if event.type not in (types.AGENT_PHASE_COMPLETED, types.AUXILIARY_SPEND):
             return
         id = event.trace.span_id
@@ -155,6 +165,8 @@ class Budgets:
         give_up = self._clock.monotonic() + self._patience_s(turn)
         waits = Backoff(FIRST_PAUSE_S, LONGEST_PAUSE_S).waits()
         while budgets := await self._current_budgets(turn):  # they may change during the wait
+            # `least` is the smallest grant with which this call can be made. `ordinary` is what a
+            # usual call needs: if even that exceeds a limit, the budget is set up wrongly.
             least = _least(wanted, budgets) if at_most else wanted
             least = (quote and quote.least) or least
             ordinary = (quote and quote.ordinary) or least
@@ -224,7 +236,10 @@ class Budgets:
         await asyncio.wait([self._correct(reservation, cost, made)], timeout=STORE_S)
 
     async def charge(self, turn: Turn, *, tokens: int, usd: float) -> None:
-        """Count spending that was not reserved, also past a limit. It continues like `settle`."""
+        """Book spending that was not reserved, even if it exceeds a limit.
+
+        If the store does not answer, this continues in the background.
+        """
         now = self._clock.now()
         claim = Claim(amount_of(tokens, usd), (), now, turn.seat.handle)
         tasks = [
@@ -234,7 +249,7 @@ class Budgets:
             await asyncio.wait(tasks, timeout=STORE_S)
 
     async def _charge(self, budget: Budget, claim: Claim) -> None:
-        """Write a claim and settle it: unlike an addition, both steps are safe to repeat."""
+        """Add a claim and settle it. Unlike a plain addition, both steps are safe to repeat."""
         claim_id = secrets.token_hex(8)
         claim = replace(claim, windows=tuple(self._windows(budget, claim.expires).values()))
 
@@ -247,7 +262,7 @@ class Budgets:
         await self._write(budget, lambda account: account.settle(claim_id, claim.amount))
 
     async def remaining(self, turn: Turn) -> Remaining:
-        """Raises BudgetExhausted if the store does not answer."""
+        """Return what the turn may still spend. Raises BudgetExhausted if the store is silent."""
         try:
             usages = await self.usages(self._budgets_of(turn))
         except (StoreUnavailable, TimeoutError) as error:
@@ -275,6 +290,7 @@ class Budgets:
         return {"total": TOTAL} if is_item else windows_at(now, self._company().timezone)
 
     async def _current_budgets(self, turn: Turn) -> tuple[Budget, ...]:
+        """Return the turn's budgets, after reading those of its item again."""
         if (item := self._items.get(turn.turn_id)) is not None:
             with suppress(CrewletError, TimeoutError):  # the last reading stands
                 async with asyncio.timeout(STORE_S):
@@ -282,6 +298,7 @@ class Budgets:
         return self._budgets_of(turn)
 
     async def _count_earlier_costs(self, budgets: Sequence[Budget]) -> None:
+        """Make each item's account count at least the cost that the tracker has recorded."""
         for one in budgets:
             if isinstance(one, ItemBudget) and one.recorded.micro_usd:
                 await self._accounts.change(
@@ -296,6 +313,7 @@ class Budgets:
         return (*(() if item is None else item.budgets), *self._budgets_of_seat(turn))
 
     def _budgets_of_seat(self, turn: Turn) -> tuple[Budget, ...]:
+        """Return the budgets that cover the turn's seat, innermost first."""
         company = self._company()
         seat = company.seat(turn.seat.handle)
         if seat is None:  # removed by a revision during its turn
@@ -310,13 +328,20 @@ class Budgets:
         return bool(handler and handler.program)
 
     def _patience_s(self, turn: Turn) -> float:
-        """Waiting must not run into the turn's timeout, which would cost an attempt."""
+        """Return how long the turn may wait for other reservations to end.
+
+        That is at most a quarter of its remaining time, because a timeout would cost it an attempt.
+        """
         if (deadline := self._deadline_of(turn)) is None:
             return WAIT_S
         return min(WAIT_S, (deadline - self._clock.now()).total_seconds() / 4)
 
     def _deadline_of(self, turn: Turn) -> datetime | None:
-        """A turn outlives its `deadline` if the machine has slept, which uses none of its time."""
+        """Return when the turn will have ended at the latest, or None if that is not known.
+
+        A running turn can be past its `deadline` after the machine has slept, because sleep uses
+        none of its time. Then its whole timeout is counted from now.
+        """
         now = self._clock.now()
         if turn.deadline is not None and turn.deadline < now:
             return now + timedelta(seconds=turn.timeout_s)
@@ -375,9 +400,12 @@ class Budgets:
         *,
         may_arrive: bool = False,
     ) -> asyncio.Task[None]:
-        """`may_arrive`: the claim's write was cancelled or got no reply, so it may be on its way.
+        """Replace the reservation by `cost` in each of its accounts, in a background task.
 
-        The account is then written even without the claim, and the late write meets a conflict."""
+        `made` is the model call that was paid for. `may_arrive` says that the claim's write was
+        cancelled or got no reply, so it may still be on its way. The account is then written even
+        if it lacks the claim, so that the late write fails with a conflict.
+        """
 
         def settle(account: Account) -> bool:
             # A delayed write may come after the phase has published the round.
@@ -396,6 +424,7 @@ class Budgets:
         return self._corrections.start(everywhere())
 
     async def _write(self, budget: Budget, edit: Callable[[Account], bool]) -> None:
+        """Edit an account, and keep trying for as long as the store is unavailable."""
         for pause_s in Backoff(FIRST_PAUSE_S, STORE_S).waits():
             try:
                 await self._accounts.change(budget, edit)
@@ -450,10 +479,13 @@ class Budgets:
 
 
 def _free(usages: Sequence[Usage], measure: Measure) -> int | None:
+    """Return what is free in the tightest limit of this measure, or None if there is none."""
     return min((one.free for one in usages if one.limit.measure == measure), default=None)
 
 
 def _granted(wanted: Amount, usages: Sequence[Usage]) -> Amount:
+    """Return `wanted`, reduced to what is free in every budget."""
+
     def part(measure: Measure) -> int:
         free = _free(usages, measure)
         return wanted.of(measure) if free is None else min(free, wanted.of(measure))
@@ -462,6 +494,11 @@ def _granted(wanted: Amount, usages: Sequence[Usage]) -> Amount:
 
 
 def _least(wanted: Amount, budgets: Sequence[Budget]) -> Amount:
+    """Return the smallest grant for an `at_most` call: a tenth of its request, rounded up.
+
+    A request above a limit counts as that limit.
+    """
+
     def part(measure: Measure) -> int:
         limits = [one for budget in budgets for one in budget.limits if one.measure == measure]
         most = min([wanted.of(measure), *(limit.ceiling for limit in limits)])

@@ -1,4 +1,8 @@
-"""Reads the parts of a report from the node's records. It asks no model."""
+"""Builds `crewlet report` from the node's records: the tracker, the history and the store.
+
+No model is asked. The parts of the report are read concurrently, each with its own time limit. A
+*landing* is the stored state of one branch on its way to being merged.
+"""
 
 from __future__ import annotations
 
@@ -56,6 +60,7 @@ PART_S: Final = 10.0
 """How long the reading of one part of the report may take."""
 
 QUESTIONS_S: Final = 1.0
+"""The time limit of `questions_on_items`."""
 BACKUP_EVERY: Final = timedelta(days=7)
 MAX_EVENTS: Final = 5000
 MAX_ITEMS: Final = 100
@@ -65,8 +70,9 @@ _ITEM_ORDER: Final = {"asked": 1, "review": 2, "assigned": 3, "unassigned": 4, "
 """The order of items in `needs_you`, after requests and alarms. Scripts rely on it in `todo`."""
 
 _FOR_ITEMS: Final = ("blocked", "parts")
+"""The codes of an item that waits for other items."""
 _PASSING: Final = ("ask", "run", "check", "unread", "forge")
-"""Codes of waits: for other items (_FOR_ITEMS), and those that end without a person (_PASSING)."""
+"""The codes of waits that end without a person."""
 
 
 class Reader:
@@ -117,7 +123,7 @@ class Reader:
         """Fill in the present state: what needs a person, what is stuck and what is in work."""
         host = self._host
         asking = open_requests(host.runs, host.broker, host.vitals.todo(), host.disabled.known)
-        requests, (items, facts), _, notices, branches, gone = await asyncio.gather(
+        requests, (items, facts), _, notices, branches, removed_seats = await asyncio.gather(
             self._part("requests", asking),
             self._work(),
             self._part("alarms", self._alarms()),
@@ -130,18 +136,22 @@ class Reader:
             Waiting(seat=one.seat, code=one.code, text=one.text, since=one.since, fix=one.fix)
             for one in self.alarms
         ]
+        # Requests come first. `covered` has the conversations that already have a row for one, so
+        # that their items are not listed a second time.
         by_conversation = {needs.conversation_of(one): one for one in items}
         rows = self.report.needs_you
-        moved = {f"{TRACKER}:{key}": one for one in items for key in one.former_keys}
-        asked = list(_of_requests(requests or (), by_conversation | moved, host.company()))
+        by_former_key = {f"{TRACKER}:{key}": one for one in items for key in one.former_keys}
+        asked = list(_of_requests(requests or (), by_conversation | by_former_key, host.company()))
         rows += await self._part("merges to approve", self._with_causes(asked)) or asked
         covered = {row.conversation for row in rows if row.kind != "lesson"}
-        covered |= {needs.conversation_of(moved[name]) for name in covered & moved.keys()}
+        covered |= {
+            needs.conversation_of(by_former_key[name]) for name in covered & by_former_key.keys()
+        }
         rows += needs.of_seats(facts) if facts else ()
         rows += [row for alarm in self.alarms if (row := needs.of_alarm(alarm, rows))]
         rows += notices
         rows += branches or ()
-        rows += removed.of_seats(gone or (), self.report.until)
+        rows += removed.of_seats(removed_seats or (), self.report.until)
         humans = {seat.handle for seat in host.company().seats if not seat.is_agent}
         people = {person, *host.disabled.known} if person else humans
         unmerged = await self._part("items", self._unmerged(items)) or ()
@@ -215,11 +225,13 @@ class Reader:
         report.stuck = [replace(row, moves=row.key in moving) for row in report.stuck]
 
     async def _work(self) -> tuple[Sequence[OpenItem], rules.Facts | None]:
+        """Return the open items, and the facts about their seats if those can be read."""
         found = await self._part("items", survey.open_items(self._host)) or OpenItems([])
         self.report.coverage.omitted += found.omitted
         return found.items, await self._part("seats", survey.facts_about(self._host, found.items))
 
     def _add_waiting(self, progress: OpenItem, facts: rules.Facts) -> None:
+        """List an open item that needs no person under `working` or `stuck`."""
         item = progress.item
         wait = rules.shown_wait(progress, facts)
         if self._has_room(wait.code):
@@ -241,6 +253,7 @@ class Reader:
             self._miss("alarms", f"no answer from {', '.join(silent)}")
 
     async def _done(self) -> None:
+        """Fill in the items that were closed in the period, with the results of their checks."""
         if not survey.has_tracker(self._host):
             return
         since = Since(at_us=micros(self.report.since))
@@ -317,6 +330,7 @@ class Reader:
         self.report.undone_revision = await self._host.revisions.undone(self.report.since)
 
     async def _crashes(self) -> None:
+        """Fill in the crashes of nodes, which show as a start without a stop before it."""
         events = await self._events("", "org_*", None)
         # Operators' acts are many, and matter only to explain what looks like a crash.
         if crashes_since(self.report.since, events):
@@ -348,10 +362,12 @@ class Reader:
             return None
 
     def _check(self, part: str, coverage: Coverage) -> None:
+        """Mark `part` as incomplete if a node was missing from a read of the history."""
         if not coverage.complete:
             self._miss(part, "; ".join(f"{n.id}: {n.error}" for n in coverage.nodes if n.error))
 
     def _miss(self, part: str, reason: str) -> None:
+        """Mark `part` of the report as incomplete, for this reason."""
         self.report.coverage.complete = False
         self.report.coverage.missing[part] = redacted(reason)
 

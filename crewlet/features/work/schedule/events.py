@@ -1,6 +1,7 @@
 """Builds the task and the log event for one due time of a schedule (a *fire*).
 
-Ids, trace and time derive from the fire's stored claim, so a retry publishes only duplicates.
+A fire's *label* is its local time as text, such as `2027-03-31T09:00+02:00`. Ids, trace and time
+derive from the fire's stored claim, so a retry publishes only duplicates.
 """
 
 from __future__ import annotations
@@ -38,7 +39,7 @@ REGULAR: Final = "regular"
 
 
 class SentTask(Struct, frozen=True):
-    """What finds a task's turns in the history."""
+    """The ids by which the turns of a scheduled task are found in the history."""
 
     id: str
     trace_id: str
@@ -50,12 +51,12 @@ def is_task(event: Event | TurnEvent) -> bool:
 
 
 def time_of(label: str) -> datetime:
-    """Raises ValueError for a text that is no label."""
+    """Return the time of a fire's label. Raises ValueError for any other text."""
     return datetime.strptime(label, "%Y-%m-%dT%H:%M%z")
 
 
 def task_of_fire(entry: Schedule, label: str, target: str) -> SentTask:
-    """The task that the scheduler sends to the seat for this time."""
+    """Return the ids of the task that the scheduler sends to `target` for this label."""
     key = key_for(entry.id, label, target)
     return SentTask(derived_id("task", key), _trace(key).trace_id, label)
 
@@ -110,7 +111,7 @@ def fired(fire: Fire, claim: Claim, *, kept: bool) -> Event:
 
 
 def skipped(entry: Schedule, fires: Sequence[Fire], at: datetime, *, more: bool) -> Event:
-    """The log event for missed fires, which a newer one replaces."""
+    """Return the log event for missed fires. `more` says that there were more than `fires`."""
     first = fires[0].label
     last = fires[-1].label
     count = f"{'over ' if more else ''}{counted(len(fires), 'time')}"

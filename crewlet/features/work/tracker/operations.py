@@ -1,4 +1,8 @@
-"""What the tracker's verbs and tools do: check names against the company, then read or write."""
+"""What the tracker's verbs and tools do: check names against the company, then read or write.
+
+`Access` says who calls: a person, an assistant, or a seat's turn. A *part* is a child item. A
+write's result may get a `note`, which tells the caller of an effect that it may not expect.
+"""
 
 from __future__ import annotations
 
@@ -152,6 +156,7 @@ async def list_projects(access: Access, args: Arguments) -> Answer[Projects]:
 
 
 async def create(access: Access, args: Create) -> Written:
+    """File an item. Without a project, it goes to its parent's or to the author's default one."""
     company = access.company
     by = access.by
     checked = CreateItem(**asdict(args))
@@ -188,6 +193,7 @@ def _about_wakes(item: CreateItem, author: str) -> str:
 
 
 async def update(access: Access, args: Update) -> Written:
+    """Change an item. A seat's change of state may first have to pass a check."""
     company = access.company
     by = access.by
     checked = UpdateItem(**asdict(args))
@@ -209,7 +215,8 @@ async def update(access: Access, args: Update) -> Written:
     await _take_if_free(access, args.parent or None)
     if args.state == "done" and access.turn is None:
         for gate in (one for one in access.provided if isinstance(one, StateGate)):
-            with suppress(LogRefusal, StoreUnavailable):  # the change is made
+            # The change is made already, so a failure here must not fail the call.
+            with suppress(LogRefusal, StoreUnavailable):
                 written = _with_note(written, await gate.closed(args.key))
     if args.state == "dropped" and access.turn is None:
         with suppress(LogRefusal, StoreUnavailable):
@@ -230,6 +237,7 @@ async def _take_if_free(access: Access, parent: str | None) -> None:
 
 
 def _is_model(access: Access) -> bool:
+    """Whether a model or an agent program makes this call, in a turn."""
     if (turn := access.turn) is None:
         return False
     return is_agent_or_program(access.company, turn.seat.handle, runs_model(turn))
@@ -247,8 +255,9 @@ def _gate_of(access: Access) -> StateGate | None:
 async def _write_or_claim(access: Access, args: UpdateItem) -> Written:
     """Write an update, but keep back a new state that must first pass a check.
 
-    If an agent sets its item to `done` and the gate takes that as a claim, the other fields are
-    written now, and the state is handed to the gate.
+    When an agent sets its item to `done`, the gate may take that only as a *claim*, as when the
+    item's branch must pass its check first. The other fields are then written now, and the state is
+    handed to the gate.
     """
     if (gate := _gate_of(access)) is None or access.turn is None or args.state is UNSET:
         return await _write_update(access, args)
@@ -304,7 +313,7 @@ async def _with_automerge(access: Access, written: Written, giver: Giver | None)
 
 
 async def _write_comment(access: Access, checked: AddComment) -> Written:
-    """Add a comment, and note in the result if it leaves open the question that it answers."""
+    """Add a comment. If the question that it should answer stays open, say so in a note."""
     if await _is_reply(access, checked):
         return await access.write(ADD_COMMENT, replace(checked, replies=True))
     await _check_not_asked(access, checked)
@@ -381,7 +390,11 @@ async def _as_known(access: Access, args: Show) -> Detail | None:
 
 
 async def purge(access: Access, args: Purge) -> Written:
-    """The attachments go first, so that an interrupted purge can be repeated."""
+    """Delete an item for good, with its attachments and the agents' conversations about it.
+
+    The attachments go first, while the item still names them, so that an interrupted purge can be
+    repeated.
+    """
     if attachments := attachments_of(access):
         with suppress(Rejected):  # the write says why
             await attachments.purge(access, args)
@@ -401,7 +414,7 @@ async def purge(access: Access, args: Purge) -> Written:
 
 
 def _keys_of(item: Detail) -> set[str]:
-    """A move gives an item another key, and with it another conversation."""
+    """Return the item's present and former keys. Each key has had its own conversation."""
     return {item.key, *(one.key for one in item.history)}
 
 
@@ -437,6 +450,7 @@ async def _check_readable(access: Access, key: str) -> None:
 
 
 def _asked(access: Access, name: str) -> str:
+    """Return the handle of the seat that a question is for. A seat may not ask itself."""
     handle = handle_of(access.company, name, access.by)
     # A script or an assistant acts in a person's name, and may have a question for that person.
     if handle == access.by.seat and access.by.role != OPERATOR:

@@ -22,7 +22,7 @@ SINGLETON: Final = f"{WORKER}wakes"
 
 async def setup(host: Host) -> Parts:
     async def raise_floors(turn: Turn) -> Turn:
-        """Have the turn's reads include the changes that woke it."""
+        """Make this node's later reads wait until its copy has the changes that woke the turn."""
         for event in turn.events:
             if event.trigger_position:
                 host.state_logs.raise_floor(Position.parse(event.trigger_position))

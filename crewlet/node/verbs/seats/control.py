@@ -1,6 +1,11 @@
 """Verbs for one seat: show, hold, quiesce, pause, detach, attach, move and delete.
 
-Pause and resume write to the store, so any node can run them, even if the seat's node has died.
+A *hold* stops the seat's inbox under a name, until that name is released. To *quiesce* stops it
+without a name. To *detach* disconnects the seat from its mailboxes. These three act on the node
+that runs the seat.
+
+A *pause* is a hold that is written to the store. So any node can pause and resume a seat, even if
+the seat's node has died, and the pause follows the seat to its next node.
 """
 
 from __future__ import annotations
@@ -40,7 +45,7 @@ from crewlet.turns.stops import save_stops
 
 LONGEST_REASON: Final = 60
 
-TAKEN_UP: Final = (CONTROL, REFLECT, INBOX)
+ATTACH_ORDER: Final = (CONTROL, REFLECT, INBOX)
 """The order in which a seat's mailboxes are attached: the inbox last."""
 
 MAX_PAUSE_REASON: Final = 200
@@ -92,7 +97,7 @@ async def show(node: NodeParts, args: OfSeat, caller: Caller) -> Rows:
     pause, row = await asyncio.gather(
         _paused(node, args.handle), seat_row(node.seats, seat)
     )  # concurrently: if the broker is unreachable, each waits for its timeout
-    turn = node.turns.running(args.handle) is not None
+    has_turn = node.turns.running(args.handle) is not None
     owner = row["owner"] or node.node_id
     silent = {} if owner == node.node_id else {"state": f"on {owner}, which is silent"}
     yield {
@@ -104,7 +109,7 @@ async def show(node: NodeParts, args: OfSeat, caller: Caller) -> Rows:
         "paused_by": pause.by if pause else None,
         "paused_at": pause.at if pause else None,
         "pause_reason": pause.reason if pause else None,
-        **{name: box_state(box, turn=turn) for name, box in boxes.items()},
+        **{name: box_state(box, turn=has_turn) for name, box in boxes.items()},
     }
 
 
@@ -163,7 +168,7 @@ async def unquiesce(node: NodeParts, args: OfSeat, caller: Caller) -> Rows:
 
 @VERBS.add("seat.pause", Rest, or_here=True, route=ACT, about="Pause a seat", **SEAT_ACT)
 async def pause(node: NodeParts, args: Rest, caller: Caller) -> Rows:
-    """Write the store first, so that the next owner sees the pause even if this node dies."""
+    """Pause the seat. The store is written first, so that the pause outlasts this node."""
     handle = args.handle
     agent_seat(node, handle)
     changed = await node.pauses.pause(
@@ -228,7 +233,7 @@ async def detach(node: NodeParts, args: OfSeat, caller: Caller) -> Rows:
 
 async def _detach(node: NodeParts, handle: str) -> bool:
     await consumer(node, handle)
-    detached = [await node.runtime.detach(handle, box) for box in reversed(TAKEN_UP)]
+    detached = [await node.runtime.detach(handle, box) for box in reversed(ATTACH_ORDER)]
     return any(detached)
 
 
@@ -238,16 +243,16 @@ async def attach(node: NodeParts, args: OfSeat, caller: Caller) -> Rows:
     agent_seat(node, args.handle)
     attached = []
     described = await consumer(node, args.handle)
-    for name in TAKEN_UP:
+    for name in ATTACH_ORDER:
         if box_of(described, name).attached:
             continue
-        consumed = node.seat_factory.consumer(args.handle, name)
-        await node.broker.ensure(consumed.mailbox)
+        spec = node.seat_factory.consumer(args.handle, name)
+        await node.broker.ensure(spec.mailbox)
         if name == INBOX:  # detaching dropped the inbox's holds
             for hold in await node.seat_factory.holds_of(args.handle):
                 await node.runtime.brake(args.handle, INBOX, signals.Hold(hold))
         try:
-            await node.runtime.attach(args.handle, name, consumed)
+            await node.runtime.attach(args.handle, name, spec)
         except ValueError as error:
             raise Refused("not_now", str(error)) from None
         attached.append(name)

@@ -56,7 +56,11 @@ class WholeText(Struct, frozen=True):
 
 
 async def find(access: Access, args: Find) -> Answer[Any]:
-    """Closed items pile up, and a model often reads only the first page."""
+    """The tool `work_list`.
+
+    Closed items are listed latest first, because they pile up and a model often reads only one
+    page.
+    """
     if args.order == "auto":
         is_closed = args.state in ("closed", "done", "dropped")
         args = replace(args, order="changed" if is_closed else "priority")
@@ -66,16 +70,21 @@ async def find(access: Access, args: Find) -> Answer[Any]:
 
 
 async def _with_statuses(access: Access, items: Sequence[Summary]) -> list[dict[str, Any]]:
-    """An item stays `todo`, without turns or cost, until its first turn ends."""
+    """Return the items as JSON, each open one with a `status` that says what goes on with it.
+
+    The item's own fields do not show that: it stays `todo`, without turns or cost, until its first
+    turn ends.
+    """
     keys = [item.key for item in items if item.state in OPEN_STATES]
     source = next((one for one in access.provided if isinstance(one, Statuses)), None)
     statuses = await source.of(keys) if source and keys and not access.by_code else {}
-    # It comes early, because a long result is cut.
+    # The status goes before the other fields, because a long result is cut at the end.
     starts = {key: {"key": key, "status": status} for key, status in statuses.items()}
     return [starts.get(item.key, {}) | msgspec.to_builtins(item) for item in items]
 
 
 async def get(access: Access, args: Get) -> Answer[Any]:
+    """The tool `work_get`: an item with its latest comments, or one long text or attachment."""
     if args.whole is not None:
         return await _whole(access, args)
     show = Show(key=args.key, comments=LATEST_COMMENTS, comments_before=args.comments_before)
@@ -92,6 +101,7 @@ async def get(access: Access, args: Get) -> Answer[Any]:
 
 
 async def _whole(access: Access, args: Get) -> Answer[Any]:
+    """Return the body or one comment from `args.offset` on, as much as fits into TEXT_BYTES."""
     number = args.whole if isinstance(args.whole, int) else 0
     show = Show(key=args.key, comments=1, comments_before=number + 1)
     answer = await operations.show(access, show)

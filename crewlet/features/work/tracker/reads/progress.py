@@ -31,7 +31,10 @@ MAX_QUESTION_CHARS: Final = 500
 MAX_ANSWER_CHARS: Final = 2000
 
 CHASE: Final = "nothing will move this item"
-"""Words in a *chase*, the node's comment on a stalled item. Old chases are known only by them."""
+"""The words by which an older *chase* is recognised, one without CHASE_MARK.
+
+A chase is the node's comment on an item that has stalled.
+"""
 
 CHASE_MARK: Final = "chase"
 """Stored as the `turn` of a chase's comment, to mark it. A tag would change the item's version."""
@@ -123,6 +126,7 @@ class Among(Arguments, kw_only=True):
 
 
 def _open_among(tables: Tables, args: Among) -> OpenItems:
+    """Return those of the items with these keys that are open."""
     items = (find(tables, key) for key in args.keys[:MAX_OPEN])
     return OpenItems([_progress(tables, item) for item in items if item and item.open])
 
@@ -142,12 +146,13 @@ def _open(tables: Tables, args: Arguments) -> OpenItems:
 
 
 def _progress(tables: Tables, item: Item) -> OpenItem:
-    this = (item.id,)
+    """Read what bears on an open item: its parts, questions, last activity and chases."""
+    item_id = (item.id,)
     parts = "SELECT key FROM item WHERE parent = ? AND parent != '' AND open ORDER BY opened"
     questions = tables.all(
         f"SELECT number, substr(text, 1, {MAX_QUESTION_CHARS}), options, seat FROM comment"
         " WHERE item = ? AND ask != '' AND answered_in = 0 ORDER BY number LIMIT 20",
-        this,
+        item_id,
     )
     chases = tables.all(
         "SELECT at_us FROM comment WHERE item = ? AND author = ? AND seat = ''"
@@ -156,7 +161,7 @@ def _progress(tables: Tables, item: Item) -> OpenItem:
     )
     assignment = tables.one(
         "SELECT turn FROM history WHERE item = ? AND field = 'assignee' ORDER BY position DESC",
-        this,
+        item_id,
     )
     [(stopped_us,)] = tables.all(
         "SELECT max(at_us) FROM history WHERE item = ? AND field = 'stopped' AND new GLOB ?",
@@ -168,10 +173,10 @@ def _progress(tables: Tables, item: Item) -> OpenItem:
         id=item.id,
         item=Summary(**summary_of(tables, item)),
         changed=moment(item.changed_us),
-        active=moment(tables.all(_LAST_ACTIVITY, this)[0][0]),
+        active=moment(tables.all(_LAST_ACTIVITY, item_id)[0][0]),
         assigned=moment(item.assigned_us),
         assigned_in=assignment[0] if assignment else "",
-        parts=tuple(key for (key,) in tables.all(f"{parts} LIMIT 20", this)),
+        parts=tuple(key for (key,) in tables.all(f"{parts} LIMIT 20", item_id)),
         questions={n: (text, tuple(json.loads(options))) for n, text, options, _ in questions},
         askers={n: seat for n, _, _, seat in questions},
         last_acts=acts,
@@ -183,6 +188,7 @@ def _progress(tables: Tables, item: Item) -> OpenItem:
 
 
 def _closed(tables: Tables, args: Since) -> ClosedItems:
+    """Return the latest MAX_CLOSED items that were closed since the given time, oldest first."""
     rows = tables.all(
         f"""SELECT count(*) OVER (), id, key, title, state, assignee, opened_by,
             (SELECT round(total(cost_usd), 9) FROM cost WHERE cost.item = id), opened_us,

@@ -94,6 +94,7 @@ _PART_SEATS: Final = """WITH RECURSIVE part(id, assignee, open) AS (
 
 
 def _surroundings(tables: Tables, args: OneItem) -> Surroundings:
+    """Read the item's own blockers and parts, and walk up through its goals for the rest."""
     item = by_key(tables, args.key)
     blockers = blockers_of(tables, item)
     dropped = [one for one in blockers if one.state == "dropped"]
@@ -193,7 +194,10 @@ def _comments(tables: Tables, goal: Item, after: int) -> Iterator[Addition]:
 
 
 def _edits(tables: Tables, goal: Item, after: int) -> Iterator[Addition]:
-    """Yield the last edit of each field."""
+    """Yield the edits of the goal's title and body outside turns, after the position `after`.
+
+    Several edits of one field are shown as one, from the first old text to the last new one.
+    """
     where = "FROM history WHERE item = ? AND field = ? AND turn = '' AND position > ?"
     for field in ("title", "body"):
         values = (goal.id, field, after)
@@ -207,7 +211,10 @@ def _edits(tables: Tables, goal: Item, after: int) -> Iterator[Addition]:
 
 
 def _as_edited(old: str, new: str) -> str:
-    """Describe an edit. For a long text, list only the changed lines, which a cut could lose."""
+    """Describe an edit by the new text or, if that is long, by the changed lines.
+
+    A long text would be cut, and the change might be in the part that is lost.
+    """
     if len(new) <= MAX_CHARS // 2:
         return f"It now reads:\n{new}"
     before, after = dict.fromkeys(old.splitlines()), dict.fromkeys(new.splitlines())

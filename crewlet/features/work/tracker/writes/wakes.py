@@ -1,4 +1,7 @@
-"""Decides which seats a change concerns, and writes the text that wakes them."""
+"""Decides which seats a change of an item concerns, and writes the text that wakes them.
+
+A `Wake` is that notification. Every node derives the same wakes from a record when it applies it.
+"""
 
 from __future__ import annotations
 
@@ -17,6 +20,7 @@ The reason `unclaimed`, for a project's lead, is added later from `Wake.lead_of`
 """
 
 MAX_SAID: Final = 2000
+"""The longest comment that is repeated in a wake's metadata."""
 
 _LISTS: Final = (*TAG_KINDS, "blocked_by")
 
@@ -73,7 +77,7 @@ def metadata_of(tables: Tables, item: Item) -> dict[str, str | tuple[str, ...]]:
 
 
 def _said(change: Change) -> dict[str, str]:
-    """Return a short comment's text as metadata, so that it can count as an answer."""
+    """Return a short comment as the metadata `said`, where it can be read as a person's answer."""
     text = change.comment.text if change.comment else ""
     return {"said": text} if 0 < len(text) <= MAX_SAID else {}
 
@@ -82,15 +86,16 @@ def _concerned(change: Change, followers: Iterable[str]) -> dict[str, str]:
     """Map each seat that the change concerns, other than its author, to its strongest reason."""
     item = change.item
     comment = change.comment
-    before, assigned = change.fields.get("assignee", ("", ""))
+    old_assignee, new_assignee = change.fields.get("assignee", ("", ""))
     only_followers = set(change.fields) == {"followers"} and comment is None
+    # The candidates for each of REASONS, in the same order.
     named = (
-        [assigned] if item.open else [],
+        [new_assignee] if item.open else [],
         [comment.ask] if comment else [],
         [change.asker],
         change.mentions,
         [item.assignee] if change.freed else [],
-        [] if only_followers else [item.assignee, before, *sorted(followers)],
+        [] if only_followers else [item.assignee, old_assignee, *sorted(followers)],
     )
     to: dict[str, str] = {}
     for reason, handles in zip(REASONS, named, strict=True):
@@ -122,7 +127,10 @@ def subject_of(item: Item) -> str:
 
 
 def _lines(tables: Tables, change: Change) -> Iterator[str]:
-    """One line a field, then the body if it is news to a reader, then the comment in full."""
+    """Yield the text of a wake: a heading, a line for each changed field, and the comment.
+
+    The item's body is included if it has changed, or if the item has a new assignee.
+    """
     who = name_of(change.by)
     verb = "filed" if change.created else "changed" if change.fields else "commented on"
     yield f"{who} {verb} {subject_of(change.item)}"
@@ -137,8 +145,8 @@ def _lines(tables: Tables, change: Change) -> Iterator[str]:
             yield "body: edited" if new else "body: cleared"
         else:
             yield f"{name}: {old or '(none)'} -> {new or '(none)'}"
-    is_news = "body" in change.fields or change.fields.get("assignee", ("", ""))[1]
-    if is_news and (body := body_of(tables, change.item)):
+    needs_body = "body" in change.fields or change.fields.get("assignee", ("", ""))[1]
+    if needs_body and (body := body_of(tables, change.item)):
         yield from ("", body)
     yield from _comment_lines(change, who)
 
@@ -162,4 +170,5 @@ def _comment_lines(change: Change, who: str) -> Iterator[str]:
 
 
 def answer_call(key: str, number: int) -> str:
+    """Return an example of the tool call that answers the question in comment `number`."""
     return f'work_comment {{"key": "{key}", "answers": {number}, ...}}'
