@@ -70,7 +70,7 @@ def inbox(handle: str) -> str:
 
 
 def control(handle: str) -> str:
-    """The topic that starts and ends long runs. It stays open while a run holds the inbox."""
+    """The topic that starts and ends long runs. It is separate because they hold the inbox."""
     return _agent(handle, "control")
 
 

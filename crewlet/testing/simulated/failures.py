@@ -11,7 +11,7 @@ from crewlet.errors import AskRefused
 from crewlet.turns.contract.outcomes import raised
 
 KINDS: Final = 100
-"""Most reasons that are counted apart. A reason with a number in it may differ every time."""
+"""The most reasons that are counted separately. One with a number in it may differ every time."""
 
 FRAMES: Final = 4
 SHOWN: Final = 5

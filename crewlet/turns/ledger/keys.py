@@ -78,5 +78,6 @@ class LedgerKeys:
 
 
 def _place(key: str) -> tuple[int, int]:
+    """Return the index of the key's byte in the filter, and the mask of its bit."""
     at, bit = divmod(zlib.crc32(key.encode()) % BITS, 8)
     return at, 1 << bit

@@ -62,7 +62,10 @@ class RunStore:
     async def update(
         self, handle: str, run_id: str, change: Callable[[Run | None], Run], *, touch: bool
     ) -> StoredRun:
-        """`StoreTable.change` for one run."""
+        """Read a run, apply `change` and write the result, starting again after a conflict.
+
+        With `touch`, the row is written even if it is unchanged.
+        """
         row = await ROWS.change(self._store, key_of(handle, run_id), change, None, touch=touch)
         assert row.value is not None
         return StoredRun(row.value, row.revision)

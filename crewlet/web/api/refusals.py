@@ -50,6 +50,7 @@ def failure_of(error: Exception) -> Failure:
 
 
 def status_of(failure: Failure) -> int:
+    """Return the HTTP status of a failure: by its code if that is known, else by its exit code."""
     if failure.code == "too_many" and failure.details is not UNSET:
         return 409  # a domain's limit: unlike the rate limit, waiting does not lift it
     if failure.code in _BY_CODE:

@@ -41,6 +41,7 @@ class Tickets:
     async def create(
         self, grant: Grant, artifact: str, version: int, parent: str
     ) -> tuple[str, Ticket]:
+        """Store a ticket, and return its secret with it. Only the secret's digest is stored."""
         expires = self._clock.now() + timedelta(seconds=VALID_S)
         ticket = Ticket(
             artifact=artifact, version=version, parent=parent, grant=grant, expires=expires
@@ -57,6 +58,7 @@ class Tickets:
         raise Refused("not_found", "this address has ended; open the artifact in the dashboard")
 
     async def _is_live(self, grant: Grant) -> bool:
+        """Whether the login that made a ticket is still valid, and its person still has access."""
         login = self._login
         row = grant
         if grant.kind != "proxy":

@@ -28,6 +28,7 @@ class GroupCommit:
         return self._open is not None
 
     def run[T](self, db: apsw.Connection, job: Callable[[apsw.Connection], T]) -> T:
+        """Run a job in the open transaction, or in a new one. It is committed later."""
         if self._open is None:
             db.execute("BEGIN IMMEDIATE")
             self._open = db, asyncio.get_running_loop().call_later(OPEN_S, self.try_commit)

@@ -18,8 +18,10 @@ from typing import Any
 class WriterThread(Executor):
     """An executor for `loop.run_in_executor` only: its futures belong to the running loop.
 
-    A virtual loop stops its time for that call, and would not for a bare thread. The process does
-    not wait for this thread: SQLite rolls back a transaction that the exit cuts off."""
+    It is an executor because a test's virtual loop stops its clock during that call, and would not
+    for a bare thread. The process exits without waiting for this thread: SQLite rolls back a
+    transaction that is cut off.
+    """
 
     def __init__(self, name: str) -> None:
         self._jobs: SimpleQueue[Callable[[], None] | None] = SimpleQueue()
