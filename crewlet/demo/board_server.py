@@ -1,7 +1,7 @@
 """The issue board as an MCP server over stdio: `python board_server.py FILE`.
 
-It acts as the account in `BOARD_USER`, which a hired seat lacks. It runs as a script, without
-importing the package.
+It acts as the account in `BOARD_USER`, or as `octo-hire` for a seat that was added without one. It
+runs as a script, without importing the package.
 """
 
 from __future__ import annotations

@@ -32,6 +32,7 @@ async def show_changes(replica: Replica, show: Callable[[str, str], None]) -> No
 
 
 def _sentence(wake: Wake) -> str:
+    """Describe a change in one line, such as `commented on ENG-1: ...`."""
     kind, _, action = wake.event_type.partition(".")
     key = wake.metadata.get("key")
     if kind == "page":

@@ -66,11 +66,14 @@ _FIRST: Final = (
     Step("workspace_push", {"message": TITLE}),
     _CLAIM,
 )
+"""The model's calls on its first try, whose comparison is backwards."""
+
 _SECOND: Final = (
     Step("workspace_edit", {"path": "shipping.sh", "old": "-le", "new": "-ge"}),
     Step("workspace_push", {"message": "Keep charging for small orders"}),
     _CLAIM,
 )
+"""Its calls after the failed check has sent the work back."""
 
 
 def with_coder(company: str, data: Path) -> str:
@@ -110,6 +113,7 @@ def _make_repository(path: Path) -> None:
 
 
 def _next_step(asked: ModelRequest) -> str | Step:
+    """Return the scripted model's next tool call, or its answer once all calls are made."""
     mended = "My first try had the comparison backwards. Shipping is now free from 50 EUR."
     if TITLE not in asked.text or mended in asked.text:
         return f"My model is scripted, and knows only how to do {KEY}."

@@ -15,10 +15,11 @@ FILE: Final = "demo-company.yaml"
 
 
 def prepare(data: Path, *, has_logs: bool, quiet: bool) -> str:
-    """Set the variables of the demo, and return its text.
+    """Set the demo's environment variables, and return the text of its company file.
 
-    A file that has been changed stays as it is. Without `has_logs`, the broker refuses a tracker
-    and pages."""
+    A file that the user has changed is returned as it is. Without `has_logs`, the broker cannot
+    keep a tracker or pages, so those keys are left out. A new `quiet` demo has no seat for code.
+    """
     from crewlet.demo import coding  # it imports httpx2
 
     os.environ.update(relay.variables(data))  # changes and `apply` read the environment too
@@ -35,6 +36,6 @@ def prepare(data: Path, *, has_logs: bool, quiet: bool) -> str:
 
 
 def save(data: Path, text: str) -> None:
-    """Call it once the node holds the folder: a refused demo must leave no file there."""
+    """Write the file. Call it once the node holds the folder, so a refused demo leaves none."""
     with disk.replacing(data / FILE) as file:
         file.write(text.encode())

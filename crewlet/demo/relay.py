@@ -54,7 +54,11 @@ async def ran_elsewhere(logs: StateLogService, data: Path) -> bool:
 
 
 class Relay:
-    """`show(login, sentence)` prints an action. The count of posted actions is kept in a file."""
+    """Watches the board's file, and posts each new action as webhooks.
+
+    `show(login, sentence)` prints an action. The count of posted actions is kept in a file, so that
+    a restart goes on from there.
+    """
 
     def __init__(self, data: Path, url: str, secret: bytes, show: Callable[[str, str], None]):
         self.board = Board((data / BOARD).absolute())
@@ -98,6 +102,7 @@ class Relay:
             return 0
 
     async def _relay(self, actions: list[Json]) -> None:
+        """Print the last of these actions, post its webhooks, and store the new count."""
         sentence, hooks = describe(actions)
         self._show(actions[-1]["by"], sentence)
         for event, payload in hooks:

@@ -18,7 +18,10 @@ _PRETEND: Final = "My model is scripted, so I only pretend to do this."
 
 
 def work_step(handle: str, key: str, tool: str, result: Json | None) -> Step:
-    """Return the next call. `result` is that of `tool`, the turn's latest call, if it made one."""
+    """Return the seat's next tool call or reply for the item `key`.
+
+    `tool` is the turn's latest call, and `result` its result, or None before the first call.
+    """
     if result is None:
         return Step("work_get", {"key": key})
     if tool == "page_write" and result.get("refused") in (None, "title_taken"):
@@ -51,6 +54,7 @@ def _chart() -> str:
 
 
 def _after_reading(handle: str, key: str, item: Json) -> Step:
+    """Choose the next step from the item as `work_get` has returned it."""
     for question in item["questions"]:
         if question["ask"] == handle:
             text = "My model is scripted and has no answer to that."

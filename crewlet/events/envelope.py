@@ -213,7 +213,10 @@ def opened(wire: EnvelopeFields, data: bytes) -> Event:
 
 
 def _body_fields(body: Struct | Mapping[str, object]) -> dict[str, Raw]:
-    """For a struct, one call encodes the body and one splits it, instead of one a field."""
+    """Return the body's fields as raw JSON, without any that have an envelope's key.
+
+    A struct is encoded whole and then split, which is faster than encoding each field.
+    """
     if isinstance(body, Struct):
         fields = _fields.decode(_encoder.encode(body))
     else:

@@ -50,8 +50,13 @@ ASKS_WITHIN: Final = timedelta(seconds=30)
 """If the seat that the row names has not asked by then, another seat asks."""
 
 _ASKER: Final = "asks "
+"""The prefix of the row's entry that names the asking seat. All other entries are causes."""
+
 _FAILED_CI: Final = "ci "
+"""The prefix of a cause that is a failed run of CI."""
+
 _FILED: Final = "filed"
+"""The cause that is stored when a chain of filed items is held and there is no other."""
 
 CAUSES: Final = StoreTable(FOLLOWERS, "loop.{conversation}", list[str], erasure="no_text")
 
@@ -126,7 +131,11 @@ def _is_one_too_many(wake: Wake, limit: int) -> bool:
 
 
 def counted(causes: Sequence[str], wakes: Sequence[Wake], limit: int) -> tuple[list[str], bool]:
-    """Return the conversation's causes after a turn for `wakes`, and whether it may run."""
+    """Return the conversation's causes after a turn for `wakes`, and whether it may run.
+
+    A turn adds at most one cause. It may not run if it has a new cause and the list already has
+    `limit`.
+    """
     if any(wake.resets and not wake.keeps_ci for wake in wakes):
         return [], True
     if limit and any(_is_one_too_many(wake, limit) for wake in wakes):
@@ -300,6 +309,7 @@ class LoopGuard:
         return None
 
     async def _ask(self, work: PendingTurn, conversation: str, last: Event) -> Run:
+        """Open the run that asks the approvers about the loop. `last` is the latest held event."""
         company = self._company()
         seat = work.seat
         fence = work.partition.fence

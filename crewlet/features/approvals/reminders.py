@@ -34,9 +34,13 @@ LOOK_S: Final = 60.0
 """The longest sleep, because a revision may change the time between reminders."""
 
 LOOKS_ELSEWHERE: Final = 12
-"""A seat is loaded a moment before this node sees its own lease, so one look is not enough."""
+"""How often another node may be seen to own a seat before its task ends.
+
+One look is not enough, because a seat is loaded a moment before this node sees its own lease.
+"""
 
 DOUBLINGS: Final = 5
+"""How often the wait between two reminders is doubled at most."""
 
 log = structlog.get_logger(__name__)
 
@@ -51,6 +55,7 @@ def notice_due(run: Run, request: Request, remind_s: float) -> datetime | None:
 
 
 def wait_after(notices: int, remind_s: float) -> timedelta:
+    """Return the wait for the next reminder, once this many `notices` were sent."""
     return timedelta(seconds=remind_s * 2 ** min(notices - 1, DOUBLINGS))
 
 
@@ -84,6 +89,7 @@ class Reminders:
             del self._tasks[handle]
 
     async def _tend_all(self, handle: str, changed: asyncio.Event) -> None:
+        """Look after the seat's requests until none is left, or the seat has moved away."""
         elsewhere = 0
         node_id = self._host.node_id
         while runs := [run for run in self._host.runs.of(handle) if run.request is not None]:
@@ -118,7 +124,10 @@ class Reminders:
         return min([LOOK_S, *(max(0.01, (moment - now).total_seconds()) for moment in moments)])
 
     async def _follows_another(self, run: Run, budget: Raise) -> bool:
-        """A request that repeats another sends no notice, and ends with the other's verdict."""
+        """Whether another request asks for the same raise of a budget, so this one sends no notice.
+
+        If the other has been answered, its verdict is given to this one too.
+        """
         same = asking_about(budget, await self._host.runs.all())
         for other in same:
             verdict = other.request.verdict if other.request else None
@@ -129,7 +138,7 @@ class Reminders:
         return is_repeat(run, same)
 
     async def _notify(self, run: Run, request: Request) -> None:
-        """Send first and record afterwards: after a crash a person is told twice, not never."""
+        """Send a notice, and record it afterwards. So a crash may repeat one, but loses none."""
         results = await self._notifier.send(run, request)
         error = "; ".join(filter(None, results))[:500]
         unsent = bool(results) and all(results) and not request.notices

@@ -28,7 +28,7 @@ from crewlet.storage.statelog.domain import Rejected
 from crewlet.turns.contract.tool import Image
 
 MAX_PICTURE_BYTES: Final = 3 * MIB
-"""Of one result. In base64, Anthropic refuses a picture of more than 5 MB."""
+"""The most bytes of pictures in one result. Anthropic refuses one above 5 MB in base64."""
 
 PIECE_CHARS: Final = 4000
 
@@ -75,6 +75,7 @@ async def shown(access: Access, ids: Sequence[str], offset: int = 0) -> dict[str
 
 
 async def _file(access: Access, id: str) -> tuple[str, bytes]:
+    """Return the name and the bytes of an attachment. Raises Rejected for any other artifact."""
     found = (await access.read(questions.SHOW, ShowArtifact(artifact=id))).value
     # A seat can write any link, and must not reach other artifacts that way.
     if found.note != ATTACHMENT or found.turn or found.trashed:
@@ -96,6 +97,7 @@ def _piece(data: bytes, offset: int) -> dict[str, Any]:
 
 
 def _picture(data: bytes, room: int) -> Image:
+    """Return the data as an image, if it fits into `room` bytes. Raises ValueError with why not."""
     if len(data) > MAX_PICTURE_BYTES:
         raise ValueError(f"it is no text and has over {MAX_PICTURE_BYTES // MIB} MiB")
     if len(data) > room:

@@ -1,7 +1,8 @@
-"""Deletes the blobs that the log has not named for 24 hours.
+"""Deletes the blobs that no version of an artifact has used for 24 hours.
 
-The log decides, by the broker's time, so neither a wrong clock nor a second collector can delete
-a blob that a version names."""
+The log decides which those are, by the broker's time. So neither a wrong clock nor a second
+collector can delete a blob that a version uses.
+"""
 
 from __future__ import annotations
 
@@ -18,6 +19,7 @@ from crewlet.storage.statelog.envelope import SYSTEM, Author
 from crewlet.storage.statelog.service import StateLogService
 
 ASKED_AT_ONCE: Final = 4000
+"""How many blob ids one read looks up in the log."""
 
 AUTHOR: Final = Author(name="crewlet", role=SYSTEM)
 

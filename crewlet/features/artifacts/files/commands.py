@@ -1,4 +1,8 @@
-"""Decides which record a write to artifacts appends."""
+"""Decides which record a write to artifacts appends.
+
+Each command has a `_scope` function, which names the paths that the write depends on, and a
+function that returns the record as a `Draft`, or `Unchanged`, or raises Rejected.
+"""
 
 from __future__ import annotations
 
@@ -30,8 +34,12 @@ def _version_scope(tables: Tables, args: AddVersion) -> tuple[str, ...]:
 
 
 def _add_version(tables: Tables, args: AddVersion, deciding: Deciding) -> Draft | Unchanged:
-    exists = names.is_id(args.key) or args.base_version
-    artifact = (rows.require if exists else rows.find)(tables, args.key)
+    """Return the record of an artifact's next version, or of a new artifact's first.
+
+    A title or an item that is not given is kept from the latest version.
+    """
+    must_exist = names.is_id(args.key) or args.base_version
+    artifact = (rows.require if must_exist else rows.find)(tables, args.key)
     title = args.title
     item = args.item
     item_id = args.item_id
@@ -63,6 +71,11 @@ def _add_version(tables: Tables, args: AddVersion, deciding: Deciding) -> Draft 
 
 
 def _check_head(artifact: Artifact, args: AddVersion, author: str) -> None:
+    """Raise Rejected unless `author` may add a version on top of the latest.
+
+    Anyone but the owner must name the version that they have read, so that two seats which choose
+    the same key do not overwrite each other.
+    """
     name = artifact.name
     head = artifact.head
     if artifact.trashed:

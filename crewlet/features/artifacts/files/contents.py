@@ -30,7 +30,7 @@ _WIDE: Final = {
     (codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE): "utf-32",
     (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE): "utf-16",
 }
-"""A browser shows such a file as text, so a secret in it would leak too."""
+"""The byte order marks of UTF-32 and UTF-16. Such a file is searched for secrets too."""
 
 
 async def digest_of(path: str, data: bytes) -> str:
@@ -42,6 +42,7 @@ async def digest_of(path: str, data: bytes) -> str:
 
 
 async def lookup(access: Access, digests: Sequence[str]) -> Contents:
+    """Return those of these SHA-256s whose contents the log knows."""
     asked = Names(names=tuple(digests))
     return (await access.service.read(questions.CONTENTS, asked, surface="operator")).value
 
@@ -70,6 +71,7 @@ async def stage(access: Access, wanted: Mapping[str, bytes | Content]) -> Writte
 
 
 async def _stage(access: Access, wanted: Mapping[str, bytes | Content]) -> Written | None:
+    """Store the missing contents, and renew the grace period of those that no version names."""
     found = await lookup(access, list(wanted))
     staged: list[Content] = []
     stored: list[str] = []
@@ -98,6 +100,10 @@ async def _stage(access: Access, wanted: Mapping[str, bytes | Content]) -> Writt
 
 
 async def _put(access: Access, blobs: Blobs, data: bytes, stored: list[str]) -> tuple[str, ...]:
+    """Store the data in pieces, and return their ids.
+
+    Each id is first added to `stored`, so that the caller can delete the blobs after a failure.
+    """
     first = len(stored)
     now_us = int(access.clock.now().timestamp() * 10**6)
     for start in range(0, len(data), blobs.piece_bytes):
@@ -132,6 +138,7 @@ def _has_secret(data: bytes) -> bool:
 
 
 async def _computed[T](function: Callable[[bytes], T], data: bytes) -> T:
+    """Return `function(data)`, computed in a thread if the data is large."""
     if len(data) <= ON_THE_LOOP_BYTES:
         return function(data)
     return await asyncio.to_thread(function, data)

@@ -1,4 +1,7 @@
-"""What artifacts add to a node: their log, their blobs, and the collector of unnamed blobs."""
+"""Adds artifacts (published files) to a node: their log, their blobs, and a collector.
+
+The collector deletes the blobs that no version uses any more.
+"""
 
 from __future__ import annotations
 

@@ -51,6 +51,7 @@ _TYPES: Final = {
 
 
 def artifact_id(op_id: str) -> str:
+    """Derive a new artifact's id from its operation, so that a retry creates no second one."""
     return hashlib.sha256(op_id.encode()).hexdigest()[:16]
 
 
@@ -59,6 +60,7 @@ def is_id(text: str) -> bool:
 
 
 def checked_key(text: str) -> str:
+    """Return the key in lower case. It may be empty. Raises Rejected if it is not valid."""
     if text and _KEY.fullmatch(text.lower()) is None:
         rule = "use at most 64 letters, digits, '-', '_' and '.', such as weekly-report"
         raise Rejected("bad_key", f"{text[:80]!r} is not a key: {rule}")
@@ -66,6 +68,7 @@ def checked_key(text: str) -> str:
 
 
 def blob_id(at_us: int, random_hex: str) -> str:
+    """Return a blob's id. It starts with its time, so that the collector can tell its age."""
     return f"{at_us // 10**6:x}-{random_hex}"
 
 
@@ -84,6 +87,7 @@ def check_path(path: str) -> None:
 
 
 def check_paths(paths: Collection[str]) -> None:
+    """Raise Rejected unless one version may have these paths, also on a disk that ignores case."""
     if not paths:
         raise Rejected("invalid", "there is no file to publish")
     check_count(len(paths))
@@ -116,6 +120,7 @@ def type_of(path: str) -> str:
 
 @cache
 def _built_in_types() -> Mapping[str, str]:
+    """Return Python's own table of media types, which no file on this machine changes."""
     return mimetypes.MimeTypes().types_map[True]
 
 

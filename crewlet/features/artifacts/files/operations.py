@@ -46,6 +46,7 @@ from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.refusals import ReadRefused
 
 LOST_CHARS: Final = 1000
+"""The most characters of the list of dropped files in a warning."""
 
 
 class FilePart(Struct, frozen=True):
@@ -138,6 +139,7 @@ async def _content(access: Access, file: GivenFile) -> tuple[str, int, bytes | C
 
 
 async def upload(access: Access, args: Upload) -> Written:
+    """Store a part of a large file ahead of `publish`, and return its SHA-256."""
     names.check_sizes({"the upload": len(args.base64)})
     sha256 = await contents.digest_of("the upload", args.base64)
     written = await contents.stage(access, {sha256: args.base64})
@@ -147,6 +149,7 @@ async def upload(access: Access, args: Upload) -> Written:
 
 
 def _check_staged(written: Written | None) -> None:
+    """Raise ReadRefused if it is unknown whether the log has stored an upload's record."""
     if written is not None and written.outcome == "unknown":
         raise ReadRefused("broker_unreachable", "the upload was not confirmed")
 
@@ -185,6 +188,7 @@ async def show(access: Access, args: ShowArtifact) -> Answer[ArtifactDetail]:
 
 
 async def file_of(access: Access, args: OfFile) -> tuple[Answer[Located], bytes]:
+    """Return where a file is stored, and its bytes."""
     asked = OfFile(artifact=args.artifact, version=args.version, path=args.path)
     answer = await access.read(questions.LOCATE, asked)
     return answer, await contents.read(access, answer.value.path, answer.value.content)
@@ -221,6 +225,7 @@ async def share(access: Access, args: NewShare) -> Written:
 
 
 async def revoke(access: Access, args: OfArtifact) -> Written:
+    """End all links that share the artifact."""
     return await access.write(commands.SHARE, SetShare(artifact=args.artifact))
 
 

@@ -74,6 +74,7 @@ def _list(tables: Tables, args: ListArtifacts) -> ArtifactList:
 
 
 def _files(tables: Tables, args: ShowArtifact) -> tuple[Artifact, int, dict[str, str]]:
+    """Return the artifact, the version's number, and the SHA-256 of each of its files by path."""
     artifact = rows.require(tables, args.artifact)
     number = args.version or artifact.head
     if not (files := rows.files_of(tables, artifact.id, number)):
@@ -103,6 +104,7 @@ def _show(tables: Tables, args: ShowArtifact) -> ArtifactDetail:
 
 
 def _locate(tables: Tables, args: OfFile) -> Located:
+    """Return where one file is stored. Without a path, it is the file that is shown first."""
     artifact, number, files = _files(tables, args)
     path = args.path or names.entry_of(files)
     if path not in files:

@@ -51,6 +51,7 @@ async def _list(access: Access, args: ArtifactList) -> Answer[Any]:
 
 
 async def _get(access: Access, args: ReadFile) -> Answer[Any]:
+    """Return an artifact's summary, the sizes of its files, and a piece of one file's text."""
     answer = await operations.show(
         access, ShowArtifact(artifact=args.artifact, version=args.version)
     )
@@ -76,6 +77,7 @@ def _piece(data: bytes, offset: int) -> dict[str, Any]:
 
 
 async def _publish(access: Access, args: ArtifactPublish) -> Written:
+    """Publish the given files and those of `folder`. By default they go with the turn's item."""
     files = [GivenFile(**structs.asdict(file)) for file in args.files]
     if args.folder:
         found = await _from_workspace(access, args.folder)

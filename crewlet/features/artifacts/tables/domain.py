@@ -1,4 +1,4 @@
-"""Artifact data as a domain of the state log, and its commands."""
+"""The shared tables (*stores*) as a domain of the state log, and their commands."""
 
 from __future__ import annotations
 
@@ -19,7 +19,10 @@ COUNT: Final = "count"
 
 
 def _write(tables: Tables, args: DataWrite, deciding: Deciding) -> Draft:
-    """Refuse only what no state of the store could make valid."""
+    """Return the write as a record. Raises Rejected only if no state could make it valid.
+
+    All else is checked when the record is applied, so that concurrent writes do not conflict.
+    """
     try:
         actions = [op.action()[0] for op in args.ops]
     except ValueError as error:

@@ -74,6 +74,7 @@ async def _all_rows(
 
 
 async def export_file(access: Access, args: DataExport) -> Answer[Any]:
+    """Return the matching rows of a table as CSV."""
     answer = await _all_rows(access, store_name(args.store), args.where, args.order)
     rows = [(row.id, row.values) for row in answer.value.rows]
     data = await asyncio.to_thread(as_csv, answer.value.columns, rows)

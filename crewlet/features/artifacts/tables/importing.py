@@ -31,7 +31,7 @@ def count_overwritten(sheet: Sheet, held: Mapping[str, Mapping[str, Cell]]) -> i
 
 
 def lack_of_room(sheet: Sheet, store: str, held: int) -> str:
-    """Empty if the new rows fit beside the `held` ones."""
+    """Return why the rows without an id do not fit beside the `held` rows, or '' if they do."""
     added = sum(not row.id for row in sheet.rows)
     if held + added <= MAX_ROWS:
         return ""
@@ -40,10 +40,10 @@ def lack_of_room(sheet: Sheet, store: str, held: int) -> str:
 
 
 def batches(sheet: Sheet) -> Iterator[list[dict[str, Any]]]:
-    """The `ops` of each write."""
+    """Yield the `ops` of each write, within the limits of one write."""
     batch: list[dict[str, Any]] = []
     size = 0
-    # A new row's id must not be one that a later line of the file names.
+    # Rows with an id go first. Otherwise an appended row could get an id that a later line names.
     for row in sorted(sheet.rows, key=lambda row: not row.id):
         op = {"set": row.id, "values": row.values} if row.id else {"append": row.values}
         if len(batch) == MAX_OPS or size > MAX_WRITE_BYTES * 3 // 4:

@@ -63,6 +63,7 @@ def _matching(tables: Tables, store: Store, args: Select) -> Iterator[tuple[Entr
 
 
 def _select(tables: Tables, args: Select) -> DataRows:
+    """Return one page of the matching rows, or with `count_by` the counts of a column's values."""
     store = require_store(tables, args.store)
     if args.count_by:
         get, _ = getter(store.columns, args.count_by)
@@ -87,6 +88,7 @@ def _select(tables: Tables, args: Select) -> DataRows:
 
 
 def _fitting(counts: list[ValueCount], max_bytes: int) -> int:
+    """Return how many of the counts fit into `max_bytes` as JSON. The first always does."""
     size = 0
     for number, one in enumerate(counts):
         if (size := size + len(json.encode(one))) > max_bytes and number:
@@ -98,23 +100,27 @@ def _ordered(tables: Tables, store: Store, args: Select) -> tuple[int, list[_Pla
     """Return how many rows match, and the places of those after the cursor.
 
     Empty cells come last and equal ones in the order of creation, in both directions."""
-    down = args.order.startswith("-") and args.order not in store.columns
-    get = getter(store.columns, args.order[down:])[0] if args.order else lambda id, cells: None
+    is_descending = args.order.startswith("-") and args.order not in store.columns
+    get = (
+        getter(store.columns, args.order[is_descending:])[0]
+        if args.order
+        else lambda id, cells: None
+    )
 
     def place(entry: Entry, cell: Cell) -> _Place:
         value = cell[:SORTED_CHARS].casefold()[:SORTED_CHARS] if isinstance(cell, str) else cell
-        return (cell is None) != down, value, -entry.n if down else entry.n
+        return (cell is None) != is_descending, value, -entry.n if is_descending else entry.n
 
     places = [place(one, get(one.id, cells)) for one, cells in _matching(tables, store, args)]
     total = len(places)
     if args.after:
         try:
             last = json.decode(args.after, type=tuple[bool, Cell, int])
-            places = [one for one in places if (one < last if down else one > last)]
+            places = [one for one in places if (one < last if is_descending else one > last)]
         except MsgspecError, TypeError:
             why = "`after` must be the `next` of an answer with the same `order`"
             raise Rejected("bad_cursor", why) from None
-    return total, sorted(places, reverse=down)
+    return total, sorted(places, reverse=is_descending)
 
 
 LIST: Final = Question(DOMAIN, "list", Arguments, StoreList, lambda tables, args: (), _list)

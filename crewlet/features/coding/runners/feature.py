@@ -65,6 +65,7 @@ class Runners:
         self._users: dict[str, str] = {}  # the last turn of each place
 
     def enter(self, turn: Turn) -> AbstractAsyncContextManager[None] | None:
+        """Return a context that first ends any earlier program at the turn's place, or None."""
         handle = turn.seat.handle
         company = self._host.company()
         seat = company.seat(handle)
@@ -91,6 +92,7 @@ class Runners:
         yield
 
     async def clear(self, handle: str, place: str = "") -> None:
+        """End the program at this place, and delete its files. A failure is only logged."""
         self._expire_notes(folder := RunFolder(self._data, place or handle))
         try:
             await folder.clear()
@@ -114,6 +116,7 @@ class Runners:
         return (await self._host.fleet.states()).get(node) == "serving"
 
     async def send(self, handle: str, node: str) -> None:
+        """Move the seat to `node`, unless that is refused."""
         with suppress(NodeRefused):
             await self._host.fleet.move(handle, node)
 

@@ -17,7 +17,8 @@ from crewlet.turns.contract.branch import listed, shown
 
 COMMIT_S: Final = 300.0
 
-# Each start of the sandbox costs time, so one script asks several questions.
+# Prints a line `KIND NAME` for each thing that could spoil the commit, such as `conflict a.py`.
+# One script finds all kinds, because each start of the sandbox costs time. $1 is the base.
 _OBSTACLES: Final = """
 git ls-files --unmerged | cut -f2 | sed 's/^/conflict /'
 for step in merge apply; do [ -d .git/rebase-$step ] && echo "rebase $step"; done
@@ -42,8 +43,10 @@ export GIT_REFLOG_ACTION={BY_PUSH}
 git commit --quiet --message "$1" || exit 1
 """
 _NO_MESSAGE: Final = 3
+"""The exit code of `_COMMIT` if there are changes, but no message."""
 
-# Leaves out the hooks in $2. Links would not do, because a hook finds its files by its own path.
+# Makes git run all hooks but those named in $2, through a folder of small wrapper scripts. Links
+# would not do, because a hook finds its files by its own path.
 _OTHER_HOOKS: Final = """
 export CREWLET_HOOKS="$(git rev-parse --git-path hooks)"
 others=$PWD/.git/crewlet-hooks
@@ -71,7 +74,7 @@ _TOOL_MISSING: Final = re.compile(
 
 
 def staging(kept: Sequence[Pointer]) -> str:
-    """Return a script that stages all changes, but for these pointers."""
+    """Return a script that stages all changes, and leaves the submodule pointers `kept` alone."""
     back = (("git", "update-index", "--cacheinfo", "160000", one.commit, one.name) for one in kept)
     return "".join(f"\n{step} || exit 1" for step in ("git add --all", *map(shlex.join, back)))
 
@@ -85,15 +88,17 @@ async def commit_all(
     may_skip: bool = False,
     kept: Sequence[Pointer] = (),
 ) -> list[str]:
-    """Return sentences on what was left out. Raises Refusal.
+    """Stage and commit all changes. Return notes for the model on what was left out.
 
-    `hooks` runs those of a commit. With `may_skip`, one that lacks its tool is left out."""
+    With `hooks`, the repository's commit hooks run. With `may_skip`, a hook whose tool is missing
+    in the sandbox is left out. `kept` is as for `staging`. Raises Refusal.
+    """
     script = _git_with("core.quotePath=false") + _OBSTACLES
-    asked = await shell.run(script, f"origin/{base}", timeout_s=COMMIT_S, by="node")
-    said = os.fsdecode(asked.stdout)
+    probe = await shell.run(script, f"origin/{base}", timeout_s=COMMIT_S, by="node")
+    obstacles = os.fsdecode(probe.stdout)
 
     def found(kind: str) -> list[str]:
-        return sorted({shown(name) for name in re.findall(f"(?m)^{kind} (.*)$", said)})
+        return sorted({shown(name) for name in re.findall(f"(?m)^{kind} (.*)$", obstacles)})
 
     if conflicts := found("conflict"):
         raise Refusal(f"A merge has conflicts in {listed(conflicts)}. Resolve and `git add` them.")
@@ -114,15 +119,15 @@ async def commit_all(
     ended = await shell.run(
         script, message.strip(), timeout_s=COMMIT_S, by="agent" if hooks else "node"
     )
-    of_commit = [name for name in found("hook") if name != "pre-push"]
-    left_out: Sequence[str] = () if hooks else of_commit
+    commit_hooks = [name for name in found("hook") if name != "pre-push"]
+    left_out: Sequence[str] = () if hooks else commit_hooks
     notes = []
     if hooks and (missing := _missing_tool(ended)):
         lacks = f"A hook needs a tool that the sandbox lacks: {shown(missing)}"
         if not may_skip:
             raise Refusal(f"Not pushed. {lacks}\nInstall it, or ask for it in `workspace.setup`.")
         notes.append(lacks)
-        ended, left_out = await _without_fewest(shell, commit, message, of_commit) or (ended, ())
+        ended, left_out = await _without_fewest(shell, commit, message, commit_hooks) or (ended, ())
     if ended.code == _NO_MESSAGE:
         raise Refusal("There are changes, so `message` is needed for their commit.")
     if ended.code != 0:
@@ -144,7 +149,11 @@ async def commit_all(
 async def _without_fewest(
     shell: Shell, commit: str, message: str, hooks: Sequence[str]
 ) -> tuple[Ended, Sequence[str]] | None:
-    """Commit without the hooks that lack their tool, which git does not name. Also return them."""
+    """Commit while leaving out as few hooks as possible. Return the result and those hooks.
+
+    Git does not say which hook lacks its tool, so all combinations are tried, the smallest first.
+    Return None if none helps.
+    """
     for count in range(1, len(hooks) + 1):
         for names in combinations(hooks, count):
             arguments = (message.strip(), " ".join(names))
@@ -155,6 +164,7 @@ async def _without_fewest(
 
 
 def _missing_tool(ended: Ended) -> str:
+    """Return the error of a hook that could not start its tool, or ''."""
     found = _TOOL_MISSING.search(output_of(ended)) if ended.code == 1 else None
     return found[1] if found else ""
 

@@ -68,6 +68,11 @@ class Coding:
         """For each seat, the workspace settings with which its sandbox has been seen to start."""
 
     def enter(self, turn: Turn) -> AbstractAsyncContextManager[object] | None:
+        """Return the context that opens the turn's workspace, or None if it needs none.
+
+        If the turn needs a sandbox, `setup` or the coding tools, that is `_working`. A turn that
+        takes over a program which is already running only gets its checkout.
+        """
         spec = spec_of(turn)
         block = enter_workspace(turn)
         if adopted_by(turn) is not None:
@@ -76,6 +81,10 @@ class Coding:
         return self._working(turn) if prepares or _is_reported(turn) else block
 
     async def tools(self, turn: Turn) -> Sequence[Tool]:
+        """Return the turn's coding tools.
+
+        A turn that reviews another's work cannot edit or push.
+        """
         spec = _spec_for_tools(turn)
         tools = () if spec is None else offer.offered(spec)
         withheld = ("edit", "push") if state_of(turn).reviews else ()
@@ -274,6 +283,7 @@ def _is_reported(turn: Turn) -> bool:
 
 
 def _report(turn: Turn) -> AbstractAsyncContextManager[object] | None:
+    """Return the context that reports what the turn has pushed, or None if nothing is reported."""
     if (workspace := open_workspace(turn)) is None or not _is_reported(turn):
         return None
     if state_of(turn).reviews:

@@ -14,7 +14,7 @@ TIMEOUT_S: Final = 120
 MAX_TIMEOUT_S: Final = 1800
 MAX_CONTEXT: Final = 100
 MAX_CALLS: Final = 200
-"""Of each of `workspace_create`, `workspace_edit` and `workspace_run`, in one turn."""
+"""The most calls in one turn of each of the tools CREATE, EDIT and RUN."""
 
 _Given = Annotated[str, Meta(min_length=1)]
 
@@ -54,6 +54,7 @@ class Push(Struct, frozen=True, forbid_unknown_fields=True):
 
 
 def _schema(*required: str, **about: str) -> dict[str, Any]:
+    """Return a tool's JSON schema. `about` has the description of each argument."""
     types = dict.fromkeys(("start", "end", "context", "timeout_s"), "integer")
     types["force"] = "boolean"
     properties = {

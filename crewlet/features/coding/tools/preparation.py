@@ -27,11 +27,12 @@ from crewlet.turns.contract.turn import Turn, state_of
 from crewlet.turns.contract.workspace import Workspace
 
 TRIAL_S: Final = 300.0
-"""A container engine may have to fetch its image."""
+"""The time limit for starting the sandbox. A container engine may have to fetch its image."""
 
 SETUP_S: Final = 1800.0
 SHOWN_CHARS: Final = 300
 NOT_FOUND: Final = 127
+"""The shell's exit code for a command that does not exist."""
 
 _RUNS_SETUP: Final = "runs `workspace.setup`, which may take minutes"
 
@@ -39,14 +40,17 @@ log = structlog.get_logger(__name__)
 
 
 class SetUp(Struct, frozen=True):
-    """`note` is what the turn must know about a run of `setup`."""
+    """The result of `setup`. `note` is what the turn must be told about it, if anything."""
 
     note: str = ""
     has_failed: bool = False
 
 
 async def try_sandbox(turn: Turn, shell: Shell) -> None:
-    """Raise SeatBlocked if nothing runs in it, so that this costs no message an attempt."""
+    """Run `true` in the sandbox, and raise SeatBlocked if that fails.
+
+    The seat is then held, so that a broken sandbox does not use up the attempts of its messages.
+    """
     fix = "check `workspace.wrapper` and its image, or that `bwrap --unshare-net` works here"
     await asyncio.to_thread(toolchains.installed)  # the first look at the PATH may be slow
     try:
@@ -72,12 +76,15 @@ async def prepared(turn: Turn, shell: Shell) -> SetUp:
 async def set_up(
     turn: Turn, shell: Shell, workspace: Workspace, script: str, checkout: Checkout | None = None
 ) -> SetUp:
-    """Run the script until it has succeeded for the current packages.
+    """Run the script, unless it has already succeeded here for the current lists of packages.
 
-    A first failure on the base raises SeatBlocked. Otherwise the turn may be able to mend it.
-    With `checkout`, no push takes what the script has made or changed.
+    If it has never succeeded in this checkout and the turn's changes are not the cause, raise
+    SeatBlocked. Any other failure is returned, because the turn may be able to mend it.
+
+    With `checkout`, what the script makes or changes is kept out of the next push.
     """
     digest = hashlib.sha256(script.encode()).hexdigest()[:16]
+    # A success is noted as the folder `done/DIGEST_OF_PACKAGES` inside `.git`.
     done = workspace.path / ".git" / f"{SET_UP}{digest}"
     packages = done / digest_of_packages(script, await checkout.files() if checkout else [])
     if packages.is_dir():
@@ -99,8 +106,10 @@ async def set_up(
         return SetUp(names and f"What `workspace.setup` changed in {names} was undone.")
     if done.is_dir():  # a script may work only in a new checkout
         return SetUp(f"The packages may be out of date, because {_problem(ended)}", has_failed=True)
-    same = await shell.git("diff", "--quiet", f"origin/{workspace.base}...HEAD", timeout_s=TRIAL_S)
-    if same.code == 1:
+    branch_diff = await shell.git(
+        "diff", "--quiet", f"origin/{workspace.base}...HEAD", timeout_s=TRIAL_S
+    )
+    if branch_diff.code == 1:
         return SetUp(f"On this branch, {_problem(ended)}", has_failed=True)
     if checkout is not None and await checkout.unpushed():
         on_base = await _run_on_base(turn, workspace, checkout, script)
@@ -113,6 +122,7 @@ async def set_up(
 
 
 async def _fill_cache(turn: Turn, workspace: Workspace) -> None:
+    """Fill the seat's cache of packages from the check's, if the checks feature offers that."""
     fill = state_of(turn).before_setup
     if fill is not None and workspace.cache is not None:
         with suppress(SeatBlocked, GitFailed, Damaged, OSError):  # the turn's own run reports it
@@ -145,6 +155,7 @@ def _problem(ended: Ended) -> str:
 
 
 def _fix_for(turn: Turn, ended: Ended) -> str:
+    """Return advice for the operator on a `setup` that has failed."""
     from crewlet.agents.gateway.turn_gateway import fix_of_last_refusal  # it imports httpx2
 
     if ended.code == NOT_FOUND:
@@ -158,7 +169,7 @@ def _fix_for(turn: Turn, ended: Ended) -> str:
 
 
 async def _run(turn: Turn, shell: Shell, workspace: Workspace, script: str) -> Ended:
-    """After a failure, try once more with an empty cache."""
+    """Run the script. If it fails, discard the cache of packages and try once more."""
     clock = asyncio.get_running_loop().time
     deadline = clock() + min(SETUP_S, _half_of(turn))
     run = partial(shell.run, f"set -e; {script}", by="setup")
@@ -173,7 +184,10 @@ async def _run(turn: Turn, shell: Shell, workspace: Workspace, script: str) -> E
 
 
 def _half_of(turn: Turn) -> float:
-    """Half of the time that is left, because the turn's own timeout would cost an attempt."""
+    """Return half of the turn's remaining seconds, as the time limit for `setup`.
+
+    If the turn itself timed out, its messages would lose an attempt.
+    """
     agents = agents_of(turn)
     if turn.deadline is None or agents is None:
         return turn.timeout_s / 2 or SETUP_S

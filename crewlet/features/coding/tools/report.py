@@ -31,6 +31,7 @@ from crewlet.turns.contract.turn import Turn, state_of
 from crewlet.turns.contract.workspace import Workspace
 
 NOTE: Final = "branch"
+"""The key of the conversation log's note that stores `Seen`."""
 
 NOT_PUSHED: Final = (
     "Your answer was not sent yet, because the checkout has work that is not pushed: {unpushed}. "

@@ -23,6 +23,8 @@ MAX_GLOBS: Final = 100
 MORE: Final = "[there is more; narrow the search]"
 
 _GAP: Final = "--"
+"""The line that git prints between two groups of matches."""
+
 _GIT_FAILED: Final = 2
 
 _GREP: Final = "git -c core.quotePath=false grep --no-color"
@@ -44,7 +46,10 @@ _EVERY_FILE: Final = ("-L", "-E", "-e", "a^")
 """Options that list every file: those without a match for a pattern that never matches."""
 
 _WIDE: Final = r"^(\xff\xfe|\xfe\xff)"
+"""The byte order mark of a UTF-16 file."""
+
 _NOT_UTF_8: Final = r"[\xc0-\xff](?![\x80-\xbf])|(?<![\x80-\xff])[\x80-\xbf]"
+"""Bytes that cannot occur in UTF-8."""
 
 
 class FileSearch:
@@ -75,6 +80,10 @@ class FileSearch:
         )
 
     async def _matches(self, script: str, pattern: str) -> list[str]:
+        """Return the matching lines.
+
+        The pattern is read as Perl's if git can, and else as POSIX.
+        """
         crlf = "(*ANYCRLF)" if "$" in pattern else ""
         try:
             return await self._grep(script, *self._numbered, "-P", "-e", crlf + pattern)
@@ -97,6 +106,7 @@ class FileSearch:
         if r"\n" in pattern:
             notes.append("A pattern cannot span lines.")
         with suppress(Refusal):
+            # Name the files whose encoding could have hidden a match.
             odd = _WIDE if pattern.isascii() else _NOT_UTF_8
             names = await self._grep(f"export LC_ALL=C; {script}", "-l", "-P", "-e", odd)
             if names := await asyncio.to_thread(list, filter(self._has_other_encoding, names)):
@@ -110,6 +120,7 @@ class FileSearch:
             return isinstance(error, WideText)
 
     async def _grep(self, script: str, *options: str) -> list[str]:
+        """Run one of the scripts above with these options, and return its lines without repeats."""
         script = f"{script}; {_UNLESS_FAILED}"
         ended = await self._shell.run(
             script, *options, "--", *self._pathspecs, timeout_s=SEARCH_S, by="node"
@@ -171,6 +182,7 @@ def _pathspecs(root: Path, glob: str) -> list[str]:
 
 
 def _page(lines: Sequence[str]) -> str:
+    """Join the lines for the model: without secrets, and cut to the size of one result."""
     hidden, note = files.masked("\n".join(lines))
     text = "\n".join(line[:MATCH_CHARS] for line in hidden.split("\n"))
     if len(text) > MAX_CHARS:

@@ -67,6 +67,7 @@ class SourceText(Struct, frozen=True):
         return self.mark + text.encode("utf-8", "surrogateescape")
 
     def _line_end_at(self, position: int) -> str:
+        """Return the line end of the line at `position`, or of the one before if it has none."""
         at = self.text.find("\n", position)
         if at < 0:
             at = self.text.rfind("\n")

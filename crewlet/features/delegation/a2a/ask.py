@@ -122,6 +122,7 @@ class AskService:
         return channel.id
 
     async def open_questions(self, handle: str) -> list[OpenQuestion]:
+        """Return the seat's questions that have no answer yet, oldest first."""
         channels = [one.channel for one in await self._channels.all()]
         now = self._clock.now()
         return [
@@ -138,6 +139,7 @@ class AskService:
         return [SeatView(handle=s.handle, name=s.name, unit=s.unit, goal=s.goal) for s in near]
 
     def _record_depth_cap(self, asker: AskOrigin, reason: str) -> None:
+        """Record, once for each turn, that a question was refused at MAX_DEPTH."""
         seat = self._company().seat(asker.handle)
         body = TurnGuardBreach(
             turn_id=asker.turn_id,

@@ -39,12 +39,19 @@ async def awaited_requests(
 
 
 class _Search:
+    """Searches the runs that are `asking` a person.
+
+    An *inquiry* is a seat's work that waits for colleagues' replies. Its `callers` are the messages
+    that get their answer when it ends.
+    """
+
     def __init__(self, host: Host, asking: Sequence[Run]) -> None:
         self._asking = asking
         self._channels = ChannelStore(host.store)
         self._inquiries = InquiryStore(host.store)
 
     async def in_conversation(self, handle: str, conversation: str) -> list[AwaitedRequest]:
+        """Return the seat's own requests in the conversation, and those of seats it has asked."""
         rows = []
         for run in self._asking:
             if (run.handle, run.origin.conversation_identity) == (handle, conversation):
@@ -82,6 +89,7 @@ class _Search:
 
 
 def _resumes_turn(run: Run) -> bool:
+    """Whether a turn goes on when the run ends, so that its answer waits for the run."""
     return run.request is None or run.request.wakes
 
 

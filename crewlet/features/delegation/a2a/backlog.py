@@ -20,7 +20,10 @@ from crewlet.turns.runs.events import triggers_of
 
 
 class Backlog(Struct, frozen=True):
-    """The ids of a mailbox's messages, and of the messages whose turns they resume."""
+    """The ids of a mailbox's messages, and of the messages whose turns they resume.
+
+    `is_partial` says that the mailbox could not be read whole, so it may have any message.
+    """
 
     ids: frozenset[str] = frozenset()
     is_partial: bool = False
@@ -30,7 +33,11 @@ class Backlog(Struct, frozen=True):
 
 
 async def backlog_of(host: Host, handle: str) -> Backlog:
-    """That of a paused seat is empty, because a pause may never end."""
+    """Return what waits in the seat's inbox.
+
+    A paused seat's backlog counts as empty, so that its questions can expire: a pause may never
+    end.
+    """
     try:
         if await host.is_paused(handle):
             return Backlog()

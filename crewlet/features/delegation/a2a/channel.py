@@ -214,6 +214,7 @@ def _closed(channel: Channel, at: datetime) -> Channel:
 
 
 def _refuse(channel: Channel, given: Owed) -> Channel:
+    """Refuse a seat's answer on a closed channel. A late notice of the system is ignored."""
     if not given.reply.by:
         return channel
     _check_participant(channel, given.reply)

@@ -17,14 +17,13 @@ IDLE: Final = timedelta(hours=1)
 """A channel expires after this long without activity: twice the longest a turn can run."""
 
 QUEUED: Final = timedelta(hours=24)
-"""The limit in place of IDLE while the answer waits for its turn, as behind a night of items."""
+"""The limit in place of IDLE while the question still waits in a busy colleague's mailbox."""
 
 KEPT: Final = timedelta(days=7)
 """The default time for which a closed channel is kept, to refuse a late reply with the reason."""
 
 LATE_S: Final = 20.0
-"""An answer that is undelivered after this long is checked. A turn normally sends it in 1 to 2
-s."""
+"""After this long, an undelivered answer is checked. A turn normally sends it in 1 to 2 s."""
 
 LATE_TRIES: Final = 6
 """Checks of a late answer before it is left to the sweep. A turn has 30 s to complete."""

@@ -73,6 +73,7 @@ class ReplyOutbox:
         return f"given up: {result.reason or 'the turn was stopped'}"
 
     async def _keep(self, finished: CompletedTurn, channel_id: str) -> str:
+        """Store the turn's answer in one channel. Return why it is refused, or ''."""
         reply = ChannelReply(
             text=finished.answer,
             at=finished.at,
@@ -112,6 +113,10 @@ class ReplyOutbox:
         return "; ".join(filter(None, sent))
 
     async def _send(self, handle: str, channel_id: str, worked: Sequence[str]) -> str:
+        """Deliver one channel's stored answer. Return why the asker does not get it, or ''.
+
+        `worked` has the ids of the messages that the completed turn has handled.
+        """
         stored = await self._channels.get(channel_id)
         if stored is None or stored.channel.target != handle:
             return ""

@@ -82,6 +82,12 @@ def _may_be_too_long(reply: ModelReply | ModelError) -> bool:
 
 
 class _Batch:
+    """Runs the sub-agents of one call. They share the turn's limits of tokens and cost.
+
+    `_used` is what the turn had used of those before the call. `_spent` is this attempt's spend at
+    that moment, from which the sub-agents' own is measured.
+    """
+
     def __init__(
         self,
         turn: Turn,
@@ -119,6 +125,7 @@ class _Batch:
         )
 
     async def report(self, task: str) -> Report:
+        """Run one sub-agent as a phase of the turn, and return its report."""
         async with self._turn.phase(PHASE) as phase:
             try:
                 status, text = await self._work(task)
@@ -137,15 +144,15 @@ class _Batch:
     async def _work(self, task: str) -> tuple[str, str]:
         """Run the model loop for one task. Return the status and the report or the reason."""
         messages = [hint(task)]
-        for left in reversed(range(MAX_ROUNDS)):
+        for rounds_left in reversed(range(MAX_ROUNDS)):
             self._turn.checkpoint()
             if self._is_spent():
                 return "limit", "The turn has nearly reached its limit of tokens or cost."
-            has_read = any(one["role"] == "tool" for one in messages)
+            has_results = any(one["role"] == "tool" for one in messages)
             room = room_bytes(self._chain.context_tokens) - self._fixed_bytes()
-            is_last = not left or (has_read and bytes_of(messages) > room)
+            is_last = not rounds_left or (has_results and bytes_of(messages) > room)
             reply = await (self._ask_for_report if is_last else self._ask)(messages)
-            if has_read and not is_last and _may_be_too_long(reply):
+            if has_results and not is_last and _may_be_too_long(reply):
                 is_last = True
                 reply = await self._ask_for_report(messages, was_refused=True)
             if isinstance(reply, ModelError):
@@ -187,15 +194,16 @@ class _Batch:
         already.
         """
         room = full_bytes(self._chain.context_tokens) - self._fixed_bytes()
-        sent = cut_to(messages, min(room, bytes_of(messages) / (1 + was_refused)))
-        while _may_be_too_long(reply := await self._ask([*sent, hint(LAST)], final=True)):
-            if bytes_of(shorter := cut_to(messages, bytes_of(sent) / 2)) >= bytes_of(sent):
+        fitted = cut_to(messages, min(room, bytes_of(messages) / (1 + was_refused)))
+        while _may_be_too_long(reply := await self._ask([*fitted, hint(LAST)], final=True)):
+            if bytes_of(shorter := cut_to(messages, bytes_of(fitted) / 2)) >= bytes_of(fitted):
                 break
             self._turn.checkpoint()
-            sent = shorter
+            fitted = shorter
         return reply
 
     async def _result(self, call: Call, messages: Sequence[Json]) -> ToolResult | Parked:
+        """Carry out a sub-agent's tool call. Return `Parked` if any call waits for a person."""
         if self._parked is not None:  # a turn can wait for one answer only
             return self._parked
         if call.name not in self._tools:

@@ -37,7 +37,10 @@ class Answer(Struct, frozen=True):
 
 
 class Auxiliary:
-    """It raises nothing, holds no seat, and records each request as `auxiliary_spend`."""
+    """Asks a seat's auxiliary model, and records the cost as `auxiliary_spend`.
+
+    A failure is returned in the `Answer`, and is not raised. The seat's turns go on meanwhile.
+    """
 
     def __init__(self, host: Host) -> None:
         self._host = host
@@ -53,6 +56,7 @@ class Auxiliary:
         )
 
     async def has_room(self, handle: str) -> bool:
+        """Whether each budget of the seat has at least KEPT_FOR_WORK left. False if unknown."""
         company = self._host.company()
         path = () if (seat := company.seat(handle)) is None else seat.unit_path
         budgets = [one for one in company.budgets if one.covers(handle, path)]
@@ -72,7 +76,11 @@ class Auxiliary:
         max_tokens: int,
         about: Turn | None = None,
     ) -> Answer:
-        """Ask without tools. `data` is sent fenced. The spend belongs to the turn `about`."""
+        """Send one request without tools, and return the model's text or why there is none.
+
+        `instructions` is the system prompt. `data` is marked as data, so that the model takes no
+        orders from it. The cost is recorded under `purpose`, for the turn `about` if there is one.
+        """
         from crewlet.agents.models import ModelChain  # its HTTP client is slow to import
         from crewlet.agents.models.reply import ModelError
 
@@ -107,7 +115,7 @@ class Auxiliary:
         return Answer(found.text, cost_usd=cost_usd)
 
     def _turn(self, handle: str, about: Turn | None) -> Turn:
-        """Budgets and phases belong to a turn, so the request gets one that has no events."""
+        """Return an empty turn for the request, because budgets and phases need one."""
         turn = Turn(
             turn_id=about.turn_id if about else "",
             seat=SeatView(handle=handle, name=handle),

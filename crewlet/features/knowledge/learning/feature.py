@@ -1,4 +1,4 @@
-"""What learning adds to a node."""
+"""Adds learning to a node: a seat's lessons, the records of its past turns, and reflection."""
 
 from __future__ import annotations
 
@@ -43,5 +43,6 @@ async def setup(host: Host) -> Parts:
 
 
 async def _holdings(lessons: Lessons, handle: str) -> dict[str, int]:
+    """Count the seat's active and proposed lessons."""
     rows = await lessons.of_seat(handle)
     return {"lesson": sum(1 for row in rows if row.active or row.proposal)}

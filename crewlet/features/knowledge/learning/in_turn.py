@@ -200,6 +200,10 @@ class TurnLessons:
             await log.set_note(_TAKEN_BACK, latest.isoformat())
 
     async def tools(self, turn: Turn) -> Sequence[Tool]:
+        """Return `forget` and `remember`, if the seat has a memory.
+
+        For `needed`, see `_cached_since`.
+        """
         company = self._host.company()
         if turn.seat.handle not in company.remembering:
             return ()
@@ -250,6 +254,7 @@ class TurnLessons:
         return await self._lessons.change(handle, key, change, handle, turn)
 
     def _version(self, turn: Turn, text: str) -> Version:
+        """Return a new active version with this text, as written by the turn's agent."""
         return Version(
             state="active",
             text=text,

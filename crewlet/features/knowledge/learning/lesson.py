@@ -38,7 +38,10 @@ LIMITS: Final = {
 }
 
 PROPOSED_FOR: Final = timedelta(days=30)
+"""How long a proposal waits for a person before it expires."""
+
 BARRED_FOR: Final = timedelta(days=90)
+"""How long an agent cannot propose a lesson again after it was rejected or removed."""
 
 DRAFT: Final = "skill:"
 """Starts the key of a proposal whose acceptance writes a skill."""
@@ -168,7 +171,8 @@ class Lesson(Struct, frozen=True, kw_only=True, omit_defaults=True):
         # A person's repeat does get a new version. That makes it the latest lesson, which wins over
         # others.
         is_repeat = new.says_the_same(self.active) and not (new.event or again)
-        if self.active is None if new.state == "removed" else is_repeat:
+        changes_nothing = self.active is None if new.state == "removed" else is_repeat
+        if changes_nothing:
             return self
         settled = replace(self, proposal=None) if new.says_the_same(self.proposal) else self
         return settled._with(replace(new, version=self.count + 1))
@@ -200,7 +204,10 @@ class Lesson(Struct, frozen=True, kw_only=True, omit_defaults=True):
         return is_refusal and now - (last.decided_at or last.at) < BARRED_FOR
 
     def open_proposal(self, version: int = 0) -> Version:
-        """Raises Refused if there is none, or if it is not that `version`."""
+        """Return the open proposal.
+
+        Raises Refused if there is none, or it is not that `version`.
+        """
         if self.proposal is None:
             raise Refused("not_so", f"{self.id} has no open proposal; see `crewlet lesson ls`")
         if version not in (0, self.proposal.version):
@@ -209,6 +216,10 @@ class Lesson(Struct, frozen=True, kw_only=True, omit_defaults=True):
         return self.proposal
 
     def accepted(self, by: str, at: datetime, version: int = 0, text: str = "") -> Lesson:
+        """Accept the open proposal, with `text` in place of its own if that is given.
+
+        An accepted draft becomes a skill, so it does not stay as an active lesson.
+        """
         old = self.open_proposal(version)
         state: State = "removed" if old.removes or old.draft else "active"
         new = replace(old, state=state, text=text or old.text, accepted_by=by, decided_at=at)
@@ -306,6 +317,7 @@ def scoped(version: Version, tool: object, skill: object, about: object) -> Vers
 
 
 def key_for(text: str) -> str:
+    """Return a key for a lesson that was given none. Equal texts get the same."""
     return hashlib.sha256(text.encode()).hexdigest()[:8]
 
 

@@ -28,6 +28,7 @@ Every turn reads all rows of its seat, so older ones are deleted.
 """
 
 TRIES: Final = 8
+"""How often a change is tried if another node writes the same lesson meanwhile."""
 
 LESSONS: Final = StoreTable(
     MEMORY,

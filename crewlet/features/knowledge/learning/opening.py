@@ -37,7 +37,7 @@ def query_for(events: Sequence[TurnEvent]) -> str:
 
 
 class Opening:
-    """A feature appends its function to `parts` in its `setup`. No model is asked."""
+    """Collects the parts of a turn's opening. A feature appends its function to `parts`."""
 
     def __init__(self, host: Host) -> None:
         self._host = host
@@ -48,6 +48,7 @@ class Opening:
         return str(await self.told(turn))
 
     async def told(self, turn: Turn) -> Told:
+        """Return all parts for this turn, and record what they show as an event."""
         clock = self._host.clock
         started = clock.monotonic()
         parts = [await part_for(turn) for part_for in self.parts]

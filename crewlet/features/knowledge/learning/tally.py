@@ -25,6 +25,8 @@ class Week(Struct, omit_defaults=True):
 
 
 class Tally(Struct):
+    """A seat's counts. `requests` counts the reflections on the day `day`, for its daily limit."""
+
     turns: int = 0
     day: str = ""
     requests: int = 0
@@ -41,7 +43,10 @@ async def tally_of(host: Host, handle: str) -> Tally:
 
 
 async def count(host: Host, handle: str, change: Callable[[Tally, Week], None]) -> Tally:
-    """Change the row and its current week, in the company's zone. Raises StoreUnavailable."""
+    """Apply `change` to the seat's tally and its current week, and return the result.
+
+    Days and weeks are those of the company's time zone. Raises StoreUnavailable.
+    """
     windows = windows_at(host.clock.now(), host.company().timezone)
 
     def changed(tally: Tally) -> Tally:

@@ -23,11 +23,14 @@ from crewlet.turns.contract.turn import Turn
 from crewlet.turns.messages.outsiders import OUTSIDER
 
 SEARCHED: Final = 50
-"""Later turns of the conversation, which may have ended while this one waited."""
+"""How many later turns of the conversation are skipped at most, to find this one in the log."""
 
 
 async def record_of(host: Host, turn: Turn, completed: TurnCompleted) -> Record:
-    """A handler that opens no log leaves only its input. Raises StoreUnavailable."""
+    """Return the turn's input, tool calls and corrections. Raises StoreUnavailable.
+
+    If its handler keeps no log, the record has little more than the input.
+    """
     rows = await _rows_of(host, turn)
     entries = entries_of(rows, turn.turn_id, [event.id for event in turn.events])
     inputs = [entry.text for entry in entries if entry.kind == "input"]
@@ -44,6 +47,7 @@ async def record_of(host: Host, turn: Turn, completed: TurnCompleted) -> Record:
 
 
 async def _rows_of(host: Host, turn: Turn) -> Numbered:
+    """Return the rows of the conversation's log that belong to this turn, or []."""
     logs = Transcripts(host.store, host.clock)
     conversation = (await origin_of(host.store, turn)).conversation
     searched = 0
@@ -58,7 +62,7 @@ async def _rows_of(host: Host, turn: Turn) -> Numbered:
 
 
 def _replies(host: Host, turn: Turn, rows: Numbered) -> Iterator[str]:
-    """What people wrote in a conversation that has an earlier turn."""
+    """Yield what people wrote to this turn, if an earlier turn exists that it could correct."""
     if any(isinstance(row, Start) and row.earlier for _, row in rows):
         for event in turn.events:
             if (words := words_in(event, host.company())) is not None:
@@ -66,7 +70,10 @@ def _replies(host: Host, turn: Turn, rows: Numbered) -> Iterator[str]:
 
 
 async def _reasons(host: Host, turn: Turn) -> list[str]:
-    """Why people refused calls. A tool's result could imitate a refusal, so the runs are read."""
+    """Return the reasons for which people refused this turn's tool calls.
+
+    They are read from the runs and not from the log, where a tool's result could imitate a refusal.
+    """
     if not any(event.type in RUN_EVENTS for event in turn.events):
         return []
     runs = await host.runs.all(turn.seat.handle)

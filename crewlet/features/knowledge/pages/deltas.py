@@ -1,6 +1,6 @@
 """Encodes one version of a page as a delta: the pieces that it shares with another version.
 
-Stored rows depend on these rules.
+Stored rows were made by these rules, so `rebuilt` must keep reading them the same way.
 """
 
 from __future__ import annotations
@@ -13,10 +13,15 @@ Piece: TypeAlias = str | tuple[int, int]
 """A text of its own, or the start and the end of a part of the other text."""
 
 SHORTEST_LINE: Final = 16
+"""A shorter line is stored as text, unless it continues the piece before it."""
 
 
 def delta(text: str, other: str) -> list[Piece]:
-    """The pieces of `text`: the common start and end, and between them each common line."""
+    """Return the pieces from which `rebuilt` makes `text` out of `other`.
+
+    The common start and end are references into `other`, and so are common lines between them. For
+    example, `delta("a cat", "a hat")` is `[(0, 2), "c", (3, 5)]`.
+    """
     lengths = range(1, min(len(text), len(other)) + 1)
     head = bisect_left(lengths, True, key=lambda n: not other.startswith(text[:n]))
     tail = bisect_left(lengths[: len(lengths) - head], True, key=lambda n: text[-n:] != other[-n:])

@@ -30,6 +30,7 @@ BEGINS_CHARS: Final = 60
 
 
 def detail(tables: Tables, args: GetPage) -> PageDetail:
+    """Return a page with one piece of its text. Its neighbours are always the current ones."""
     latest = rows.require(tables, args.page)
     page = latest if args.version is None else _at_version(tables, latest, args.version)
     body = rows.body(tables, page.id, page.text_version)
@@ -58,6 +59,7 @@ def detail(tables: Tables, args: GetPage) -> PageDetail:
 
 
 def _at_version(tables: Tables, page: Page, version: int) -> Page:
+    """Return the page with the text, address and author that it had at `version`."""
     text_version = rows.text_version(tables, page, version)
     [(space, title, author, turn, at)] = tables.all(
         "SELECT space, title, author, turn, at FROM revision WHERE page = ? AND version = ?",
@@ -68,7 +70,10 @@ def _at_version(tables: Tables, page: Page, version: int) -> Page:
 
 
 def _end_of_piece(body: str, start: int, max_bytes: int) -> int:
-    """Return the end of the longest piece that fits; after a line, if one ends late in it."""
+    """Return where the piece from `start` ends, so that its JSON fits `max_bytes` (0: no limit).
+
+    If a line ends in the second half of the piece, the piece ends there.
+    """
     if not max_bytes:
         return len(body)
     ends = range(start + 1, min(len(body), start + max_bytes) + 1)
@@ -78,6 +83,7 @@ def _end_of_piece(body: str, start: int, max_bytes: int) -> int:
 
 
 def _above(tables: Tables, page: Page) -> list[PageName]:
+    """Return the page's ancestors, from the top down. A trashed page has none."""
     found: list[PageName] = []
     while not page.trashed and (parent := rows.by_id(tables, page.parent)) is not None:
         found.insert(0, PageName(parent.id, parent.address))
@@ -95,6 +101,7 @@ def _children(tables: Tables, page: Page) -> list[PageName]:
 
 
 def _links(tables: Tables, page: Page) -> list[PageLink]:
+    """Return the page's links, each with the page that it leads to, if any."""
     query = "SELECT text, space, canonical, since FROM link WHERE page = ? ORDER BY no LIMIT ?"
     found = []
     for text, *written in tables.all(query, (page.id, MAX_NEIGHBOURS + 1)):
@@ -119,7 +126,10 @@ def backlinks(tables: Tables, page: Page) -> list[Page]:
 
 
 def _authors(tables: Tables, page: Page, body: str, start: int, end: int) -> list[Paragraph]:
-    """Return the runs of paragraphs of one version that overlap `start` to `end`."""
+    """Return who wrote the paragraphs between the offsets `start` and `end`.
+
+    Consecutive paragraphs from the same version make one entry.
+    """
     origins, _ = versions.read(tables, page.id, page.text_version)
     within = [
         (version, offset, text)

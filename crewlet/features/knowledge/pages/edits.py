@@ -35,6 +35,7 @@ def replaced(body: str, edits: Sequence[Edit], version: int) -> str:
 
 
 def _place(body: str, old: str, number: int, version: int) -> int:
+    """Return the index of the only occurrence of `old`. Raises Rejected, naming edit `number`."""
     start = body.find(old)
     if start >= 0 and body.find(old, start + 1) < 0:
         return start
@@ -67,7 +68,11 @@ def difference(before: str, after: str) -> tuple[int, int, str]:
 
 
 def merged(base: str, mine: str, theirs: str) -> str | None:
-    """Combine two changes of `base`, or return None unless a whole line lies between them."""
+    """Combine two changes of `base`. Return None for a conflict.
+
+    Each change is taken as one replaced range. They conflict unless a whole unchanged line lies
+    between the two ranges.
+    """
     if mine == theirs or base in (mine, theirs):
         return theirs if mine == base else mine
     (start, end, new), (later, last, more) = sorted(difference(base, one) for one in (mine, theirs))

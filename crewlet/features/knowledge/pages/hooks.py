@@ -23,7 +23,7 @@ QUERY_BYTES: Final = 200
 
 
 class Guard(Protocol):
-    """A further rule for writes. It runs before the write, so a race can pass it."""
+    """A further rule for writes. It is checked before the write, so not atomically with it."""
 
     def applies(self, company: Company) -> bool: ...
 
@@ -32,7 +32,7 @@ class Guard(Protocol):
 
 
 class PageHooks:
-    """A feature appends to `guards` in its `setup`."""
+    """Holds the `guards` that other features append in their `setup`, and records reads."""
 
     def __init__(self, host: Host) -> None:
         self._host = host
@@ -63,5 +63,5 @@ class PageHooks:
 
 
 def is_person(by: Author) -> bool:
-    """Whether the author's text may become an instruction for every seat."""
+    """Whether a person wrote this themselves, and is no guest. Only they may write skills."""
     return by.role == OPERATOR and not by.assistant and not by.guest

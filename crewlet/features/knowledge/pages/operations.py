@@ -97,6 +97,7 @@ async def search(access: Access, args: SearchPages) -> Answer[PageHits]:
 
 
 async def known_names(access: Access, args: Arguments) -> Answer[Any]:
+    """Return the names that an import needs: the spaces, the seats, and each role's seat."""
     answer: Answer[Any] = await access.read(questions.SPACE_KEYS, args)
     spaces = sorted({*answer.value, *access.company.spaces})
     seats = [seat.handle for seat in access.company.seats]

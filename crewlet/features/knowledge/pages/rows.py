@@ -74,7 +74,9 @@ def by_title(tables: Tables, space: str, canonical: str, *, trashed: bool = Fals
 def holder(tables: Tables, space: str, canonical: str, since: int | None = None) -> Page | None:
     """Return the page that a link written at `since` (default: now) leads to.
 
-    That is the first page that had the address then or later, or else the last one before."""
+    That is the first page that had the address then or later, or else the last one before. So if
+    `Plan` is renamed and a new page takes that title, old links still lead to the renamed page.
+    """
     row = tables.one(
         f"SELECT {COLUMNS} FROM address JOIN page ON page.id = address.page "
         "WHERE address.space = ?1 AND address.canonical = ?2 AND NOT trashed "
@@ -115,6 +117,7 @@ def spaces(tables: Tables) -> list[str]:
 
 
 def _address(reference: str) -> tuple[str, str] | None:
+    """Split `SPACE/Title` into the space's key and the canonical title. None for other texts."""
     space, slash, title = reference.partition("/")
     key = names.space_key(space)
     canonical = names.canonical(title)
@@ -155,6 +158,7 @@ def require(tables: Tables, reference: str) -> Page:
 
 
 def _with_title(tables: Tables, known: list[str], title: str) -> list[str]:
+    """Return the addresses of up to five pages with this title, in the `known` spaces."""
     found = (by_title(tables, space, names.canonical(title)) for space in known)
     return [page.address for page in found if page is not None][:5]
 
@@ -173,9 +177,11 @@ def require_current(tables: Tables, reference: str) -> Page:
 
 
 def scope_of(tables: Tables, reference: str) -> tuple[str, ...]:
-    """Return the paths of the records that could change which page a reference names, or it.
+    """Return the scope paths for a page's id or address.
 
-    An id without a row could be created in any space, also in one that has no row yet."""
+    They cover each record that could change that page, or make the reference name another. An
+    unknown id could be created in any space, also in one that has no row yet.
+    """
     page = find(tables, reference)
     address = _address(reference)
     paths = () if page is None else (names.page_path(page.space, page.id),)

@@ -16,14 +16,20 @@ FORMAT: Final = 2
 """The `user_version` of a file with deltas."""
 
 STEP_CHARS: Final = 2048
-"""What a delta counts besides its size. A text stays whole when the deltas since the last whole
-one count as much as it has characters, so a read of 1 MiB applies at most 512."""
+"""The cost of applying one delta, in addition to its size.
+
+A text is kept whole once the deltas since the last whole one cost as much as it has characters. So
+a read of a page of 1 MiB applies at most 512 deltas.
+"""
 
 _PIECES: Final = json.Decoder(tuple[list[Piece], list[Piece]])
 
 
 def read(tables: Tables, page: str, version: int) -> tuple[str, str]:
-    """Return the origins of the paragraphs, as JSON, and the text. Version 0 is empty."""
+    """Return a version's origins and its text. Version 0 is empty.
+
+    The origins are a JSON list of the version in which each paragraph was written.
+    """
     whole = tables.one(
         "SELECT version, origins, text FROM body WHERE page = ? AND version >= ? "
         "ORDER BY version LIMIT 1",
@@ -45,6 +51,7 @@ def read(tables: Tables, page: str, version: int) -> tuple[str, str]:
 
 
 def add(tables: Tables, page: str, version: int, origins: str, text: str) -> None:
+    """Store the page's newest text whole, and turn an earlier one into a delta."""
     tables.execute("INSERT INTO body VALUES (?, ?, ?, ?)", (page, version, origins, text))
     if has_deltas(tables):
         shrink_oldest(tables, page)
@@ -61,8 +68,11 @@ def has_deltas(tables: Tables) -> bool:
 
 
 def shrink_oldest(tables: Tables, page: str) -> bool:
-    """Decide on the oldest text that has no row in `body_delta`. False if it is the latest."""
-    done, counted = tables.one(
+    """Replace the oldest text that is not yet decided by a delta, or mark it to stay whole.
+
+    Return False if there is none but the latest, which always stays whole.
+    """
+    done, cost = tables.one(
         "SELECT version, counted FROM body_delta WHERE page = ? ORDER BY version DESC LIMIT 1",
         (page,),
     ) or (0, 0)
@@ -75,12 +85,10 @@ def shrink_oldest(tables: Tables, page: str) -> bool:
         return False
     (version, origins, text), (_, later_origins, later_text) = rows
     pieces = json.encode((delta(origins, later_origins), delta(text, later_text)))
-    counted += len(pieces) + STEP_CHARS
-    if counted >= len(text):
+    cost += len(pieces) + STEP_CHARS
+    if cost >= len(text):
         tables.execute("INSERT INTO body_delta VALUES (?, ?, 0, NULL)", (page, version))
     else:
         tables.execute("DELETE FROM body WHERE page = ? AND version = ?", (page, version))
-        tables.execute(
-            "INSERT INTO body_delta VALUES (?, ?, ?, ?)", (page, version, counted, pieces)
-        )
+        tables.execute("INSERT INTO body_delta VALUES (?, ?, ?, ?)", (page, version, cost, pieces))
     return True

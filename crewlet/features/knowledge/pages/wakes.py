@@ -21,7 +21,7 @@ def conversation(page_id: str) -> str:
 
 
 def recipients(record: PageRecord, followers: Iterable[str], author: str) -> dict[str, str]:
-    """Map each concerned handle to its strongest reason."""
+    """Map each handle to wake to `mentioned`, or else to `followed`. The author is left out."""
     to = dict.fromkeys(followers, "followed")
     to.update(dict.fromkeys(record.text.mentions if record.text else (), "mentioned"))
     return {handle: to[handle] for handle in sorted(to) if handle != author}
@@ -30,6 +30,7 @@ def recipients(record: PageRecord, followers: Iterable[str], author: str) -> dic
 def changed(
     old: Page, new: Page, change: str, note: str, passage: str, to: Mapping[str, str]
 ) -> Wake:
+    """Return the wake for a change of a page: what has changed, the note, and the passage."""
     lines = [f"{new.address}: {change.replace('_', ' ')} (page {new.id}, version {new.version})"]
     fields = {
         "title": (old.address, new.address),
@@ -46,6 +47,11 @@ def changed(
 
 
 def review_due(page: Page) -> Wake:
+    """Return the wake that asks a page's owner to review it.
+
+    If an outsider's turn has set the owner or the date, the wake is marked as coming from that
+    seat's outsider.
+    """
     text = (
         f"{page.address} (page {page.id}) is due for review by {page.review_by}, and you own it. "
         "Check that it is still correct and fix what is not. Then move review_by or clear it."

@@ -1,4 +1,4 @@
-"""Adds pages to the first message of a seat that has the key `learning`."""
+"""Adds pages that may help to the first message of a turn, for seats with `learning`."""
 
 from __future__ import annotations
 
@@ -18,6 +18,7 @@ from crewlet.turns.contract.turn import Turn
 from crewlet.turns.messages.outsiders import lacks_insiders_tools
 
 WITHIN_S: Final = 0.3
+"""The time limit of the search, which delays the turn. What it has found by then is shown."""
 
 HEADING: Final = "Pages that may help, each with a passage. `page_get` reads one whole:"
 
@@ -30,6 +31,7 @@ async def setup(host: Host) -> Parts:
 
 
 async def _part(host: Host, turn: Turn) -> Part:
+    """Search for the turn's events, and return the hits. A seat that may read no page gets none."""
     company = host.company()
     handle = turn.seat.handle
     settings = company.learning.get(handle)

@@ -19,14 +19,18 @@ from crewlet.turns.contract.turn import TurnEvent
 MAX_PAGES: Final = 3
 MAX_SUBJECTS: Final = 3
 CANDIDATES: Final = 8
-"""More than are shown, because skills and unreviewed pages are left out."""
+"""The hits of one query. More than are shown, as skills and unreviewed pages are left out."""
 
 _ITEM_KEY: Final = re.compile(r"^[A-Z][A-Z0-9]+-\d+: ")
 _MENTION: Final = re.compile(r"<@[^>\s]+>|(?<!\w)@[\w.-]+")
 
 
 class Search:
-    """It keeps what it has found, so that a slow embedder does not cost the hits by words."""
+    """One search for a turn's events.
+
+    The hits are kept as they come. So if the search by meaning times out, those found by words can
+    still be shown.
+    """
 
     def __init__(self, service: StateLogService, skill_space: str, *, by_meaning: bool) -> None:
         self._service = service
@@ -43,7 +47,10 @@ class Search:
         return [hit.id for hit in self._hits.values() if hit.unreviewed]
 
     async def run(self, events: Sequence[TurnEvent]) -> None:
-        """Raises what a read of the pages raises."""
+        """Search by each event's subject, and then by meaning if there is room for more pages.
+
+        Raises what a read of the pages raises.
+        """
         latest_first = events[::-1]
         for subject in list(dict.fromkeys(map(_subject, latest_first)))[:MAX_SUBJECTS]:
             await self._add(_all_words(subject), "words")
@@ -62,15 +69,19 @@ class Search:
 
 
 def _all_words(subject: str) -> str:
-    """Quotes make each word required, so the index does not rank all pages that have one."""
+    """Return a query that requires each word of the subject, by quoting it.
+
+    Without quotes, the index would rank every page that has any one of them.
+    """
     words = [term.text for term in terms(subject.replace('"', " "))]
     return " ".join(f'"{word}"' for word in (*words, *symbol_names(subject)))
 
 
 def _subject(event: TurnEvent) -> str:
-    """What an event is about, without the words that no page would have.
+    """Return what an event is about, without item keys or mentions, which no page would have.
 
-    The subject of a chat message names only its kind, so its first line stands in."""
+    The subject of a chat message names only its kind, so its first line is used.
+    """
     if event.subject and event.source not in CHATS:
         return _ITEM_KEY.sub("", event.subject)
     return _MENTION.sub(" ", event.body[:MAX_QUERY_CHARS]).strip().partition("\n")[0]

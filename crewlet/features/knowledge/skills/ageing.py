@@ -31,7 +31,7 @@ _EVENTS: Final = {"active": SkillRevived, "stale": SkillStaled, "archived": Skil
 
 
 class Use(Struct, frozen=True, omit_defaults=True):
-    """`at` is the last load, or else the first turn that was offered the skill."""
+    """One seat's use of one skill. `at` is its last load, or else when it was first offered."""
 
     at: datetime
     loads: int = 0
@@ -47,6 +47,10 @@ USES: Final = StoreTable(
 
 
 def aged(skill: Skill, use: Use | None, now: datetime, *, loaded: bool = False) -> Use:
+    """Return the use with its age at `now`, or with one more load if it was just `loaded`.
+
+    The age counts from the last load or edit. A skill that is tied to tools never ages.
+    """
     use = use or Use(now)
     if loaded:
         return Use(now, use.loads + 1)
@@ -57,12 +61,15 @@ def aged(skill: Skill, use: Use | None, now: datetime, *, loaded: bool = False) 
 
 
 async def uses_of(host: Host, handle: str) -> Uses:
-    """Raises StoreUnavailable."""
+    """Return the seat's use of each skill. Raises StoreUnavailable."""
     return await USES.get(host.store, handle) or {}
 
 
 async def update(host: Host, turn: Turn, skills: Mapping[str, Skill], loaded: str = "") -> Uses:
-    """Age the seat's skills, count the load of one, and publish the changes. Raises nothing."""
+    """Age the seat's skills, count a load of the skill `loaded`, and return the new uses.
+
+    Each change of age is published. An outage of the store is not raised.
+    """
     handle = turn.seat.handle
     now = host.clock.now()
     new: Uses = {}

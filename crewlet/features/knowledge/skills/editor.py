@@ -29,12 +29,17 @@ Action: TypeAlias = Literal["create", "update", "unchanged"]
 
 
 class Editor:
+    """Writes skills for people, and guards the space of skills against other writes."""
+
     def __init__(self, host: Host, library: Library) -> None:
         self._host = host
         self._library = library
 
     async def check(self, access: Access, page: PagePreview) -> None:
-        """The rule for every write of a page. Raises Rejected and ReadRefused."""
+        """Raise Rejected if a write would break the rules of the space of skills.
+
+        It is called before each write of any page. Raises ReadRefused too.
+        """
         space = access.company.skill_space
         if space not in (page.space, page.old_space):
             return
@@ -51,7 +56,7 @@ class Editor:
             raise Rejected("bad_skill", f"there are {MAX_SKILLS} skills, the limit; trash one")
 
     async def put(self, by: Author, name: str, file: str, text: str, note: str) -> Action:
-        """Give a file of a skill this text. Raises Refused."""
+        """Create or update one file of the skill `name`, and say which. Raises Refused."""
         if file != SKILL_MD and not is_reference(file):
             why = "`file` must be the path of a Markdown file inside the skill's folder"
             raise Refused("bad_args", why, exit=2)
@@ -97,6 +102,7 @@ class Editor:
 
 
 def _is_export_of(body: str, text: str) -> bool:
+    """Whether `text` is only the exported form of `body`, so that importing it changes nothing."""
     try:
         return skill_file.portable(body) == text
     except BadSkill:

@@ -72,7 +72,7 @@ class Skills:
         return self.applies(self._host.company())
 
     def service(self) -> Service:
-        """Raises Refused if the company has no skills."""
+        """Return the object that does the work. Raises Refused if the company has no skills."""
         if not self._is_on:
             fix = "write `skill_space: skills` in the company file and run `crewlet apply`"
             raise Refused("domain_off", f"this company has no skills; {fix}")
@@ -102,6 +102,7 @@ class Skills:
         await self.service().drafts.accept(row, proposal, by)
 
     def on_lesson(self, row: Lesson) -> None:
+        """When a lesson for a tool becomes active, try in the background to draft a skill."""
         settings = self._host.company().learning.get(row.handle)
         if self._is_on and settings and settings.reflect and row.active and row.active.tool:
             self.drafting.start(self._service.drafts.from_lessons(row.handle, row.active.tool))

@@ -14,13 +14,14 @@ from crewlet.framework.operation import agent_of
 
 
 class Listing:
-    """Its methods raise Refused."""
+    """The reads of skills for commands and the dashboard. Its methods raise Refused."""
 
     def __init__(self, host: Host, library: Library) -> None:
         self._host = host
         self._library = library
 
     async def rows(self, seat: str) -> list[SkillRow]:
+        """Return a row for each skill of `seat`, or for all skills if it is ''."""
         company = self._host.company()
         seats = [agent_of(company, seat)] if seat else company.agents()
         uses = {one.handle: await ageing.uses_of(self._host, one.handle) for one in seats}
@@ -30,6 +31,7 @@ class Listing:
         return [self._row(one, [u[one.id] for u in uses.values() if one.id in u]) for one in wanted]
 
     def _row(self, skill: Skill, uses: list[ageing.Use]) -> SkillRow:
+        """Return a skill's row. Its state is the least aged that it has for any of the seats."""
         file = skill.file
         now = self._host.clock.now()
         ages = (ageing.aged(skill, use, now).age for use in uses)
@@ -50,6 +52,7 @@ class Listing:
         )
 
     async def text(self, name: str, file: str) -> SkillText:
+        """Return one file of a skill. By default that is its SKILL.md."""
         skill = await self._library.require(name)
         if file in ("", SKILL_MD):
             return SkillText(name=name, file=SKILL_MD, text=skill.text)

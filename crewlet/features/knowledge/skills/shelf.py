@@ -72,6 +72,11 @@ def refusals() -> Iterator[None]:
 
 
 class Library:
+    """The cache of the skills.
+
+    `_state` is the space and the state of its pages at the last read.
+    """
+
     def __init__(self, host: Host) -> None:
         self._host = host
         self._state = ("", "")
@@ -136,6 +141,7 @@ class Library:
         return await self._read(questions.GET, GetPage(page=id))
 
     async def _skills(self, space: str) -> dict[str, Skill]:
+        """Read all skills of the space, by name. Any page below a skill is one of its files."""
         listed = await self._listed(space)
         pages = {one.id: await self._parsed(one) for one in listed.values() if not one.parent}
         below: dict[str, dict[str, str]] = {id: {} for id in pages}

@@ -56,8 +56,10 @@ class Model:
         self._tokenizer = tokenizer.compile() if hasattr(tokenizer, "compile") else tokenizer
 
     def embed(self, text: str) -> list[float]:
+        """Return the mean of the vectors of the text's first MAX_TOKENS tokens."""
         import numpy as np
 
+        # The last token marks the end of the text, so it is kept when the text is cut.
         *first, last = self._tokenizer.encode(text).ids
         ids = np.array([[*first[: MAX_TOKENS - 1], last]], dtype=np.int64)
         inputs = {"input_ids": ids, "attention_mask": ids * 0 + 1, "token_type_ids": ids * 0}

@@ -17,10 +17,10 @@ from numpy.typing import NDArray
 from crewlet.storage.statelog.search.meaning import Indexed, Near
 
 SHARDS: Final = 64
-"""A change packs only its shard again."""
+"""How many arrays the vectors are spread over. After a change, only one is rebuilt."""
 
 BLOCK_ROWS: Final = 512
-"""Converted to floats at a time, which keeps them in the CPU's cache."""
+"""How many vectors are converted to floats at a time, so that they fit the CPU's cache."""
 
 STEP_NUMBERS: Final = 4_000_000
 """A scan lets the node's other work run after this many numbers: a few milliseconds."""
@@ -74,6 +74,7 @@ _RECORD: Final = msgspec.msgpack.Decoder(Record)
 
 
 def unit(vector: Sequence[float]) -> Floats:
+    """Return the vector scaled to length 1. Values that are not finite become 0."""
     with np.errstate(all="ignore"):  # an endpoint may send any numbers
         numbers = np.array(vector, dtype=np.float64)
         scaled = np.nan_to_num(numbers / np.linalg.norm(numbers), posinf=0, neginf=0)
@@ -82,6 +83,7 @@ def unit(vector: Sequence[float]) -> Floats:
 
 
 def quantized(vector: Sequence[float]) -> Vector:
+    """Return the vector at length 1, with each number rounded to a signed byte."""
     numbers = unit(vector)
     scale = float(np.abs(numbers).max()) / 127 or 1.0
     return Vector(scale, np.round(numbers / scale).astype(np.int8).tobytes())
@@ -102,7 +104,10 @@ class _Shard:
             one.numbers = data[start * size : start * size + len(one.numbers)]
 
     def similarities(self, query: Floats) -> Floats:
-        """einsum uses one thread. The threads of BLAS would wait for cores that turns occupy."""
+        """Return the cosine similarity of each window's vector to the query.
+
+        `einsum` uses one thread. The threads of BLAS would wait for cores that turns occupy.
+        """
         blocks = (self.rows[at : at + BLOCK_ROWS] for at in range(0, len(self.rows), BLOCK_ROWS))
         products = [np.einsum("ij,j->i", block.astype(np.float32), query) for block in blocks]
         result: Floats = np.concatenate(products) * self._scales
@@ -114,7 +119,11 @@ def _shard_of(id: str) -> int:
 
 
 class Matrix:
-    """The records of one domain. `digests` has those that the present model can use."""
+    """The vectors of one domain, such as the pages.
+
+    `records` has all stored ones by document id. `digests` has the text's digest for those that the
+    current model has made, which `fits` decides.
+    """
 
     def __init__(self, fits: Callable[[Record], bool]) -> None:
         self.records: dict[str, Record] = {}
@@ -143,7 +152,7 @@ class Matrix:
         return [id for id, one in documents.items() if digest_of(id) != one.digest]
 
     async def scan(self, query: Floats, floor: float) -> Scan:
-        """`query` must have the size of the vectors that fit."""
+        """Compare the query with all vectors of its size. `floor` is passed on to the result."""
         scanned = {}
         numbers = 0
         for number in range(SHARDS):
@@ -172,6 +181,7 @@ class Scan:
         self.floor = floor
 
     def of(self, id: str) -> Near | None:
+        """Return the similarity and offset of a document's closest window. None without vectors."""
         if (found := self._shards.get(_shard_of(id))) is None or id not in found[0].places:
             return None
         shard, values = found
@@ -182,6 +192,7 @@ class Scan:
         return Near(float(own[best]), record.offsets[best], record.digest)
 
     def best_first(self) -> Iterator[str]:
+        """Yield the ids of all documents, the most similar first."""
         if shards := self._shards.values():
             records = [one for shard, _ in shards for one in shard.records]
             best = [np.maximum.reduceat(values, shard.starts[:-1]) for shard, values in shards]
@@ -214,7 +225,10 @@ class VectorTable:
             self._changed()
 
     def expect(self, size: int) -> None:
-        """Note the size of the model's vectors. An endpoint may serve another under one name."""
+        """Note the size of the model's vectors, so that those of another size count as missing.
+
+        An endpoint may start to serve another model under the same name.
+        """
         if size != self._size:
             self._size = size
             for record in self._subjects.values():

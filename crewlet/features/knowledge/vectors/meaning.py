@@ -21,11 +21,17 @@ from crewlet.features.monitoring.alarms.lasting import Lasting
 from crewlet.storage.statelog.derived import DerivedCopy, DerivedLog
 
 QUERY_S: Final = 1.0
+"""How long a search waits for its query's vector, before it uses words alone."""
+
 RETRIES: Final = Backoff(0.5, 60.0)
 
 
 class Meaning:
-    """After a failure, searches use words at once until a probe succeeds in time."""
+    """One embedding model with its vectors. `usable` says whether searches use it now.
+
+    `failure` is the alarm for an unusable model. `changed` is called when there may be new work for
+    `refill`.
+    """
 
     def __init__(
         self, log: DerivedLog, embedder: Embedder, failure: Lasting, changed: Callable[[], None]
@@ -50,9 +56,14 @@ class Meaning:
         await self._embedder.close()
 
     async def similar(self, domain: str, text: str, floor: float) -> Scan | None:
+        """Return the documents whose similarity to `text` is at least `floor`.
+
+        Return None if the model is unusable, fails, or takes longer than QUERY_S.
+        """
         if not self.usable:
             return None
-        # A late answer is still read, so that its cost is known and the child stays in step.
+        # A slow query is not cancelled. Its answer is still read, so that its cost is recorded,
+        # and the local model's process does not have to be restarted.
         query = self._tasks.start(self._query(text), name="query")
         await asyncio.wait([query], timeout=QUERY_S)
         if not query.done():
@@ -77,6 +88,11 @@ class Meaning:
             self._tasks.start(self._recover(probe=True), name="embedder")
 
     async def _recover(self, *, probe: bool) -> None:
+        """Try until the model works, and then mark it as usable.
+
+        With `probe`, as after a failure, it must embed a text within QUERY_S. Without it, as at the
+        start, the copy of the vectors first gets time to catch up.
+        """
         loop = asyncio.get_running_loop()
         for wait_s in RETRIES.waits():
             try:

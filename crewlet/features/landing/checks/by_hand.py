@@ -27,6 +27,12 @@ _WAITING: Final = ("waiting", "declined", "reviewing")
 
 
 class MergesByHand:
+    """Watches one seat's waiting branches.
+
+    `_compared` has the pairs of head and base that were found unmerged, so that they are not
+    compared again.
+    """
+
     def __init__(self, keeper: Keeper) -> None:
         self._keeper = keeper
         self._compared: set[tuple[str, str]] = set()
@@ -68,6 +74,7 @@ class MergesByHand:
         return row.state in _WAITING or (row.hold is not None and row.hold.code == PAUSED)
 
     async def _record(self, row: Landing, merged: Finding) -> None:
+        """Store the merge, unless the row has changed since it was read."""
         async with self._keeper.alone(row) as apply:
             if self._keeper.rows.get(row.id) == row:
                 await apply(inputs.Merged(merged, in_turn=False))

@@ -14,6 +14,7 @@ from crewlet.framework.feature import Host
 from crewlet.sources.native import TRACKER
 
 LOOK_S: Final = 60.0
+"""The wait between two rounds, and how long a checkout must be unused before it is freed."""
 
 
 def freeing_checkouts(host: Host) -> Chore:

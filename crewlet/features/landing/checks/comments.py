@@ -139,9 +139,13 @@ class _Comment:
         return effect != "courtesy" or self._host.is_agent_or_program(self._keeper.seat)
 
     async def _read(self, row: Landing) -> tuple[Post | None, CommentEffect, bool]:
-        """Return the post, what it does, and whether it answers the row's request."""
+        """Return the post, what it does, and whether it answers the row's request.
+
+        The post is this comment as the item's thread has it, or None if it is not found there.
+        """
         record = await Holds(self._host, row.seat, exact=False).record(self.key)
-        # After a crash, the row may have taken it while the request is still open.
+        # Judge the comment as if it were new. After a crash, the row may have noted it as taken
+        # while the request is still open.
         others = tuple(one for one in row.taken if one.position != self._position)
         thread = await thread_of(self._host, replace(row, taken=others), record)
         if not (self._act.person and self._act.said):
@@ -173,7 +177,11 @@ class _Comment:
     async def _apply(
         self, row: Landing, post: Post, effect: CommentEffect, *, answers: bool
     ) -> CommentEffect:
-        """Return what the comment has done. A crash may repeat this."""
+        """Store the comment's effect, and return it. It is safe to repeat.
+
+        If the comment `answers` the row's request, a yes or no goes to that request. Otherwise it
+        goes to the row. One that the row no longer accepts counts as "words".
+        """
         taken = Taken(post.position, effect, self._event.id)
         at = post.at if post.place else self._event.timestamp
         if effect not in ("yes", "no"):

@@ -74,6 +74,7 @@ async def _answer(host: Host, delivery: Delivery, change: Change) -> None:
     read = _WORDS if is_edit else _reading(host, goal, fields["comment"].new)
     approvers = list(dict.fromkeys(one for seat in seats for one in company.approvers_of(seat)))
     approvers = list(host.disabled.without(approvers))
+    # The person wrote it themselves, and their login is not also an agent's handle.
     is_own = "said" in change.metadata and NAMESAKE_OF not in change.metadata
     if read.meaning == "go-ahead" and (read.run_id or await _has_request(host, goal, at)):
         return
@@ -94,6 +95,7 @@ async def _answer(host: Host, delivery: Delivery, change: Change) -> None:
 
 
 def _reading(host: Host, goal: Detail, number: str | None) -> Reading:
+    """Return what the goal's comment `number` means. Thanks that answer a question are words."""
     comment = next((one for one in goal.comments if str(one.number) == number), None)
     if comment is None:
         return _WORDS

@@ -44,7 +44,11 @@ async def hints_on(
     approvers: Sequence[str] | None = None,
     logins: Mapping[str, str] | None = None,
 ) -> tuple[list[Hint], Record]:
-    """A forge gives the arguments of its `Audience`. Raises as the methods of `Holds`."""
+    """Return the hints for the row's item `key`, and the item's record that they are made from.
+
+    For a hint on a forge, the caller gives `approvers` and their `logins`. Raises as the methods of
+    `Holds`.
+    """
     record = await Holds(host, row.seat, exact=False).record(key)
     thread = await thread_of(host, row, record)
     if approvers is None:
@@ -73,7 +77,10 @@ async def has_several(host: Host, row: Landing, item_id: str, key: str) -> bool:
 
 
 def _is_for(row: Landing, run: Run) -> bool:
-    """A row is stored before its request opens or ends, so the two can differ for a moment."""
+    """Whether the run is a request to merge this row.
+
+    Its id is not enough, because a row is stored just before its request opens or ends.
+    """
     asked = merge_of(run)
     return run.run_id == row.request or (asked is not None and asked.landing == row.id)
 
@@ -89,6 +96,7 @@ async def end_of_reply(host: Host, handle: str, item: Detail) -> str:
 
 
 async def tell_on_items(host: Host, row: Landing) -> None:
+    """Post each hint that is due on the row's items, unless it is there or a reply will have it."""
     for key in row.keys if is_waiting(row) else ():
         found, record = await hints_on(host, row, key)
         for hint in (one for one in found if not one.post.place):
@@ -99,6 +107,7 @@ async def tell_on_items(host: Host, row: Landing) -> None:
 
 
 def _is_told(host: Host, hint: Hint, record: Record) -> bool:
+    """Whether an agent or the node has already given this advice on the item."""
     return any(
         one.text.endswith(hint.way) and datetime.fromisoformat(one.at) >= hint.since
         for one in record.item.comments
@@ -127,6 +136,7 @@ async def awaits_reply(
 
 
 def _latest_reply(row: Landing, record: Record) -> int:
+    """Return the position of the agent's last comment on the item, or 0."""
     comments = (one for one in record.changes if one.field == "comment" and one.turn)
     return max((start_of(one.position) for one in comments if one.by == row.seat), default=0)
 

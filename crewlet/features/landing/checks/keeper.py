@@ -73,7 +73,11 @@ class Keeper:
             yield partial(self._apply, row)
 
     async def blank_row(self, repo: str, branch: str, key: str) -> Landing:
-        """Return an empty row with the id of the branch's row. `key` names its item, or is ''."""
+        """Return an empty row with the id of the branch's row. `key` names its item, or is ''.
+
+        The id derives from the repository's URL. If a row spells the same repository differently,
+        its spelling is used.
+        """
         blank = new_landing(repo, self.seat, branch)
         if blank.id in self.rows or await self.store.get(blank.id):
             return blank
@@ -96,6 +100,7 @@ class Keeper:
                         await self._forget(id)
 
     async def load_unmerged(self, id: str) -> None:
+        """Read one row, and add it to `unmerged` or remove it from there."""
         async with self._lock(id):
             self._note_unmerged(id, await self.store.get(id))
 
@@ -117,6 +122,7 @@ class Keeper:
         return self._locks.setdefault(id, asyncio.Lock())
 
     async def _apply(self, default: Landing, given: Input | None) -> Landing:
+        """Do the work of `apply`, with the row's lock held. Effects left by a crash go first."""
         stored, revision = await self.store.read(default.id)
         if stored is None and default.changed_at != NEVER:
             await self._forget(default.id)

@@ -45,6 +45,8 @@ from crewlet.framework.feature import Host
 from crewlet.turns.contract.turn import SeatView
 
 LOOK_S: Final = 2.0
+"""The wait between two rounds, unless a row changes earlier."""
+
 LOAD_S: Final = 30.0
 """The period of the slower work: to reload the rows, look at idle ones, and fetch bases."""
 
@@ -55,14 +57,23 @@ AGAIN_S: Final = (5.0, 10.0, 30.0, 60.0, 120.0, *[300.0] * 11)
 """The waits after errors such as an unreachable repository. After that hour a person is asked."""
 
 RECHECKS_AT_ONCE: Final = 2
+"""How many of a seat's branches that are not yet approved may be checked at once."""
 
 _AT_REST: Final = ("pushed", "passed", "declined", "submitted")
+"""The states in which a row needs a look only every LOAD_S."""
+
 _ERRORS: Final = (BrokerError, CrewletError, GitFailed, Damaged, OSError)
 
 log = structlog.get_logger(__name__)
 
 
 class Lander:
+    """The lander of one seat.
+
+    `_tasks` has the running check or merge of each row. `_free_since` has, for each held row, since
+    when its hold has been seen to be over.
+    """
+
     def __init__(self, keeper: Keeper, lease: SeatLease) -> None:
         self._keeper = keeper
         self._host = keeper.host
@@ -122,7 +133,7 @@ class Lander:
         self._free_since = {id: since for id, since in self._free_since.items() if id in rows}
         for id, task in self._tasks.items():
             if id not in rows or rows[id].state in ("pushed", "declined"):
-                task.cancel()  # a person has decided, so its check can tell nothing
+                task.cancel()  # the work was sent back, refused or ended, so its check is useless
 
     async def _look_at(self, row: Landing, *, is_full: bool) -> None:
         """Do the next step for one branch, or start a task for its check and merge."""
@@ -224,6 +235,7 @@ class Lander:
     # -- checking and merging -----------------------------------------------------------
 
     def _start(self, row: Landing) -> None:
+        """Start a task that checks and merges the branch, if this node's lease is still safe."""
         if self._lease.may_start(self._now()):
             task = asyncio.create_task(self._keep_trying(row), name=f"landing {row.branch}")
             task.add_done_callback(partial(self._ended, row.id))
@@ -252,6 +264,7 @@ class Lander:
             await self._keeper.apply(row, inputs.Refused(row.head, refusal))
 
     async def _advance(self, row: Landing) -> None:
+        """Check and merge the branch if its state still calls for that."""
         report = partial(self._report, row)
         merger = Merger(self._keeper, job_for(self._keeper, row), row, in_turn=False, report=report)
         if row.state == "approved":
@@ -264,9 +277,10 @@ class Lander:
         """Fetch the branch, deal with a missing branch or a new commit, and else check it."""
         tips = await merger.fetch(merger.row.base)
         row = merger.row
-        if tips.head and not tips.base and (now := await merger.fetch("")).base:
-            work = await merger.work_at(now)
-            await merger.apply(inputs.Pushed(work, in_turn=False, new_base=now.base_name))
+        # The row's base is gone, as after a rename. Move the work to the current base.
+        if tips.head and not tips.base and (on_new_base := await merger.fetch("")).base:
+            work = await merger.work_at(on_new_base)
+            await merger.apply(inputs.Pushed(work, in_turn=False, new_base=on_new_base.base_name))
             return
         if not tips.head or not tips.base:
             missing = tips.base_name if tips.head else row.branch
@@ -299,7 +313,10 @@ class Lander:
 
 
 async def check_again(host: Host, merger: Merger, tips: Tips) -> None:
-    """Give the row a verdict outside any turn."""
+    """Check the row outside any turn, merge it if the rules allow, and store the verdict.
+
+    A failure that would go to a person may get a second try first.
+    """
     row = merger.row
     found = await merger.attempt(tips, row.check)
     if _mender(host, row, found) == "person" and retries.needs_second_try(found, row.check):
@@ -309,12 +326,14 @@ async def check_again(host: Host, merger: Merger, tips: Tips) -> None:
 
 
 def _mender(host: Host, row: Landing, found: Finding) -> Mender:
+    """Return who must act on a failure: the agent if it can, and else the node or a person."""
     if found.reason != "base" and can_mend(host.company(), row.seat):
         return "agent"
     return retries.mender_of(found, row.rechecks + 1)
 
 
 def job_for(keeper: Keeper, row: Landing) -> Job:
+    """Return the context for git and the check outside a turn. Raises Stale if the seat is gone."""
     if (seat := keeper.host.company().seat(keeper.seat)) is None:
         raise inputs.Stale(f"{keeper.seat} has left the company")
     return Job(

@@ -65,6 +65,7 @@ class Leftovers:
                 await self._apply(row, await self._ending_of(row))
 
     async def _load(self) -> None:
+        """Load the seat's unmerged rows into the keeper, except those left over for too long."""
         keeper = self._keeper
         now = self._host.clock.now()
         for note in await keeper.store.unmerged(self._seat):
@@ -98,6 +99,7 @@ class Leftovers:
         return all(one.state == "closed" for one in channels) and await is_idle(self._host, row)
 
     async def _ending_of(self, row: Landing) -> inputs.Input:
+        """Return the input for a branch whose task has ended: forget it, offer it, or report it."""
         if "dropped" in await self._item_states(row):
             return inputs.Cleared()
         is_help = row.state == "passed" and leftover_rules.is_help(row)
@@ -126,7 +128,7 @@ class Leftovers:
         return not head or await repository.contains(base, head)
 
     async def _apply(self, row: Landing, given: inputs.Input) -> None:
-        """Do nothing if a turn or a person has changed the row since it was read."""
+        """Apply the input, unless a turn or a person has changed the row since it was read."""
         with suppress(inputs.Stale):  # its item was purged, or another seat has the branch
             async with self._keeper.alone(row) as apply:
                 if await apply(None) == row:
@@ -150,6 +152,7 @@ async def has_mail(host: Host, seat: str) -> bool:
 
 
 async def _is_suspended(host: Host, row: Landing) -> bool:
+    """Whether a turn that could work on the branch waits for the end of a long run."""
     for origin in (run.origin for run in host.runs.of(row.seat) if not merge_of(run)):
         if origin.conversation_identity in row.conversations:
             return True

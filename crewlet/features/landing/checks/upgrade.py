@@ -1,8 +1,8 @@
 """Migration: builds a branch's row (`Landing`) from the records that release 0.3.1 kept.
 
-Those are an item's `=work` row and the request to merge. In a fleet of several releases, such a
-node may also have had the seat since a row was written. A record goes once its branch has a row: it
-would else undo each later change of that row.
+Those are an item's `=work` row and the request to merge. In a fleet of several releases, a node of
+0.3.1 may have had the seat since the row was written, so a record can be newer than the row. A
+record is deleted once its branch has a row. Otherwise it would undo each later change of that row.
 """
 
 from __future__ import annotations
@@ -36,6 +36,7 @@ _STATES: Final[dict[str, State]] = {"passed": "passed", "failed": "failed", "mer
 
 
 async def catch_up(keeper: Keeper) -> None:
+    """Bring each of the seat's rows up to date with any newer record of the old release."""
     for row in list(keeper.rows.values()):
         for key in row.keys[:1]:
             await row_of_branch(keeper, row.branch, key, row.repo)
@@ -115,6 +116,7 @@ async def row_of_request(keeper: Keeper, run: Run, asked: Publication) -> Landin
 
 
 async def _without_records(keeper: Keeper, row: Landing, keys: Iterable[str]) -> Landing:
+    """Delete the old records of the row's branch on these items, if the row is stored."""
     if row.changed_at != NEVER:
         for key in filter(None, keys):
             await forget_work(keeper.host.store, key, row.branch)
@@ -122,17 +124,25 @@ async def _without_records(keeper: Keeper, row: Landing, keys: Iterable[str]) ->
 
 
 def _last_read(keeper: Keeper, run: Run) -> datetime:
-    """That version kept a request open while its agent read the item, and noted no position."""
+    """Return the time up to which the agent is taken to have read the item.
+
+    The old release noted no position, but kept a request open while its agent read the item. So it
+    is the end of the request, or now.
+    """
     return keeper.host.clock.now() if run.end is None else run.end.at
 
 
 async def _recorded(keeper: Keeper, branch: str, key: str) -> Work | None:
+    """Return the old record of the seat's branch on the item `key`, if there is one."""
     known = await read_work(keeper.host.store, key) if key else []
     return next((one for one in known if (one.seat, one.branch) == (keeper.seat, branch)), None)
 
 
 async def _work_of(keeper: Keeper, asked: Publication) -> Work:
-    """Work without an item has no other record than its request."""
+    """Return the work that a request is about: its old record, or else what the request says.
+
+    Work without an item has no other record than its request.
+    """
     work = await _recorded(keeper, asked.branch, next(iter(asked.items), ""))
     if work is not None and (work.head, work.verdict) == (asked.commit, "passed"):
         return work
@@ -149,7 +159,10 @@ async def _work_of(keeper: Keeper, asked: Publication) -> Work:
 async def _items(
     keeper: Keeper, keys: tuple[str, ...], claim: str, at: datetime
 ) -> tuple[Item, ...]:
-    """A purged item has no id, so its row is withdrawn."""
+    """Return the row's items, each with `claim`, and as read up to the time `at`.
+
+    A purged item gets no id, which makes its row be withdrawn.
+    """
     holds = Holds(keeper.host, keeper.seat, exact=True)
     items = []
     for key in keys:

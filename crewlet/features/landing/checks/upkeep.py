@@ -33,6 +33,8 @@ from crewlet.features.landing.checks.store import KEPT, LandingStore
 from crewlet.framework.feature import Host
 
 MERGED_STAYS: Final = timedelta(days=7)
+"""How long a merged branch is kept before it is deleted."""
+
 FIRST_S: Final = 120.0
 AGAIN_S: Final = 6 * 3600.0
 
@@ -43,12 +45,14 @@ BASES: Final = StoreTable(
     until="for good",
     erasure="no_text",
 )
+"""The name of the base branch of each person's checkout, by the name of the node's clone."""
 
 log = structlog.get_logger(__name__)
 
 
 @asynccontextmanager
 async def upkeep(host: Host) -> AsyncIterator[None]:
+    """Run the upkeep in the background for as long as the block lasts."""
     async with AsyncExitStack() as owner:
         if (workspaces := host.workspaces()) is not None:
             await _keep_bases(host, workspaces)  # before the person can switch to another branch
@@ -72,6 +76,7 @@ async def _tidy(host: Host, workspaces: Workspaces) -> None:
 
 
 def _in_checkouts(host: Host, workspaces: Workspaces) -> list[WorkspaceSpec]:
+    """Return the workspaces whose repository is a person's checkout on this machine."""
     specs = host.company().workspaces.values()
     return [spec for spec in specs if spec.repo and is_checkout(workspaces.url_of(spec.repo))]
 

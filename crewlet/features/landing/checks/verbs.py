@@ -210,7 +210,10 @@ async def parts_diff(host: Host, args: PartsOf, caller: Caller) -> Rows:
 
 
 async def _span(host: Host, args: DiffOf) -> tuple[str, str, str]:
-    """Both ends of the diff, and the branch if only its checkout has the end."""
+    """Return the start and the end of the diff, and a branch's name or ''.
+
+    The name is given if the end is not pushed yet, so that only that branch's checkout has it.
+    """
     run = await host.runs.find(args.handle, args.of)
     if run and run.request and (asked := publication_of(run.request.tool, run.request.arguments)):
         return asked.start, asked.tree or asked.commit, asked.branch if asked.tree else ""
@@ -222,7 +225,11 @@ async def _span(host: Host, args: DiffOf) -> tuple[str, str, str]:
 
 
 async def _work_on(host: Host, key: str, *, asked: bool = False) -> list[Work]:
-    """`key` may also be the id of a request to merge. A purged item shows nothing."""
+    """Return the branches of the item `key`, or the branch of the request with that id.
+
+    With `asked`, return those on which colleagues have helped. Raises Refused for an unknown or
+    purged item.
+    """
     if key.startswith("approval-"):
         rows = await LandingStore(host.store).open()
         return [view_of(host, row) for row in rows if key in (row.request, *row.outdated)]

@@ -128,6 +128,7 @@ class Copying:
         await self._links.change(self._item.id, lambda link: _with_copy(link, copy))
 
     async def _text(self) -> str:
+        """Return the post's words. The text of an approving review that only thanks is left out."""
         post = post_of(self._one)
         if self._approves and not has_words(fields.text(post, "body"), self._names):
             post = {**post, "body": ""}
@@ -171,7 +172,12 @@ class Copying:
         await self._links.change(self._item.id, announced)
 
     async def _answers_for(self, text: str) -> set[str]:
-        """Return the people in whose name this comment answers the agent's open questions."""
+        """Return the people in whose name this comment answers the agent's open questions.
+
+        The person who handed the issue over answers for everyone. An approver answers for
+        themselves, that person and disabled people. Anyone else answers only for themselves. A
+        comment that mentions another person answers for no one else, and an edit answers nothing.
+        """
         if self._is_edit or self._people.is_disabled(sender_of(self._one)):
             return set()
         handed_by = (await self._links.of_item(self._item.id)).handed_by
@@ -197,12 +203,14 @@ class Copying:
         return any(was_shown(row, self._written_at) for row in rows if row.state == "waiting")
 
     async def _say_too_early(self) -> None:
+        """Tell the writer on the forge that their yes came before the open request."""
         text = TOO_EARLY.format(login=sender_of(self._one))
         marker = f"early-{digest_of(self._one.id.encode())}"
         await unless_refused(self._forge.comment_once(self._copy.number, text, marker))
 
 
 def _with_copy(link: Link, copy: Copy) -> Link:
+    """Add the finished copy to the link, once, and clear what `_announce` has stored."""
     link = replace(link, copying=None)
     if not copy.position or any(one.position == copy.position for one in link.copies):
         return link

@@ -22,7 +22,10 @@ END: Final = f"{START}end -->"
 MESSAGE_BYTES: Final = 30_000
 
 _TRAILERS: Final = re.compile(r"(?:(?:[\w-]+|BREAKING CHANGE): .+(?:\n|\Z))+")
+"""A paragraph of git trailers, such as `Signed-off-by: Ann`."""
+
 _NODES_TRAILERS: Final = re.compile(r"(?im)(?<=\n)[ \t]*(?:Branch|Approved-by)[ \t]*:.*\n?")
+"""The trailers that only the node may write. They are removed from the agent's messages."""
 
 
 class Subject(Struct, frozen=True):
@@ -66,6 +69,7 @@ def body_of(row: Landing, subjects: Sequence[Subject], body: str = "") -> str:
 
 
 def verdict_of(text: str) -> str:
+    """Return a verdict as a one-line quotation in the node's name."""
     return as_markdown(f"> **crewlet:** {' '.join(text.split())}")
 
 

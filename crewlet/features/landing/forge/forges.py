@@ -22,6 +22,7 @@ if TYPE_CHECKING:
 
 
 def address_for(company: Company, handle: str) -> Address | None:
+    """Return the address of the seat's repository, or None if it has no `workspace.forge`."""
     spec = company.workspaces.get(handle)
     if spec is None or not spec.forge:
         return None
@@ -29,6 +30,7 @@ def address_for(company: Company, handle: str) -> Address | None:
 
 
 def seats_by_place(company: Company) -> dict[str, list[str]]:
+    """Return the handles of the seats with a forge, by their repository's key (`place_of`)."""
     found = defaultdict(list)
     for handle in company.workspaces:
         if address := address_for(company, handle):
@@ -42,7 +44,11 @@ def reason_of(error: Exception) -> str:
 
 
 class Forges:
-    """`news` counts the webhooks and revisions, each of which hastens the next reads."""
+    """A node's connections to its forges, and what their users share.
+
+    `news` is a counter. A webhook, a revision or a merge raises it, and the loops that wait between
+    two reads then read again at once.
+    """
 
     def __init__(self, host: Host) -> None:
         self.host = host
@@ -52,6 +58,7 @@ class Forges:
         self._memories: dict[tuple[str, str], Memory] = {}
 
     async def follow(self, company: Company) -> None:
+        """Take over a new revision of the company, and forget the cached responses."""
         self.is_used = bool(seats_by_place(company))
         self._memories.clear()
         self.news += 1
@@ -73,7 +80,7 @@ class Forges:
             yield forge
 
     async def pause(self, news: int) -> None:
-        """Wait for the next read. `news` is the count at the start of the last."""
+        """Wait until the next read is due, or until `self.news` differs from the earlier `news`."""
         end = self.host.clock.monotonic() + times.READ_S
         while self.host.clock.monotonic() < end:
             await asyncio.sleep(times.HASTENED_S)

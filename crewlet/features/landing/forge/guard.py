@@ -22,6 +22,7 @@ from crewlet.sources.native import TRACKER
 from crewlet.turns.pending import PendingTurn
 
 _TAKEN: Final = ("issues.labeled", "issues.assigned", "issues.unlabeled", "issues.unassigned")
+"""The events that give an issue to an agent or take it away. The poll applies them."""
 
 
 async def skip_events(forges: Forges, work: PendingTurn, address: Address) -> None:

@@ -29,10 +29,14 @@ from crewlet.features.work.tracker.queries import start_of
 from crewlet.storage.statelog.domain import Rejected
 
 MAX_TOLD: Final = 10
+"""How many posted hints an item's link remembers."""
 
 
 class Hints:
-    """For one read of one repository. Methods raise PostFailed and CrewletError."""
+    """Posts the hints of one repository, during one poll.
+
+    Methods raise PostFailed and CrewletError.
+    """
 
     def __init__(self, forges: Forges, forge: Forge) -> None:
         self._host = forges.host
@@ -64,6 +68,7 @@ class Hints:
                 await self.note(item.id, hint, number)
 
     async def for_reply(self, key: str, rows: Sequence[Landing]) -> Hint | None:
+        """Return the hint to put at the end of the agent's reply on the item `key`, if any."""
         row = next((row for row in rows if is_waiting(row) and not row.is_aside), None)
         if row is None:
             return None
@@ -85,4 +90,5 @@ class Hints:
 
 
 def _marker(hint: Hint, number: int) -> str:
+    """Return an id that is the same for the same advice in one thread, so it is posted once."""
     return "hint-" + digest_of(f"{number} {hint.since.timestamp()} {hint.way}".encode())[:16]

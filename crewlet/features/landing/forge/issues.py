@@ -44,7 +44,11 @@ def additions(issue: Payload, change: Payload) -> list[Payload]:
 
 
 def title_of(issue: Payload, *, is_strangers: bool) -> str:
-    """Return the item's title. Unlike the text, it is no Markdown, so it can hide no markup."""
+    """Return the title for the issue's item, without secrets.
+
+    A title is no Markdown and can hide no markup, so a stranger's only loses its invisible
+    characters.
+    """
     text = fields.short(issue, "title")
     words = redacted_for_storage(visible(text) if is_strangers else printable(text)).split()
     return " ".join(words)[:MAX_TITLE] or f"Issue {issue.get('number')}"
@@ -58,6 +62,11 @@ def body_of(
     is_strangers: bool,
     vendor: str = "",
 ) -> str:
+    """Return the text for the issue's item: its source, its body, and the writers' `comments`.
+
+    `omitted` counts other people's comments. A stranger's body is cut down to what the forge shows,
+    and is quoted as a report.
+    """
     text = fields.text(issue, "body")
     if is_strangers:
         text = as_shown(text, vendor)  # first, because a cut or a mask may break hidden markup
@@ -74,12 +83,13 @@ def source_of(issue: Payload) -> str:
 
 
 def wording_of(issue: Payload) -> str:
-    """Return a digest of the title and the text. A ticked box changes no task."""
+    """Return a digest of the title and the text, to detect edits. Ticking a box is no edit."""
     text = f"{fields.text(issue, 'title')}\n{fields.text(issue, 'body')}".replace("[x]", "[ ]")
     return digest_of(printable(text).strip().encode())
 
 
 def edit_of(issue: Payload) -> str:
+    """Return the comment that tells an item of its issue's new text."""
     text = within(redacted_for_storage(fields.text(issue, "body")), BODY_BYTES)
     title = title_of(issue, is_strangers=False)
     return f"The issue was edited. It now reads:\n\n{title}\n\n{text}".strip()
@@ -87,13 +97,13 @@ def edit_of(issue: Payload) -> str:
 
 def discussion(comments: Sequence[Payload], omitted: int) -> str:
     """Quote the writers' `comments`, and say how many were `omitted`. If long, keep the latest."""
-    said = [quote_of(one, words_of(one)) for one in comments]
-    size = sum(len(one.encode()) + 2 for one in said)
+    quotes = [quote_of(one, words_of(one)) for one in comments]
+    size = sum(len(one.encode()) + 2 for one in quotes)
     while size > COMMENTS_BYTES:
-        size -= len(said.pop(0).encode()) + 2
+        size -= len(quotes.pop(0).encode()) + 2
         omitted += 1
     note = f"Comments left out, of people outside the team or for length: {omitted}."
-    return "\n\n".join([*said, note] if omitted else said)
+    return "\n\n".join([*quotes, note] if omitted else quotes)
 
 
 def quote_of(post: Payload, words: str) -> str:
@@ -107,6 +117,7 @@ def words_of(*posts: Payload) -> str:
 
 
 def _with_place(post: Payload) -> str:
+    """Return a post's text, after its verdict or after the file and line that it is about."""
     text = fields.text(post, "body")
     if post.get("state") == "approved":
         return f"Approved, with these words:\n\n{text}" if has_words(text) else ""

@@ -1,4 +1,8 @@
-"""Says how a person gets a role, if the forge does not tell whether they may push."""
+"""Says how a person gets a role, if the forge does not tell whether they may push.
+
+Only people who may push can direct an agent. Some forges tell that only to an admin's token. A role
+with the person's login in the company file then settles it.
+"""
 
 from __future__ import annotations
 
@@ -67,7 +71,7 @@ def _names(company: Company, vendor: str, login: str) -> str:
 async def ask_for_role(
     forge: Forge, board: Board, company: Company, seat: str, act: Delivery
 ) -> None:
-    """Tell the seat's approver, once for each login."""
+    """Tell the seat's approver that the sender of `act` needs a role, once for each login."""
     vendor = forge.address.vendor
     login = sender_of(act)
     edit = how_to_add(company, vendor, login, await forge.me())
@@ -83,7 +87,7 @@ async def ask_for_role(
 
 
 async def say_not_taken(forge: Forge, hand_over: Delivery) -> None:
-    """Tell the person on the issue, once for each hand-over."""
+    """Comment on the issue that it was not taken, and why, once for each hand-over."""
     text = NOT_TAKEN.format(login=sender_of(hand_over))
     marker = f"role-{digest_of(hand_over.id.encode())}"
     await unless_refused(forge.comment_once(number_of(hand_over), text, marker))

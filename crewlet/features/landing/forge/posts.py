@@ -32,6 +32,7 @@ Wordings: TypeAlias = dict[str, Wording]
 """By the id of a post."""
 
 _UNREAD_EDIT: Final = Wording("", 0.0)
+"""Stored for a post that was edited before its first read, so that the edit counts too."""
 
 
 class Unread(Struct, frozen=True):
@@ -61,7 +62,10 @@ class _Text(Struct, frozen=True):
         return self.wording.changed_at > self.delivery.at + AT_ONCE_S
 
     def as_edit(self, at: float) -> Delivery:
-        """An edit is a new comment. It gives no verdict, and is no part of its review."""
+        """Return the edit as a comment of its own at the time `at`.
+
+        It gives no verdict, and is no part of its review.
+        """
         of_review = dict.fromkeys(("state", "review_id", "pull_request_review_id"))
         edit = {"action": "edited", "comment": {**self.post, **of_review}, "review": None}
         id = f"{self.id}{EDITED_AT}{at:.0f}"

@@ -30,7 +30,10 @@ from crewlet.storage.statelog.domain import Rejected
 
 POST_BYTES: Final = 30_000
 _ANSWERS_START: Final = 100
+"""How many characters of an answer are searched for, to find its start in a comment."""
+
 _LOOK_BACK: Final = 10
+"""How many of an item's comments are read, up to the one that is posted."""
 
 MAX_UNPOSTED: Final = 1000
 """The most comments that may wait for threads that fail. With more, all posting stops."""
@@ -127,7 +130,10 @@ def _thread_for(change: Entry, item: Detail, link: Link, rows: Sequence[Landing]
 
 
 def _text_of(comment: CommentView, words: str, verdict: str, asked: str) -> str:
-    """`asked` is the login of the person to whom a question goes."""
+    """Return the post: the verdict, if any, and then the agent's words under its name.
+
+    `asked` is the login of the person to whom a question goes, or ''.
+    """
     verb = f"asks {asked and '@'}{asked}".strip() if comment.ask else "says"
     options = "\n".join(f"- {one}" for one in comment.options)
     said = as_markdown(f"{within(words, POST_BYTES)}\n\n{options}")

@@ -20,7 +20,11 @@ from crewlet.features.work.tracker.reads.progress import OpenItem
 
 
 class Statuses:
-    """For one read of one repository. Methods raise PostFailed, and as those of `survey`."""
+    """Updates the status comments of one repository, during one poll.
+
+    `_shown` has what each comment says now, by item id. Methods raise PostFailed, and the errors of
+    `survey`.
+    """
 
     def __init__(self, forges: Forges, forge: Forge, failures: ThreadFailures) -> None:
         self._host = forges.host
@@ -31,6 +35,7 @@ class Statuses:
         self._shown: dict[str, Shown] = {}
 
     async def update(self) -> None:
+        """Bring the comment of each open item up to date, and finish those of closed items."""
         self._shown = await self._links.shown(self._forge.address)
         listed = await survey.open_items(self._host)
         items = [one for one in listed.items if await self._is_here(one)]
@@ -46,6 +51,7 @@ class Statuses:
             await self._show(one.id, one.item.key, state, row)
 
     async def _audience(self, one: OpenItem, row: Landing | None) -> Audience:
+        """Return the people whom the status tells how to approve, if the work waits for them."""
         if row is None or not is_waiting(row) or row.is_under_way:
             return Audience(())  # it gets no advice
         company = self._host.company()
@@ -56,6 +62,7 @@ class Statuses:
         )
 
     async def _is_here(self, one: OpenItem) -> bool:
+        """Whether this is an open item whose status belongs in this repository."""
         seats = seats_by_place(self._host.company())[self._place]
         is_followed = one.id in self._shown or one.item.assignee in seats
         if not is_followed or one.item.state not in OPEN_STATES:
@@ -76,6 +83,7 @@ class Statuses:
             await self._save()
 
     async def _row(self, id: str) -> Landing | None:
+        """Return the landing of the item's own branch, if it has one."""
         rows = await LandingStore(self._host.store).of_item(id)
         return next((row for row in rows if not row.is_aside), None)
 

@@ -34,17 +34,21 @@ _WAITS: Final = {
     "stalled": "**Idle.** A comment wakes the agent.",
     "person": "**A person has taken this over.**",
 }
-"""By the code of what an open item waits for."""
+"""The status for each code of what an open item waits for (see stalls/rules.py)."""
 
 
 def of_closed(state: str, row: Landing | None) -> str:
+    """Return the status of an item that is done or dropped."""
     if state != "done":
         return "**Dropped.** No agent works on this any more."
     return "**Merged.**" if row is not None and row.state == "merged" else "**Done.**"
 
 
 def of_open(wait: str, row: Landing | None, audience: Audience = _ANY_READER) -> str:
-    """`wait` is the code of what the item waits for."""
+    """Return the status of an open item.
+
+    `wait` is the code of what it waits for, and `row` the state of its branch, if it has one.
+    """
     if row is None or wait == "working":
         return _WAITS.get(wait, _OPERATOR)
     if row.state == "reviewing":
@@ -61,6 +65,7 @@ def of_open(wait: str, row: Landing | None, audience: Audience = _ANY_READER) ->
 
 
 def _of_pull(row: Landing, audience: Audience) -> str:
+    """Return the status of work on an open pull request: who or what must act next."""
     pull = pull_of(row)
     head = head_of(row)
     if row.is_under_way:
@@ -70,14 +75,14 @@ def _of_pull(row: Landing, audience: Audience) -> str:
         return "**Waiting for a person:** CI has not passed, and the agent cannot mend that."
     way = _way(row, audience)
     objects = _objects(row, audience)
-    also = f" and for an {_yes(way)}" if way.needs_approver else ""
+    and_a_yes = f" and for an {_yes(way)}" if way.needs_approver else ""
     if way.needs_dismissal:
-        return f"**Waiting for a person** to dismiss a request for changes{also}.{objects}"
+        return f"**Waiting for a person** to dismiss a request for changes{and_a_yes}.{objects}"
     if way.reviewers:
-        return f"**Waiting for a review** by {audience.listed(way.reviewers)}{also}.{objects}"
-    if also and way.needs_review:
-        return f"**Waiting for an approving review,**{also}.{objects}"
-    if also and row.state == "waiting":
+        return f"**Waiting for a review** by {audience.listed(way.reviewers)}{and_a_yes}.{objects}"
+    if and_a_yes and way.needs_review:
+        return f"**Waiting for an approving review,**{and_a_yes}.{objects}"
+    if and_a_yes and row.state == "waiting":
         return f"**Waiting for a yes.**{objects} An {_yes(way)} merges it."
     if row.reviewers:
         names = ", ".join(f"`{one}`" for one in row.reviewers)
@@ -90,6 +95,7 @@ def _of_pull(row: Landing, audience: Audience) -> str:
 
 
 def _way(row: Landing, audience: Audience) -> Way:
+    """Work out which reviews, comments or commands would merge the work (advice.py)."""
     pull = pull_of(row)
     objections = pull.objections
     if row.refused_at is not None and not row.is_claimed:  # the last read may be older
@@ -101,12 +107,17 @@ def _way(row: Landing, audience: Audience) -> Way:
 
 
 def _yes(way: Way) -> str:
+    """Name the comment or command that approves. The caller puts "an" before it."""
     if way.comment:
         return f"approver's comment `{way.comment}`"
     return f"approver's command `{way.command}`"
 
 
 def _objects(row: Landing, audience: Audience) -> str:
+    """Return a sentence on whose comments hold the work up, or ''.
+
+    It is left out if all of them have requested changes, which the forge shows by itself.
+    """
     pull = pull_of(row)
     if row.approved_by or set(pull.objections.by) <= {one.by for one in pull.vetoes}:
         return ""
@@ -114,6 +125,7 @@ def _objects(row: Landing, audience: Audience) -> str:
 
 
 def comment_of(state: str, key: str, omitted: int) -> str:
+    """Return the whole status comment. `omitted` counts the comments that the agent did not get."""
     parts = [state]
     if omitted:
         others = f"{counted(omitted, 'comment')} of bots or of people with no known right to push"

@@ -17,7 +17,10 @@ if TYPE_CHECKING:
 
 
 async def _keep_links(upgrade: Upgrade) -> None:
-    """Write each row again, without its year. The cursor in `polls` is the newer of the two."""
+    """Write each link again so that it no longer expires, and copy the poll cursors beside them.
+
+    A cursor in `polls` replaces one that is already there, because it is the newer.
+    """
     store = upgrade.store
     entries = await store.list(LINKS)
     if not entries:
@@ -38,9 +41,11 @@ KEEP_LINKS: Final = Step("forge links", _keep_links)
 def posts_of_old_link(
     thread: Thread, posts: Sequence[Delivery], link: Link, filed_at: float
 ) -> Wordings:
-    """Return the posts that an item has of a thread without stored wordings, as before 0.6.0.
+    """Work out which posts an item already has, for a thread without stored wordings.
 
-    Only the forge has their ids, so no step of the migration can store them."""
+    Releases before 0.6.0 stored none. The migration cannot add them, because only the forge has the
+    posts' ids.
+    """
     copied = {one.at.timestamp() for one in link.copies}
     is_issue = thread.number == link.issue
     return wordings_of(

@@ -26,6 +26,7 @@ _CHANGES: Final = frozenset(
     | {"review_requested", "review_request_removed", "ready_for_review"}
 )
 _SUBJECTS: Final = ("assignee", "label", "requested_reviewer", "requested_team")
+"""The keys of a timeline's entry that say whom or what a change is about."""
 
 _ADDS: Final = {
     "assigned": ("assignees", "assignee", "login"),
@@ -41,6 +42,8 @@ _OF_GITEA: Final = {
     "reopen": "reopened",
     "review": "reviewed",
 }
+"""GitHub's name for each of Gitea's kinds of entry that needs only renaming."""
+
 _VERDICTS: Final = {"request_changes": "changes_requested", "comment": "commented"}
 
 
@@ -57,7 +60,7 @@ class Delivery(Struct, frozen=True):
 
 
 def seconds(entry: object, key: str) -> float:
-    """Return a time of the entry, or 0."""
+    """Return the time under `key` in seconds since 1970, or 0 if there is none."""
     stated = fields.moment(entry, key)
     return datetime.fromisoformat(stated).timestamp() if stated else 0.0
 
@@ -103,6 +106,7 @@ def deliveries(
 
 
 def _of_timeline(issue: Payload, pull: Payload, timeline: Sequence[Payload]) -> Iterator[Delivery]:
+    """Yield a webhook for each comment, submitted review and change in `_CHANGES`."""
     for entry in timeline:
         kind = fields.text(entry, "event")
         if kind == "commented":
@@ -117,6 +121,7 @@ def _of_timeline(issue: Payload, pull: Payload, timeline: Sequence[Payload]) -> 
 
 
 def _change(issue: Payload, pull: Payload, entry: Payload, action: str) -> Delivery:
+    """Return the webhook for a change of the item, such as `labeled` or `closed`."""
     item = {**(pull or issue), "updated_at": entry.get("created_at")}
     if action in ("closed", "reopened"):
         item["state"] = "closed" if action == "closed" else "open"

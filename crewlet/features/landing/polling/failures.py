@@ -15,6 +15,7 @@ MAX_FAILED: Final = 100
 """If more threads fail in one round, the fault is the repository's, and the round ends."""
 
 NO_POSTS: Final = "takes no comment"
+"""The `what` for `ThreadFailures.apart` when posting fails."""
 
 _ODD_DATA: Final = (LookupError, TypeError, ValueError, AttributeError)
 
@@ -22,7 +23,7 @@ log = structlog.get_logger(__name__)
 
 
 class ThreadFailures:
-    """For one round of work on one repository. `reasons` is by the number of the thread."""
+    """Collects the failures of one round on one repository. `reasons` is by thread number."""
 
     def __init__(self, api: VendorApi, repo: str) -> None:
         self.reasons: dict[int, str] = {}
@@ -31,12 +32,16 @@ class ThreadFailures:
 
     @asynccontextmanager
     async def apart(self, number: int, what: str = "cannot be read") -> AsyncIterator[None]:
-        """Note a failure of the block. Raises PostFailed if the whole repository fails."""
+        """Run the block for the thread `number`. If it fails, note that and go on.
+
+        PostFailed is still raised at a rate limit, or if the whole repository fails.
+        """
         try:
             yield
         except PostFailed as failure:
             if failure.retry_after_s or len(self.reasons) >= MAX_FAILED:
                 raise
+            # This raises if the repository itself cannot be read.
             await self._api.get(f"/repos/{self._repo}")
             self._note(number, what, f"{failure}; {failure.fix}" if failure.fix else str(failure))
         except _ODD_DATA as error:

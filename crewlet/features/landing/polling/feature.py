@@ -1,4 +1,8 @@
-"""What `integrations.VENDOR.poll` adds to a node: one poller for each vendor in the fleet."""
+"""What `integrations.VENDOR.poll` adds to a node: one poller for each vendor in the fleet.
+
+A poller reads a repository's changes and publishes them as if they were webhooks. If real webhooks
+are set up too (the integration has a `secret`), it publishes only those that were missed.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +37,7 @@ if TYPE_CHECKING:
     from crewlet.features.outbound.api import VendorApi
 
 GAP_S: Final = 5.0
-"""A round that is this late follows a sleep or a fault, which may have lost webhooks."""
+"""If a round is this many seconds late, webhooks may have been lost, as during a suspend."""
 
 log = structlog.get_logger(__name__)
 
@@ -47,6 +51,12 @@ async def setup(host: Host) -> Parts:
 
 
 class VendorPoller:
+    """Polls the repositories of one vendor. `run` is a singleton.
+
+    `_caught_up` has the start of each repository's last good poll, and `_faults` the last error
+    that was reported for it.
+    """
+
     def __init__(self, host: Host, vendor: str) -> None:
         self.vendor = vendor
         self._host = host
@@ -65,7 +75,8 @@ class VendorPoller:
 
     async def run(self, lease: SeatLease) -> None:
         if (settings := self.settings(self._host.company())) and settings.secret:
-            # The port may not be open yet, so the first poll does not close the gap.
+            # The node's port for webhooks may not be open yet, so more may be lost after this
+            # poll. Clearing `_caught_up` below makes the next one look for them.
             await asyncio.sleep(max(GAP_S, await self._poll(settings)))
         self._caught_up.clear()
         chore = Chore(f"{self.vendor}-poll", self._poll_once, self._every_s, wake=self._revised)
@@ -76,14 +87,18 @@ class VendorPoller:
         return POLL_S if settings is None else settings.every_s
 
     async def _poll_once(self) -> None:
-        """The wait that the vendor asks for is part of the round, so that no revision ends it."""
+        """Poll, and then wait if the vendor has asked for a pause.
+
+        That wait is inside the round, so that a new revision, which wakes the chore, cannot cut it
+        short.
+        """
         settings = self.settings(self._host.company())
         if settings is not None and (asked_s := await self._poll(settings)):
             await asyncio.sleep(asked_s)
             self._revised.set()  # the next round begins at once
 
     async def _poll(self, settings: PolledIntegration) -> float:
-        """Return the seconds for which the vendor asks to be left alone."""
+        """Poll each repository. Return the seconds that the vendor asks us to wait, or 0."""
         from crewlet.features.landing.polling.received import Received
         from crewlet.features.outbound.api import VendorApi, open_client
 
@@ -117,7 +132,11 @@ class VendorPoller:
     async def _read(
         self, api: VendorApi, repo: str, received: Received | None, *, has_gap: bool
     ) -> str:
-        """Return which threads cannot be read, or ''. A repository's past wakes no seat."""
+        """Poll one repository. Return a text on the threads that cannot be read, or ''.
+
+        The first poll only stores a cursor, so that the repository's past wakes no seat. With
+        webhooks (`received`), the threads are read only if some may have been lost.
+        """
         from crewlet.features.landing.polling.failures import ThreadFailures
         from crewlet.features.landing.polling.poller import RepositoryPoller
 
@@ -134,6 +153,7 @@ class VendorPoller:
     async def _publish_missed(
         self, received: Received | None, api: VendorApi, thread: Thread
     ) -> None:
+        """Publish the thread's new events, except those that have arrived as webhooks."""
         skew_s = api.skew.total_seconds()
         for one in filter(thread.is_news, thread.history):
             if received is None or not await received.has(one, skew_s, thread.cursor.since):
@@ -141,6 +161,7 @@ class VendorPoller:
             thread.mark_done(one)
 
     async def _publish(self, one: Delivery) -> None:
+        """Publish a polled event as a webhook. Its id is the same in every poll."""
         vendor = self.vendor
         now = self._host.clock.now()
         id = f"poll-{one.id}"
@@ -158,7 +179,10 @@ class VendorPoller:
         await self._host.queue.publish(topics.INBOUND, event)
 
     def _report(self, repo: str, reason: str) -> None:
-        """Once for each cause. The next poll that works delivers what was missed."""
+        """Log and record that a repository cannot be polled, unless the reason is the last one.
+
+        Nothing is lost: the next poll that works delivers what was missed.
+        """
         if self._faults.get(repo) == reason:
             return
         self._faults[repo], vendor = reason, self.vendor

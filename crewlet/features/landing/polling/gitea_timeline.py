@@ -26,11 +26,15 @@ _CLOSINGS: Final = ("close", "merge_pull")
 async def read_timeline(
     api: VendorApi, repo: str, issue: Payload, reviews: Sequence[Payload] = ()
 ) -> list[Payload]:
-    """`repo` is the repository's path. Raises PostFailed, also if a listed post is missing."""
+    """Return all entries of a thread's timeline. `repo` is `/repos/OWNER/NAME`.
+
+    `reviews` are those of a pull request. Raises PostFailed, also if a listed comment or review has
+    no entry.
+    """
     thread = f"{repo}/issues/{fields.number(issue, 'number')}"
     path = f"{thread}/timeline"
     missing = _names(await lists.whole(api, f"{thread}/comments"))
-    # Only a review that has an entry has an address.
+    # A review without an `html_url` has no entry in the timeline.
     missing |= {f"review {one.get('id')}" for one in reviews if one.get("html_url")}
     rows = lists.rows_of(api, await api.get(path, limit=1))
     entries = lists.objects_in(rows)
@@ -66,6 +70,7 @@ async def _read(
 
 
 def _names(entries: Iterable[Payload]) -> set[str]:
+    """Return a name for each entry or comment, by which a list and the timeline are compared."""
     return {
         f"review {one.get('review_id')}"
         if one.get("type") == "review"

@@ -18,7 +18,7 @@ from crewlet.sources.fields import Payload
 
 
 async def read_issue(api: VendorApi, repo: str, number: int) -> Payload:
-    """`repo` is the repository's path. The result is empty if the issue was deleted or moved."""
+    """Return the issue, or {} if it was deleted or moved. `repo` is `/repos/OWNER/NAME`."""
     try:
         return fields.obj(await api.get(f"{repo}/issues/{number}"))
     except PostFailed as failure:

@@ -47,6 +47,7 @@ class Thread(Struct, frozen=True):
     cursor: Cursor
 
     def is_news(self, one: Delivery) -> bool:
+        """Whether the event is recent enough for the cursor, and has not been handled."""
         return one.at >= self.cursor.since and _own_id(one) not in self.cursor.done
 
     def mark_done(self, one: Delivery) -> None:
@@ -91,7 +92,10 @@ class RepositoryPoller:
         return await self._cursors.get(self._store, self._key)
 
     async def begin(self, start: datetime, behind: Mapping[int, float] | None = None) -> None:
-        """Note from when changes count, unless the repository has a cursor."""
+        """Create the cursor, so that changes count from `start`. An existing one stays.
+
+        `behind` gives single threads a start of their own, by number.
+        """
         await self._read_repository()  # which tells the vendor's time
         cursor = Cursor(int((start + self._api.skew).timestamp()) - 1)
         cursor.behind = {number: Cursor(since) for number, since in (behind or {}).items()}
@@ -198,6 +202,7 @@ class RepositoryPoller:
         await self._advance(cursor, self._clock.now().timestamp())
 
     async def _advance(self, cursor: Cursor, now: float) -> None:
+        """Move the cursor to OVERLAP_S before `now`, and forget the events before that."""
         since = max(cursor.since, now - OVERLAP_S)
         done = {id: at for id, at in cursor.done.items() if at >= since}
         await self._save(Cursor(since, done, cursor.behind))
@@ -237,6 +242,7 @@ def _own_cursor(cursor: Cursor, thread: Thread | None) -> Cursor:
 
 
 def _version(issue: Payload) -> str:
+    """Return the thread's number and the time of its last change, as a key for `Cursor.done`."""
     return f"{fields.number(issue, 'number')}@{seconds(issue, 'updated_at'):.0f}"
 
 

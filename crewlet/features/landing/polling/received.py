@@ -38,21 +38,35 @@ ROUTED_S: Final = 2.0
 
 EARLY_S: Final = 2.0
 LATE_S: Final = 60.0
-"""How far a webhook's time may be from its change. A vendor states its time in whole seconds."""
+"""A webhook may be recorded from EARLY_S before its change until LATE_S after it.
+
+It can seem early, because a vendor states its time in whole seconds.
+"""
 
 MOST: Final = 2000
+"""The most recorded webhooks that are read from each source."""
 
 RECORDED_S: Final = KEEP_DAYS * 86_400.0
 
 
 class Act(NamedTuple):
+    """What a webhook and a polled change are matched by.
+
+    `what` is the kind with its id or sender.
+    """
+
     conversations: tuple[str, ...]
     what: str
     happens_once: bool
 
 
 class Received:
-    """The webhooks of one vendor, for one poll."""
+    """The recorded webhooks of one vendor, for one poll.
+
+    `_times` has the times at which each act arrived, and `_covered` the span of change times for
+    which that is complete. `_without_body` has the kind and time of webhooks whose body is not
+    available. Each of those can match one change.
+    """
 
     def __init__(self, host: Host, vendor: str) -> None:
         source = registry.find(vendor)
@@ -85,6 +99,7 @@ class Received:
         return any(act.happens_once or -EARLY_S <= one - at <= LATE_S for one in times)
 
     async def _read(self, start: float) -> None:
+        """Load the webhooks that could belong to changes since `start`, except polled ones."""
         end = self._host.clock.now().timestamp() - ARRIVES_S
         since = datetime.fromtimestamp(start - LATE_S, UTC)
         deliveries = await self._deliveries(since)

@@ -53,11 +53,13 @@ async def sweep(host: Host, started: datetime, lease: SeatLease) -> None:
 
 
 async def _due(host: Host, items: Sequence[OpenItem]) -> list[Chase]:
+    """Return the chases that these items need now."""
     quiet = [one for one in items if rules.may_stall(one, host.company(), host.clock.now())]
     return rules.chases(quiet, await survey.facts_about(host, quiet)) if quiet else []
 
 
 async def _comment(host: Host, chase: Chase) -> None:
+    """Remind the item's assignee, or ask the person `chase.ask` if a reminder has not helped."""
     item = chase.progress.item
     assert item.assignee is not None
     if chase.ask:
@@ -74,6 +76,7 @@ async def _comment(host: Host, chase: Chase) -> None:
 
 
 async def _withdraw_moot(host: Host, progress: OpenItem) -> None:
+    """Withdraw the item's open questions that no longer need an answer."""
     for question in progress.item.questions:
         if why := questions.why_moot(question, progress, host.company()):
             text = f"The question is withdrawn: {why}."

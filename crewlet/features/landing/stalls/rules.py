@@ -70,6 +70,7 @@ class Chase(Struct, frozen=True):
 
 
 def wait_of(progress: OpenItem, facts: Facts) -> Wait:
+    """Return the main thing that the item waits for, or STALLED if nothing will move it."""
     return next(_waits(progress, facts), STALLED)
 
 
@@ -114,7 +115,7 @@ def _waits(progress: OpenItem, facts: Facts) -> Iterator[Wait]:
 
 
 def chases(items: Sequence[OpenItem], facts: Facts) -> list[Chase]:
-    """Return at most one for each seat, so that a backlog does not wake it all at once."""
+    """Return the chases that are due: at most one for each seat, so a backlog does not flood it."""
     found: dict[str, Chase] = {}
     for progress in items:
         if is_overdue(progress, facts) and (

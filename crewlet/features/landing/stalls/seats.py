@@ -20,7 +20,7 @@ from crewlet.framework.operation import Rows, Verbs
 from crewlet.framework.peers import ask_peer
 
 ITSELF: Final = Caller(0, "crewlet")
-"""The caller of what a node asks by itself."""
+"""The caller that is named when the node asks a peer on its own behalf."""
 
 MAX_REASON_CHARS: Final = 300
 
@@ -69,6 +69,7 @@ async def local(host: Host, args: Handles, caller: Caller) -> Rows:
 
 
 async def _own(host: Host, wanted: Handles) -> list[SeatState]:
+    """Return the states of these seats as this node knows them."""
     seats = list(filter(None, map(host.company().seat, wanted.handles)))
     return [_described(host, *each) for each in (await host.vitals.states(seats)).items()]
 

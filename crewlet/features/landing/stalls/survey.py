@@ -1,6 +1,6 @@
 """Collects the facts from which rules.py decides whether an open item has stalled.
 
-Each function raises one of UNREADABLE.
+UNREADABLE lists the errors that its functions may raise.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ UNREADABLE: Final = (BrokerError, CrewletError, Refused, TimeoutError)
 CHASED_FROM: Final = StoreTable(
     CONFIG, "stalls.from", datetime, until="for good", erasure="no_text"
 )
-"""The time at which the company first ran a version that chases."""
+"""When the company first ran a release that chases (comments on) stalled items."""
 
 IDLE_SEATS: Final = 256
 """How many agents' states are read even without items or messages. A company may have 10,000."""
@@ -69,6 +69,7 @@ async def open_items(host: Host) -> OpenItems:
 
 
 async def facts_about(host: Host, items: Sequence[OpenItem]) -> Facts:
+    """Read what could move these items on: mail, seats, runs, questions and branches."""
     company = host.company()
     boxes = await host.broker.list(topics.INBOXES)
     filled = {box.mailbox for box in boxes if box.waiting + box.in_flight}
@@ -82,8 +83,8 @@ async def facts_about(host: Host, items: Sequence[OpenItem]) -> Facts:
     rows = await LandingStore(host.store).open() if items and company.workspaces else []
     landings = [row for row in rows if row.seat in company.workspaces and not row.in_turn]
     now = host.clock.now()
-    current = {key: one.item.key for one in items for key in one.former_keys}
-    landings = [_with_keys(row, current) for row in landings]
+    current_keys = {key: one.item.key for one in items for key in one.former_keys}
+    landings = [_with_keys(row, current_keys) for row in landings]
     return Facts(
         company=company,
         now=now,
@@ -149,6 +150,7 @@ def _of_landings(rows: Sequence[Landing], with_mail: Set[str]) -> dict[str, Wait
 
 
 async def _pending(host: Host, runs: Sequence[Run]) -> dict[str, Wait]:
+    """Return what each conversation waits for: a failed turn, a colleague's answer or a run."""
     found = {}
     for row in map(failure_row, await letter_heads(host.broker)):
         found[row.conversation] = Wait("failed", f"its turn failed: `crewlet dlq show {row.id}`")

@@ -31,6 +31,7 @@ if TYPE_CHECKING:
 SCRATCH: Final = "backup.partial"
 """The folder beside the copies in which `crewlet backup` collects its files."""
 ANSWER_S: Final = 20.0
+"""How long the verb `backup` waits before it answers that the copying goes on."""
 
 log = structlog.get_logger(__name__)
 
@@ -71,6 +72,8 @@ VERBS: Final = Verbs["Backups"]()
 
 
 class Backups:
+    """Makes this node's backups, one at a time."""
+
     def __init__(self, host: Host, retention: NodeRetention) -> None:
         self._host = host
         self._retention = retention
@@ -115,6 +118,10 @@ class Backups:
         yield Begun(dir=str(folder), node=self._host.node_id, finished=task.done(), missing=missing)
 
     async def _store(self, folder: Path, args: Wanted) -> dict[str, str]:
+        """Make a backup in `folder`, and note for each log how far it reaches.
+
+        Return why each damaged part was left out.
+        """
         from crewlet.storage.statelog.retention import backup
 
         with self._alone():
@@ -218,7 +225,10 @@ class Backups:
 
 
 def _logins(company: Company) -> tuple[tuple[str, str], ...]:
-    """Seats with the same address and account share a login."""
+    """Return a seat and a tool server for each OAuth login that the company uses.
+
+    Seats with the same server and account share a login, so only one of them is listed.
+    """
     found = {
         (server.address.url, oauth.account): (seat.handle, server.name)
         for seat in company.agents()

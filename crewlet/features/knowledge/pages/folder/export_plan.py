@@ -39,9 +39,9 @@ def plan_export(
     steps = []
     problems = []
     placed = list(_placed(pages, state))
-    now = {page.id: path for page, path, _ in placed}
+    new_paths = {page.id: path for page, path, _ in placed}
     for id, synced in state.pages.items():
-        if not synced.file or now.get(id) == synced.path:
+        if not synced.file or new_paths.get(id) == synced.path:
             continue
         if (found := _digest(root, synced.path)) is None:
             continue
@@ -78,7 +78,11 @@ def _is_only_a_folder(page: Remote, place: str, old: Synced) -> bool:
 def _step(
     page: Remote, path: str, place: str, old: Synced | None, found: str | None, force: bool
 ) -> Step | str:
-    """Return the step, or what prevents it. `found` is the digest of the file that is there."""
+    """Return the step for one page, or a text that says what prevents it.
+
+    `old` is its record from the last import or export. `found` is the result of `_digest` for its
+    path.
+    """
     content = page.content
     fields = {"title": content.title, page_file.ID: page.id}
     fields |= {"owner": content.owner} if content.owner else {}
@@ -124,14 +128,18 @@ def _digest(root: Path, path: str) -> str | None:
 
 
 def _placed(pages: Mapping[str, Remote], state: State) -> Iterator[tuple[Remote, str, str]]:
-    """Yield each page with its path and place. Only a rename or a move changes them."""
+    """Yield each page outside the trash with its path and place, parents first.
+
+    The place is the path without a suffix. A page keeps both unless it, or a page above it, was
+    renamed or moved. If a new name is taken, the page's id is added to it.
+    """
     live = {id: page for id, page in pages.items() if not page.trashed}
     below: dict[str, list[Remote]] = defaultdict(list)
     for page in sorted(live.values(), key=lambda page: page.content.title):
         below[page.content.parent if page.content.parent in live else ""].append(page)
-    waiting = [("", "")]
+    to_visit = [("", "")]
     taken = set()
-    for parent, folder in waiting:
+    for parent, folder in to_visit:
         kept = {
             page.id: old
             for page in below[parent]
@@ -152,5 +160,5 @@ def _placed(pages: Mapping[str, Remote], state: State) -> Iterator[tuple[Remote,
                     place += f" ({page.id})"
                 path = f"{place}.md"
                 taken |= {names.canonical(place), names.canonical(path)}
-            waiting.append((page.id, f"{place}/"))
+            to_visit.append((page.id, f"{place}/"))
             yield page, path, place

@@ -49,9 +49,12 @@ class Remote(Struct, frozen=True, kw_only=True):
 
 
 class Synced(Struct, frozen=True, kw_only=True):
-    """`file` is the digest of the file's bytes, and `content` that of the page's Content.
+    """One page at the last import or export.
 
-    `place` is the path without a suffix; it is the folder of the pages below this one."""
+    `file` is the digest of the file's bytes, or '' for a folder without a file. `content` is the
+    digest of the page's `Content`. `place` is the path without a suffix, and the folder of the
+    pages below this one.
+    """
 
     path: str
     place: str
@@ -62,11 +65,16 @@ class Synced(Struct, frozen=True, kw_only=True):
 
 
 class State(Struct, kw_only=True):
+    """The content of the state file. `pages` is by page id."""
+
     space: str = ""
     pages: dict[str, Synced] = field(default_factory=dict)
 
     def about(self, space: str, ids: Collection[str]) -> State:
-        """Return this state, or an empty one if it is about another space or company."""
+        """Return this state, or an empty one if it is about another space or company.
+
+        `ids` are the space's pages. If the state has none of them, it is from another company.
+        """
         same = self.space == space and any(id in ids for id in self.pages)
         return self if same else State(space=space)
 
@@ -76,6 +84,7 @@ def digest_of(data: bytes) -> str:
 
 
 def load(folder: Path) -> State:
+    """Read the folder's state, which is empty if it has no file. Raises FolderRefused."""
     path = folder / NAME
     remedy = "restore it, or delete it and compare the files with the pages yourself"
     try:

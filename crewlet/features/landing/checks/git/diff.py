@@ -21,8 +21,10 @@ from crewlet.turns.contract.branch import shown
 from crewlet.turns.runs.publication import MAX_FILES
 
 FILE_BYTES: Final = 1024 * 1024
+"""The most bytes of one file's patch."""
+
 ALL_BYTES: Final = 4 * 1024 * 1024
-"""In base64 it must fit into one message between nodes."""
+"""The most bytes of all patches. In base64 they must fit into one message between nodes."""
 
 
 class FileDiff(Struct, frozen=True):
@@ -70,6 +72,7 @@ async def diff_of(
 
 
 def _read(file: Path, paths: list[str]) -> list[FileDiff]:
+    """Split the patch in `file` into one for each of `paths`, cut to size and without secrets."""
     with file.open("rb") as stream:
         starts = list(_starts(stream))
         spans = list(zip(starts, [*starts[1:], stream.tell()], strict=False))[: len(paths)]
@@ -85,7 +88,10 @@ def _read(file: Path, paths: list[str]) -> list[FileDiff]:
 
 
 def _starts(stream: BinaryIO) -> Iterator[int]:
-    """The offset of each file. One that became a link has its header twice."""
+    """Yield the offset at which each file's patch starts.
+
+    Git writes the header twice for a file that became a link, which counts once.
+    """
     header = b""
     is_new_line = True
     for part in iter(partial(stream.readline, FILE_BYTES), b""):
@@ -96,7 +102,10 @@ def _starts(stream: BinaryIO) -> Iterator[int]:
 
 
 def share_of(sizes: list[int]) -> int:
-    """The most bytes of one file. The largest are cut first, so that they hide no small one."""
+    """Return the limit for each patch, so that patches of these sizes fit into ALL_BYTES.
+
+    Only the largest are cut, so that they cannot push out a small one.
+    """
     left = ALL_BYTES
     for index, size in enumerate(sorted(sizes)):
         share = min(FILE_BYTES, left // (len(sizes) - index))

@@ -25,7 +25,7 @@ from crewlet.features.landing.checks.machine.verdict import Finding, one_line
 from crewlet.turns.contract.branch import listed, shown
 
 REPLACED: Final = "refs/crewlet/replaced/"
-"""In the node's clone, the heads that a replay has replaced."""
+"""The prefix of the refs under which the node's clone keeps each head that was replayed."""
 
 MAY_LACK_A_PART: Final = "It may lack a part of the agent's change, so a person decides."
 
@@ -97,6 +97,11 @@ async def _commits(repository: Repository, tips: Tips, row: Landing, merged: lis
 
 
 def _doubt(tips: Tips, row: Landing, commits: Split) -> str:
+    """Return why a person must approve this branch, or ''.
+
+    That is if it brings back changes that the base has lost, or if one of its earlier commits is
+    the tip of another branch.
+    """
     if commits.returned:
         files = listed([shown(path) for path in commits.returned])
         return f"It brings back what {tips.base_name} has lost of {files}, so a person decides."
@@ -110,6 +115,7 @@ def _doubt(tips: Tips, row: Landing, commits: Split) -> str:
 
 
 def _conflict(tips: Tips, left_out: str) -> Finding | None:
+    """Return the failed verdict if a replay had to leave out changes to files, else None."""
     if not left_out:
         return None
     text = (

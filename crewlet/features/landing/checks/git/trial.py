@@ -35,6 +35,7 @@ from crewlet.turns.contract.turn import Turn
 from crewlet.turns.contract.workspace import Workspace
 
 QUESTION_S: Final = 30.0
+"""The time limit of `make --question`, which tells whether make has skipped a target."""
 
 # Without `pipefail`, `make test | tail` would always pass. An image's `sh` may lack that option.
 _STRICT: Final = "(set -o pipefail) 2>/dev/null && set -o pipefail; set -e"
@@ -94,6 +95,7 @@ class Trials:
         return self._job.agents
 
     async def listing(self, base: str) -> Listing:
+        """Return the files of the commit `base`. The last result is cached."""
         if self._listed[0] != base:
             self._listed = (base, await listing_of(await self.repository(), base))
         return self._listed[1]
@@ -103,7 +105,7 @@ class Trials:
         return await self._workspaces.repository(self._spec)
 
     async def fetch(self, branch: str, base: str = "") -> Tips:
-        """Without a `base`, that of the `workspace` counts."""
+        """Fetch a branch and its base. Without `base`, use the `workspace`'s or the default one."""
         repository = await self.repository()
         base = base or self._spec.base or await repository.default_branch()
         return Tips(await repository.fetch(branch, base), branch, base)
@@ -121,6 +123,7 @@ class Trials:
             yield made
 
     async def run_on_base(self, tips: Tips) -> Ran:
+        """Run `setup` and the check on the base alone, to see whether it fails by itself."""
         async with self.checkout(tips) as checkout:
             ran = await self.run(checkout, tips)
         if ran.failure and not ran.timed_out:
@@ -165,6 +168,10 @@ class Trials:
             stamp_of(cache).write_text(tips.base)  # a `setup` may download nothing
 
     async def _discard_cache(self) -> bool:
+        """Discard the check's cache of packages, and return whether that was done.
+
+        An outsider's work is checked without that cache, and must not affect it.
+        """
         if not self._job.is_trusted:
             return False
         caches = self._workspaces.caches
@@ -188,6 +195,7 @@ class Trials:
                 await copy_cache(cache, to)
 
     async def _run(self, checkout: Checkout, tips: Tips, cache: Path, check: str = "") -> Ran:
+        """Run `setup` and then `check`, under one time limit. Without `check`, run only `setup`."""
         loop = asyncio.get_running_loop()
         deadline = loop.time() + self._spec.check_timeout_s
         async with self._shell(checkout, tips, cache) as shell:

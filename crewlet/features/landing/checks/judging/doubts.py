@@ -33,7 +33,7 @@ from crewlet.turns.contract.branch import listed, shown
 
 NAMED_COMMITS: Final = 3
 MAX_TEST_FILES: Final = 1000
-"""More changed test files need a person, because their names must fit on one command line."""
+"""With more changed test files, a person decides. Their names must fit on a command line."""
 
 
 class Candidate(Struct, frozen=True):
@@ -74,6 +74,7 @@ async def with_doubt(passed: Finding, trials: Trials, work: Candidate) -> Findin
 
 
 async def _undoings(trials: Trials, work: Candidate) -> list[str]:
+    """Return a phrase that names the base's commits which the work undoes, or an empty list."""
     undone = await undone_by(await trials.repository(), work.start, work.tips.base, work.commit)
     return [f"undoes {listed([*map(_named, undone)], NAMED_COMMITS)}"] if undone else []
 
@@ -93,6 +94,7 @@ async def _guarded(trials: Trials, work: Candidate, base: Listing) -> list[str]:
 
 
 async def _weakenings(trials: Trials, work: Candidate, tests: Sequence[str]) -> list[str]:
+    """Return a phrase for each way in which the work weakens the test files `tests`."""
     if len(tests) > MAX_TEST_FILES:
         return [f"changes {counted(len(tests), 'test file')}"]
     repository = await trials.repository()

@@ -19,7 +19,11 @@ SLIDE_LINES: Final = 3
 """Git may place the same block a few lines apart, if its first and last lines repeat."""
 
 _OBJECTS: Final = re.compile(r"index (\w+)\.\.(\w+)")
+"""The `index OLD..NEW` line of a file in a patch."""
+
 _RANGE: Final = re.compile(r"@@ -(\d+)(,0)?")
+"""A hunk's header. `,0` means that it removes nothing, and inserts after the given line."""
+
 _WORD: Final = re.compile(r"[^\W\d]\w*")
 
 
@@ -36,7 +40,10 @@ class Hunk(Struct, frozen=True):
 
 
 class Written(Struct, frozen=True):
-    """The lines that the work has `added`, and those that it wrote to resolve a merge; stripped."""
+    """Lines that the work itself has written, without their outer white space.
+
+    `added` has those that it adds, and `resolved` those that it wrote to resolve a merge.
+    """
 
     added: Set[str]
     resolved: Set[str]
@@ -66,13 +73,13 @@ def takes_back(
     `work` is the patch from the base to the merged work, and `backwards` the patch from the base to
     its `earlier_text`.
     """
-    usual = _words([earlier_text])
+    earlier_words = _words([earlier_text])
     for back in backwards:
         slide = min(len(back.new[1:]), SLIDE_LINES)
         first = bisect_left(work, back.start - slide, key=lambda one: one.end)
         last = bisect_right(work, back.end + slide, key=lambda one: one.start)
         near = work[first:last]
-        if _restores(near, back) or _drops(near, back, usual, written):
+        if _restores(near, back) or _drops(near, back, earlier_words, written):
             return True
     return False
 
@@ -81,7 +88,7 @@ def _restores(near: Sequence[Hunk], back: Hunk) -> bool:
     """Whether the work's hunks `near` put back the earlier lines of `back`."""
     if back in near and any(map(str.strip, back.new)):
         return True
-    earlier = set(_telling(back.new)) - set(back.old)
+    earlier = set(_significant(back.new)) - set(back.old)
     restored = earlier & {line for one in near for line in one.new}
     if _removed(near, back):
         return bool(restored)
@@ -95,25 +102,25 @@ def _drops(near: Sequence[Hunk], back: Hunk, usual: Set[str], written: Written) 
     its words remain. `usual` words, which the file had before, are ignored for that.
     """
     gone = [line for line in _removed(near, back) if line.strip() not in written.added]
-    replaced = set(_telling(back.new)) - set(back.old)
+    replaced = set(_significant(back.new)) - set(back.old)
     if len(gone) <= len(replaced):
         return False
-    instead = _telling(line for one in near for line in one.new)
-    if not instead:
+    new_lines = _significant(line for one in near for line in one.new)
+    if not new_lines:
         return True
-    if any(line.strip() in written.resolved for line in instead):
+    if any(line.strip() in written.resolved for line in new_lines):
         return False
     own_words = _words(gone) - usual
-    return _is_most(own_words - _words(instead), own_words)
+    return _is_most(own_words - _words(new_lines), own_words)
 
 
 def _removed(near: Sequence[Hunk], back: Hunk) -> list[str]:
-    """Return the lines that the base has gained here, and that the work removes."""
+    """Return the lines that the base has gained in the hunk `back`, and that the work removes."""
     parts = (one.old[max(back.start - one.start, 0) : max(back.end - one.start, 0)] for one in near)
-    return _telling(line for part in parts for line in part)
+    return _significant(line for part in parts for line in part)
 
 
-def _telling(lines: Iterable[str]) -> list[str]:
+def _significant(lines: Iterable[str]) -> list[str]:
     """Leave out lines without a letter or digit, such as brackets, which are equal by chance."""
     return [line for line in lines if any(map(str.isalnum, line))]
 

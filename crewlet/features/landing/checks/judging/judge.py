@@ -104,6 +104,7 @@ class Judge:
 
 
 def passed_by(ran: Ran, head: str, what: str) -> Finding:
+    """Return the verdict for a run that has not failed. `what` names the check and the commits."""
     text = f"Check passed: {what}."
     if ran.skipped:
         text = f"Not checked: {what} ran nothing, because {ran.skipped}."
@@ -113,6 +114,7 @@ def passed_by(ran: Ran, head: str, what: str) -> Finding:
 
 
 def _with_restored(head: str, base: str, paths: set[str]) -> Finding:
+    """Return the failure for a merge that would silently undo the branch's own corrections."""
     where = listed([shown(path) for path in sorted(paths)])
     text = (
         f"{CHECK_FAILED}: {head[:7]} has a conflict with {base}, which has a copy of its earlier "
@@ -123,6 +125,7 @@ def _with_restored(head: str, base: str, paths: set[str]) -> Finding:
 
 
 def _with_markers(head: str, paths: list[str]) -> Finding:
+    """Return the failure for a commit that adds conflict markers to these files."""
     where = listed([shown(path) for path in paths])
     text = f"{CHECK_FAILED}: {head[:7]} adds the markers of a conflict to {where}."
     advice = (

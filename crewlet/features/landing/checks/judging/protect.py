@@ -89,6 +89,7 @@ def is_lock_file(path: str) -> bool:
 
 
 def _is_named(path: str, spec: WorkspaceSpec, *, is_new: bool) -> bool:
+    """Whether a pattern protects the path: one of ALWAYS, of `workspace.protect`, or a default."""
     if _matches(path, ALWAYS):
         return True
     if spec.protect is not None:
@@ -100,7 +101,7 @@ def _is_named(path: str, spec: WorkspaceSpec, *, is_new: bool) -> bool:
 
 
 def _matches(path: str, patterns: Iterable[str]) -> bool:
-    """A pattern names a file or a folder at any depth, in any case."""
+    """Whether a pattern names the file or one of its folders, at any depth, ignoring case."""
     return any(fnmatchcase(f"/{path.lower()}/", _glob(one)) for one in patterns)
 
 

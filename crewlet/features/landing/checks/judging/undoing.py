@@ -135,6 +135,7 @@ def _is_restored(work: Change, back: Change) -> bool:
 
 
 def _files_after(changes: Mapping[str, Change], paths: Collection[str]) -> dict[str, Entry]:
+    """Return the version of each of these files after its change, unless it is deleted."""
     return {
         path: Entry(one.modes[1], "blob", one.objects[1])
         for path, one in changes.items()
@@ -143,6 +144,7 @@ def _files_after(changes: Mapping[str, Change], paths: Collection[str]) -> dict[
 
 
 async def _changes(repository: Repository, base: str, other: str) -> dict[str, Change]:
+    """Return what becomes of each file from `base` to `other`, by its path in `base`."""
     words = iter((await repository.git(*_DIFF, "-z", base, other, "--")).split("\0")[:-1])
     changes = {}
     for facts in words:
@@ -163,16 +165,18 @@ async def _hunks(
 async def _commits(
     repository: Repository, start: str, end: str, paths: Iterable[str]
 ) -> list[Commit]:
+    """Return up to MAX_COMMITS from `start` to `end` that touch these paths, latest first."""
     options = ("--first-parent", f"--max-count={MAX_COMMITS}", "--format=%H %s", "-z")
-    said = await repository.git("log", *options, f"{start}..{end}", *_only(paths))
-    return [Commit(*entry.split(" ", 1)) for entry in said.split("\0")[:-1]]
+    listing = await repository.git("log", *options, f"{start}..{end}", *_only(paths))
+    return [Commit(*entry.split(" ", 1)) for entry in listing.split("\0")[:-1]]
 
 
 def _names(changes: Mapping[str, Change], paths: Collection[str]) -> set[str]:
-    """A renamed file has two."""
+    """Return these paths together with the new names of those that were renamed."""
     return {*paths, *(changes[path].path for path in paths)}
 
 
 def _only(paths: Iterable[str]) -> list[str]:
+    """Return the arguments that limit git to these paths, unless they are too long."""
     words = [f":(literal){path}" for path in paths]
     return ["--", *words] if sum(map(len, words)) <= MAX_PATH_CHARS else ["--"]

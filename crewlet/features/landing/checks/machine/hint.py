@@ -80,15 +80,15 @@ def hints(
     number = row.pull.number if row.pull and objections.by else 0
     if number and all(post.place != number for post, _ in written):  # reviewers look there
         written = [(Post(by="", at=since, place=number), "courtesy"), *written]
-    told = []
+    result = []
     for post, effect in written:
         reviewers = [post.by] if _is_writers(post) else []
         way = way_to_merge(row, objections, audience, has_yes=has_yes, reviewers=reviewers)
         who, how = _in_words(row, way, post, audience)
         text = " ".join(filter(None, (_held(way, objections, audience), who, how)))
         follows_words = effect == "words" and bool(post.position)
-        told.append(Hint(post, f"{NOT_YET} {why}. {text}", how, since, follows_words))
-    return told
+        result.append(Hint(post, f"{NOT_YET} {why}. {text}", how, since, follows_words))
+    return result
 
 
 def for_reply(row: Landing, found: Sequence[Hint]) -> Hint | None:
@@ -111,6 +111,7 @@ def without_hint(reply: str) -> str:
 
 
 def _latest_by_place(found: Effects) -> Effects:
+    """Return the last post of each place to which a hint could reply, with its effect."""
     written = [(post, effect) for post, effect in found if _has_place(post) and effect != "answer"]
     latest = {post.place: post for post, _ in written}
     return [(post, effect) for post, effect in written if latest[post.place] is post]
@@ -153,6 +154,7 @@ def _has_failed(post: Post, effect: CommentEffect) -> bool:
 
 
 def _why_failed(yes: Post, audience: Audience) -> str:
+    """Say why an approver's `crewlet approve` did not count."""
     start = f"the last yes of {audience.listed([yes.by])} did not count"
     if (age := (yes.read_at or yes.at) - yes.at) > READ_LATE:
         return f"{start}, because it was {counted(age.days, 'day')} old when the node read it"
@@ -231,7 +233,7 @@ def _in_words(row: Landing, way: Way, post: Post, audience: Audience) -> tuple[s
 
 
 def _review(way: Way, post: Post, audience: Audience) -> str:
-    """Return the review that the forge demands, or ''."""
+    """Return the words that ask for the review which the forge demands, or ''."""
     if way.reviewers not in ((), (post.by,)):
         return f"ask {audience.listed(way.reviewers)} to {_OWN_REVIEW}"
     return _OWN_REVIEW if way.reviewers or way.needs_review else ""

@@ -43,6 +43,7 @@ from crewlet.features.landing.checks.machine.yes import Yes
 from crewlet.turns.runs.request import Verdict
 
 MAX_TAKEN: Final = 100
+"""How many handled comments a row remembers."""
 
 
 def decided(row: Landing, given: Decided) -> Landing:
@@ -134,6 +135,7 @@ def _declined(row: Landing, verdict: Verdict) -> Landing:
 
 
 def _sent_back(row: Landing, verdict: Verdict) -> Landing:
+    """Reopen the items with the person's reason as a comment, and wake the agent."""
     row = replace(entered(row, "pushed"), send_backs=row.send_backs + 1)
     for key in row.claims or row.keys:
         comments = (Comment(key, text) for text in sentences.sent_back(verdict))

@@ -65,9 +65,10 @@ JUDGED: Final[tuple[State, ...]] = ("submitted", "waiting", "declined", "failed"
 """The states in which a read of the forge acts on CI and all else, and not only on reviews."""
 
 MAX_EARLIER: Final = 100
+"""How many earlier heads, and how many replaced pull requests, a row remembers."""
 
 SHOWN_WITHIN: Final = timedelta(minutes=5)
-"""A forge takes a moment to show a push on its pull request."""
+"""How long a pull request may take to show a push, before a person is asked."""
 
 FOREIGN: Final = sentences.FOREIGN
 
@@ -172,6 +173,7 @@ def _filed(row: Landing, given: pull_inputs.Filed) -> Landing:
 
 
 def _opening(row: Landing, given: pull_inputs.Opening) -> Landing:
+    """Note a try to open the pull request, before the request is sent to the forge."""
     _expect(row, "submitted")
     pull = pull_of(row)
     first = pull.first_try or given.at
@@ -248,6 +250,7 @@ def is_read(row: Landing) -> bool:
 
 
 def _seen(row: Landing, given: pull_inputs.Seen) -> Landing:
+    """Apply one read of the pull request, with its CI and reviews."""
     _expect_read(row)
     row = with_consent(row, given.consent)
     if given.found.head == row.head and not given.found.shows(row.head):
@@ -317,6 +320,7 @@ def _updated(row: Landing, new: Landing) -> Landing:
 
 
 def _postponed(row: Landing, given: pull_inputs.Postponed) -> Landing:
+    """Handle a merge that the forge has not carried out at once."""
     _expect(row, "submitted")
     if given.result.outcome == "rebase":
         return _not_rebased(row, can_mend=given.seen is not None and given.seen.retries > 0)
@@ -388,6 +392,7 @@ def _expect_read(row: Landing) -> None:
 
 
 def _expect(row: Landing, *states: State) -> None:
+    """Raise Stale unless the row has a pull request and one of these states."""
     if row.state not in states or row.pull is None:
         raise Stale(f"the work is {row.state}")
 

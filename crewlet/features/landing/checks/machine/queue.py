@@ -157,7 +157,7 @@ def _idle(row: Landing) -> Landing:
 
 
 def after_postponing(row: Landing, given: Postponed) -> Landing:
-    """The forge was asked to merge, and has not done so. `MergeResult` explains the outcomes."""
+    """Handle the forge's answer to a merge that it has not made. See `MergeResult`."""
     assert row.check is not None
     tested = row.check.tested
     result = given.result
@@ -185,7 +185,7 @@ def _has_stale_approval(row: Landing, seen: Seen) -> bool:
 
 
 def _undecided(row: Landing, now: datetime, seen: Seen | None, said: str = "") -> Landing:
-    """The forge cannot yet tell whether it can merge. It keeps its place for UNDECIDED_FOR."""
+    """Wait while the forge cannot tell whether it can merge. After UNDECIDED_FOR, set it back."""
     if (place := head_of(row).place) is None:
         return row
     since = place.undecided_since or now

@@ -361,6 +361,7 @@ def _withdrawn(row: Landing, given: inputs.Withdrawn) -> Landing:
 
 
 def _restored(row: Landing, given: inputs.Restored) -> Landing:
+    """Bring back passed work that was withdrawn or sent back, because a person says yes to it."""
     _expect_head(row, given.head)
     if not row.is_set_aside:
         raise Stale(f"the work is {row.state}")
@@ -399,6 +400,7 @@ def _merged(row: Landing, given: inputs.Merged) -> Landing:
 
 
 def _adopted(row: Landing, given: inputs.Adopted) -> Landing:
+    """Replace the row by one that was built from an older release's records."""
     return given.row
 
 

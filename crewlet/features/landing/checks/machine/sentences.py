@@ -18,15 +18,17 @@ from crewlet.turns.contract.branch import listed
 from crewlet.turns.runs.request import Verdict
 
 REASON_CHARS: Final = 4000
-"""Of a reviewer's reason."""
+"""The most characters of a reviewer's reason."""
 COMMENT_CHARS: Final = 10_000
 """So many characters of a person's reason fit into one comment, whatever their size in bytes."""
 QUOTED: Final = 8
 QUOTE_CHARS: Final = 160
 """How many of people's words a request quotes, and how much of each."""
 TOLD_CHARS: Final = 2000
+"""The most characters of one instruction that the agent is shown."""
+
 QUESTION_CHARS: Final = 1500
-"""Of the check's output, in the question to a person."""
+"""The most characters of the check's output in the question to a person."""
 
 UNCLAIMED: Final = "Not merged: the agent has not set its item to review or done."
 CLOSED: Final = "Not merged: its item was closed or reassigned."
@@ -113,7 +115,10 @@ def called_finished(row: Landing, automerge: str = "") -> str:
 
 
 def words_stand(words: Sequence[Words]) -> str:
-    """It has no text of theirs, because a verdict may be public. A writer may be a machine."""
+    """Say whose comments or refusal make a person decide, or return '' if there are none.
+
+    Their text is not quoted, because a verdict may be public.
+    """
     if not words:
         return ""
     last = words[-1]
@@ -127,7 +132,7 @@ def words_stand(words: Sequence[Words]) -> str:
 
 
 def quotes_of(words: Sequence[Words]) -> tuple[str, ...]:
-    """Each writer's last words come before any earlier ones of others are left out."""
+    """Return a line for each of up to QUOTED comments. Each writer's last one is kept first."""
     last = {one.by: one for one in words}.values()
     kept = [*sorted(words, key=lambda one: one in last)][-QUOTED:]
     return tuple(
@@ -142,7 +147,7 @@ def _when(words: Words) -> str:
 
 
 def not_shown(row: Landing, run_id: str) -> str:
-    """The answer to a yes whose giver may not have seen the words."""
+    """Return the answer to a yes whose giver may not have seen the objections, and quote them."""
     name = ", ".join(row.keys) or row.branch
     start = f"since {run_id} was asked" if run_id else "that you were not shown"
     way = "A second yes"
@@ -156,6 +161,7 @@ def not_shown(row: Landing, run_id: str) -> str:
 
 
 def instructed(words: Sequence[Words]) -> str:
+    """Quote the instructions that came with `automerge`, for the agent."""
     return "\n\n".join(f"{one.by}, {one.where}:\n{cut(one.text, TOLD_CHARS)}" for one in words)
 
 
@@ -229,7 +235,7 @@ def merged_elsewhere(row: Landing) -> str:
 
 
 def came_late(commit: str, branch: str) -> str:
-    """`branch` is empty if it was deleted."""
+    """Say that a commit has missed the merge. `branch` is '' if it was deleted."""
     if not branch:
         return f"Not merged: {commit[:7]}. Its branch is deleted, and the node's clone keeps it."
     return (
@@ -247,6 +253,7 @@ def work_taken_out(row: Landing, files: str) -> str:
 
 
 def claim_again(row: Landing) -> str:
+    """Tell the agent how to call its unmerged work finished again."""
     if not row.claims:
         return (
             f"Your branch is not merged yet. If it is finished as it is now, call `{FINISH}` "
@@ -268,7 +275,7 @@ def not_offered(key: str) -> str:
 
 
 def with_claim_rule(text: str, row: Landing, merge: str) -> str:
-    """End a message that sends work back."""
+    """Add to a message that sends work back how to call a new commit finished, if that matters."""
     if row.claims or row.needs_claim:
         how = f"set {', '.join(row.claims or row.keys)} to {_claimed_state(row)}"
     elif merge == "auto" or row.automerge:
@@ -288,7 +295,11 @@ def _claimed_state(row: Landing) -> str:
 
 
 def for_agent(found: Finding, base: str, *, in_turn: bool, is_rebased: bool = False) -> str:
-    """It ends with `advice_for`. The facts of a message that wakes an agent are fenced later."""
+    """Return the message that gives a failed check to the agent. It ends with `advice_for`.
+
+    In a turn, the check's output is fenced here as data. A message that wakes the agent is fenced
+    later.
+    """
     facts = f"{found.text}\n{found.output}".strip()
     advice = advice_for(found, base, is_rebased=is_rebased)
     if in_turn:
@@ -308,6 +319,7 @@ def advice_for(found: Finding, base: str, *, is_rebased: bool) -> str:
 
 
 def for_person(found: Finding, seat: str) -> str:
+    """Return the question to a person about a failed check, with the end of its output."""
     output = found.output
     if len(output) > QUESTION_CHARS:
         output = f"[cut; `crewlet work show` has more]\n{output[-QUESTION_CHARS:]}"
@@ -351,7 +363,7 @@ def declined(row: Landing, verdict: Verdict) -> str:
 
 
 def still_queued(row: Landing) -> str:
-    """Only the follower can take a pull request out of the forge's own queue."""
+    """Return a warning if refused work is still in the forge's own merge queue, or ''."""
     pull = row.pull
     if pull is None or pull.head.commit != row.head or pull.head.queued_since is None:
         return ""
@@ -362,6 +374,7 @@ def still_queued(row: Landing) -> str:
 
 
 def progress(row: Landing, doing: str) -> str:
+    """Say what the work waits for, or what the lander is `doing` with it."""
     name = ", ".join(row.keys) or row.branch
     if doing:
         return f"the merge of {name} {doing}" + (row.reason and f" ({row.reason})")
@@ -409,7 +422,7 @@ def rejected(opinion: Opinion) -> str:
 
 
 def opinion_of(opinion: Opinion) -> str:
-    """The item's thread has the whole reason."""
+    """State a review's verdict. Its reason is cut short, as the item has all of it."""
     reason = one_line(opinion.reason, 300)
     if opinion.verdict == "yes":
         return f'{opinion.by} has approved it: "{reason}"'

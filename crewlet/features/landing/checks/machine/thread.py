@@ -134,6 +134,7 @@ def request_for(row: Landing, thread: Thread, post: Post) -> Asked | None:
 
 
 def _has_other_request(row: Landing, thread: Thread, post: Post) -> bool:
+    """Whether a request other than the row's open one was open to the writer at that time."""
     others = (one for one in thread.requests if one.run_id != row.request or one.until)
     return any(one.is_open_for(post) for one in others)
 
@@ -231,5 +232,5 @@ def _order(post: Post) -> tuple[datetime, int, bool]:
 
 
 def second_of(moment: datetime) -> datetime:
-    """The tracker and the forges tell the time of a comment in whole seconds."""
+    """Cut a time to whole seconds, as the tracker and the forges give those of comments."""
     return moment.replace(microsecond=0)

@@ -42,7 +42,11 @@ from crewlet.features.landing.checks.machine.yes import Pass, Remark, Yes, objec
 from crewlet.sources.native import TRACKER
 
 ENDED_OUTPUT_CHARS: Final = 1000
+"""How much of the check's output a merged or withdrawn row keeps."""
+
 WORDS_CHARS: Final = 500
+"""How much of an objection's text a row keeps."""
+
 MAX_OUTDATED: Final = 20
 
 
@@ -93,7 +97,10 @@ def quoted(row: Landing, now: datetime) -> Landing:
 
 
 def doubted(row: Landing, why: str) -> Landing:
-    """From now on only a yes merges the branch, also with `automerge`. The first reason stays."""
+    """Make the branch need a person's yes, even with `automerge`. An empty `why` does nothing.
+
+    If it already has such a reason, that one stays.
+    """
     if not why:
         return row
     earlier = "" if row.is_only_asked else row.needs_person
@@ -101,7 +108,7 @@ def doubted(row: Landing, why: str) -> Landing:
 
 
 def asked(row: Landing, why: str) -> Landing:
-    """From now on `auto` asks, unless a person sets `automerge`."""
+    """Make `auto` ask a person about the branch, unless someone sets `automerge`."""
     if row.needs_person and not row.is_only_asked:
         return row
     is_known = row.needs_person and why == sentences.ASKED_BEFORE
@@ -141,6 +148,7 @@ def _with_new_request(row: Landing) -> Landing:
 
 
 def _naming_words(row: Landing, found: Finding) -> Finding:
+    """Put the sentence on who objects before the verdict's other obstacle."""
     return found.held_by(f"{sentences.words_stand(row.words or ())} {found.obstacle}".strip())
 
 
@@ -177,7 +185,7 @@ def after_remarks(row: Landing, remarks: Sequence[Remark]) -> Landing:
 
 
 def carried_over(old: Landing, new: Landing) -> Landing:
-    """The node has made the new head from the same change, so the claim and the yes stay."""
+    """Carry the claim and the yes over to a head that the node has made from the same change."""
     yes = old.yes and replace(old.yes, commit=new.head)
     new = replace(new, passed=old.passed)
     return replace(new, yes=yes, claim=new.head if old.is_claimed else old.claim)
@@ -215,6 +223,7 @@ def offered(row: Landing, found: Finding) -> Landing:
 
 
 def _offered(row: Landing, found: Finding) -> Landing:
+    """Open a new request to merge, and move the claimed items to `review`."""
     row = replace(_with_new_request(row), yes=None, claim=row.claim if row.is_claimed else "")
     if row.opinion is not None:
         found = found.held_by(f"{sentences.opinion_of(row.opinion)} {found.obstacle}".strip())

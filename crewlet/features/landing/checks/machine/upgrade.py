@@ -17,14 +17,21 @@ from crewlet.features.landing.checks.machine.yes import Pass, Yes
 
 
 def upgraded(row: Landing, fields: dict[str, Any]) -> Landing:
-    """`fields` are the stored ones. 0.4.0 had no `claim`, and kept it and the yes in flags."""
-    if fields.get("yes", {}).get("has_words"):  # up to 0.9.1, the agent judged such a review
+    """Return the row as this release would have stored it. `fields` is its stored JSON.
+
+    Release 0.4.0 had no `claim`, and kept the claim and the yes in flags.
+    """
+    if fields.get("yes", {}).get("has_words"):  # up to 0.9.1, a review with a text could be one
         row = replace(row, yes=None)
     return _with_pass(row if "claim" in fields else _from_flags(row, fields))
 
 
 def _with_pass(row: Landing) -> Landing:
-    """Nodes up to 0.5.0 drop `passed`. The row's last change is no earlier than its offer."""
+    """Fill in `passed`, which nodes up to 0.5.0 drop, for work whose check has passed.
+
+    The time at which it was shown to people is unknown. The row's last change stands in, because
+    that cannot be earlier.
+    """
     found = row.check
     if row.passed is not None or found is None or found.verdict != "passed":
         return row
@@ -34,6 +41,7 @@ def _with_pass(row: Landing) -> Landing:
 
 
 def _from_flags(row: Landing, fields: dict[str, Any]) -> Landing:
+    """Derive the refusal, the claim and the yes from the flags of release 0.4.0."""
     pull = fields.get("pull", {})
     if pull.get("head", {}).get("is_declined") or row.send_backs:
         row = replace(row, refused_at=row.changed_at)
@@ -59,6 +67,10 @@ def _from_flags(row: Landing, fields: dict[str, Any]) -> Landing:
 
 
 def _has_no_turn_since_its_request(row: Landing) -> bool:
-    """The id of a request derives from the last turn that has answered."""
+    """Whether no turn has answered since the request that a person has approved.
+
+    A request's id derives from the last turn that has answered, so it is computed again and
+    compared.
+    """
     parts = (row.id, row.source.step, row.head, str(row.requests - 1))
     return row.answered == run_id_of("approval", *parts)

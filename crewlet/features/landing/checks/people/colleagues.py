@@ -119,10 +119,11 @@ async def _work_key_of_asker(host: Host, question: Channel) -> str:
 
 
 async def continues(host: Host, seat: str, cause: str, source: Source) -> bool:
-    """Whether a channel or a suspended turn, which has no conversation, is of the source's task.
+    """Whether the channel or suspended turn with the id `cause` belongs to the source's task.
 
     Dev gets a task by `crewlet send` and asks QA. That channel names no conversation, so only the
-    origin that Dev's turn has saved ties it to the task."""
+    origin that Dev's turn has saved ties it to the task.
+    """
     if event_of_log(source.conversation) is None:
         return False
     origin = await saved_origin(host.store, seat, cause)
@@ -142,7 +143,10 @@ async def _channels_of(host: Host, seat: str) -> list[Channel]:
 
 
 async def _is_about(host: Host, channel: Channel, source: Source) -> bool:
-    """Dev's question on ENG-1 is about the branch of ENG-1, and holds no other."""
+    """Whether the question was asked in the work of this `source`.
+
+    For example, Dev's question on ENG-1 is about the branch of ENG-1, and holds no other.
+    """
     if channel.asked_in == source.conversation or channel.turn_id == source.origin.turn_id:
         return True
     return not channel.asked_in and await continues(host, channel.asker, channel.id, source)

@@ -136,6 +136,7 @@ class Holds:
         return await self._read(SHOW, Show(key=key))
 
     async def record(self, key: str) -> Record:
+        """Return all changes of the item, and the item with as many comments as one read gives."""
         changes = await self._changes(key, 0)
         return Record(changes, await self._read(SHOW, Show(key=key, comments=MAX_PAGE)))
 
@@ -171,6 +172,7 @@ class Holds:
         return None
 
     async def _colleague(self, row: Landing) -> Hold | None:
+        """Return a hold if a colleague's reply about the work is missing or still unread."""
         channels = await colleagues.unsettled(self._host, row)
         return Hold("question", f"an answer from {channels[0].target}") if channels else None
 
@@ -195,6 +197,7 @@ class Holds:
         return [*_remarks(changes, judged), *_of_unknown_people(judged)]
 
     async def _goal_drop(self, key: str) -> list[Remark]:
+        """Return the drop of the item's goal as a remark, or an empty list."""
         goal = _unwanted_goal(await self._read(STANDING, OfSeat(key=key, seat=self._seat)))
         changes = await self._changes(goal.key, goal.position - 1) if goal else []
         return [replace(remark_of(one), is_drop=True) for one in changes[:1]]
@@ -291,12 +294,13 @@ class Holds:
 
 
 def _by_position(judged: Effects) -> dict[int, tuple[Post, CommentEffect]]:
-    """Return the comments of people."""
+    """Return people's comments with their effects, by position in the tracker's log."""
     written = ((post, does) for post, does in judged if not post.is_approval)
     return {post.position: (post, does) for post, does in written}
 
 
 def _remarks(changes: Sequence[Entry], judged: Effects) -> Iterator[Remark]:
+    """Yield a remark for each change, except comments that are only courtesy."""
     comments = _by_position(judged)
     for change in changes:
         remark = remark_of(change)

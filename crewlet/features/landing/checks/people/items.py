@@ -28,6 +28,7 @@ TRIES: Final = 5
 
 
 def assigner_of(item: Detail) -> str:
+    """Return who last changed the item's assignee, or '' if its history does not show that."""
     return next((one.by for one in reversed(item.history) if one.field == "assignee"), "")
 
 
@@ -104,6 +105,7 @@ class ItemWriter:
         raise StoreUnavailable(f"could not change {key}: too many concurrent changes")
 
     async def reopen(self, key: str) -> None:
+        """Set an item that the node has closed back to `doing`, because it has new work."""
         from crewlet.features.work.tracker.writes.commands import UPDATE, UpdateItem
 
         if (item := await read_item(self._logs, key)) and may_reopen(item, self._handle):
@@ -128,6 +130,7 @@ class ItemWriter:
             await self.comment("", key=key, text=text, answers=number)
 
     async def comment(self, op_id: str, **fields: Any) -> None:
+        """Add a comment with the `fields` of `AddComment`. If it is rejected, nothing happens."""
         from crewlet.features.work.tracker.writes.commands import ADD_COMMENT, AddComment
 
         try:
@@ -145,5 +148,6 @@ class ItemWriter:
 
 
 def _question(item: Detail, only: str = "", but: str = "") -> int | None:
+    """Return the number of the node's open question, if any. See `close_question` for the rest."""
     own = (one for one in item.questions if one.by == NODE and one.ask != but)
     return next((one.comment for one in own if only in ("", one.ask)), None)

@@ -59,12 +59,14 @@ async def ask(host: Host, row: Landing, fence: Fence | None) -> None:
 
 
 async def _title(host: Host, row: Landing) -> str:
+    """Return the keys and titles of the row's items, or of the item that it helps with."""
     keys = filter(None, row.keys or [row.helps])
     items = [await read_item(host.state_logs, key, stale=True) for key in keys]
     return "; ".join(f"{item.key}: {item.title}" for item in items if item is not None)
 
 
 def _request(row: Landing) -> Request:
+    """Return the request to merge the row's head. It has the form of a tool call to approve."""
     asked = Publication(
         branch=row.branch,
         start=row.work.start,
@@ -132,5 +134,9 @@ async def wake(
 
 
 async def _save_origin(host: Host, row: Landing) -> None:
+    """Store the conversation of the row's turn, and whether only insiders took part in it.
+
+    A turn that resumes the work reads that.
+    """
     origin = Origin(row.source.conversation, row.source.is_trusted)
     await save_origin(host.store, row.seat, row.source.origin.turn_id, origin, host.clock.now())

@@ -66,11 +66,13 @@ async def help_on(host: Host, item: Detail) -> list[Work]:
 
 
 def _keys_of(item: Detail) -> list[str]:
+    """Return the item's key, and then those that it had in other projects."""
     earlier = (one.old for one in reversed(item.history) if one.field == "key" and one.old)
     return [item.key, *earlier]
 
 
 def view_of(host: Host, row: Landing) -> Work:
+    """Return the row's work, with its state and what it waits for, as people are shown it."""
     work = replace(
         row.work,
         state=row.state,
@@ -96,6 +98,7 @@ def as_reported(work: Work) -> Work:
 
 
 def _with_choices(host: Host, work: Work, *, is_mergeable: bool) -> Work:
+    """Set whether the seat's work is merged at all, and whether a yes could merge this now."""
     spec = host.company().workspaces.get(work.seat)
     merges = spec is not None and spec.merges
     return replace(work, merges=merges, mergeable=merges and is_mergeable)

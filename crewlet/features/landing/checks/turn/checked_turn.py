@@ -41,7 +41,7 @@ log = structlog.get_logger(__name__)
 
 
 class CheckedTurn:
-    """One attempt. `call` runs the handler."""
+    """One attempt at a turn, with its checks. `call` runs the seat's handler."""
 
     def __init__(self, keeper: Keeper, call: Call, spec: WorkspaceSpec) -> None:
         self._keeper = keeper
@@ -50,9 +50,10 @@ class CheckedTurn:
         self._spec = spec
 
     async def run(self, turn: Turn) -> Outcome | Stopped:
+        """Run the handler. With a check, run it again each time that its work is sent back."""
         if not self._spec.check:
             return await self._recorded(turn)
-        has_sandbox(self._spec)  # before a model is paid
+        has_sandbox(self._spec)  # raises if the check could not run, before a model is paid
         state_of(turn).before_setup = Trials(turn, self._spec).start_seat_cache
         return await reviewed(self._with_new_deadline, turn, self._review, self._host.runs.programs)
 
@@ -81,6 +82,7 @@ class CheckedTurn:
         return outcome
 
     async def _record(self, turn: Turn, branch: Branch) -> None:
+        """Store in the branch's row what the turn has pushed, or has left unpushed."""
         row = await self._row(turn, branch)
         if self._spec.merges and not set(branch.starts) <= set(row.starts):  # the turn has fetched
             row = await self._keeper.apply(row, inputs.Started(row.base, branch.starts))
@@ -106,6 +108,7 @@ class CheckedTurn:
         )
 
     async def _review(self, turn: Turn, log: ConversationLog) -> str:
+        """Check the work behind an answer. Return a message for the agent, or '' to accept it."""
         context = node_context(turn)
         assert context is not None
         state = context.state

@@ -113,7 +113,10 @@ class Claims(StateGate):
         await LandingStore(self._host.store).purge(item_id)
 
     def _is_elsewhere(self, turn: Turn, item: Detail, work: Sequence[Work]) -> bool:
-        """Whether the seat's work on the item is on another branch than this turn's."""
+        """Whether the seat's work on the item may be on another branch than this turn's.
+
+        That is so if a turn on the item is running now, or if the item has unmerged work elsewhere.
+        """
         if item_of(turn) == item.key:
             return False
         if any(
@@ -196,6 +199,7 @@ def _authors(item: Detail, work: Sequence[Work], company: Company) -> list[str]:
 
 
 def _is_colleagues(work: Work, handle: str) -> bool:
+    """Whether this is another seat's work that has passed its check and could be merged."""
     return work.seat != handle and work.merges and work.verdict == "passed"
 
 
@@ -213,5 +217,6 @@ def _refuse_over_colleagues(key: str, handle: str, work: Sequence[Work]) -> None
 
 
 def _unchecked(name: str, state: str, author: str, way: str) -> Rejected:
+    """Return the refusal of a state that only a check may set. `way` says what to do instead."""
     rule = f"{name} becomes {state} only through the check of {author}'s work on it"
     return Rejected("unchecked", f"{rule}; {way}")

@@ -72,7 +72,7 @@ class Ownership:
         return list(filter(self._was_made_for_item, rows))
 
     def _was_made_for_item(self, row: Landing) -> bool:
-        """Whether the branch is the item's own. Another conversation's may only claim it."""
+        """Whether the branch is the item's own, and not another conversation's that claims it."""
         if row.has_pull:  # its reviews reach the agent in the item's turns
             return True
         if row.made_for:
@@ -91,6 +91,7 @@ class Ownership:
         return [row for row in others if is_same_repo(self._keeper.host, row.repo, self._spec.repo)]
 
     async def _wait_for(self, seats: set[str]) -> None:
+        """Wait until none of these seats has a turn on the item here, or for HAND_OVER_S."""
         turns = self._keeper.host.turns
         for _ in range(int(HAND_OVER_S / POLL_S)):
             running = {turn.conversation for seat in seats for turn in turns.all_of(seat)}
@@ -106,6 +107,7 @@ class Ownership:
         return [row for row in rows if row.branch in existing]
 
     async def _new_name(self) -> str:
+        """Return the usual name for the item's branch, or one with a hash if that is taken."""
         repository = await self._workspaces.repository(self._spec)
         name, is_used = await self._workspaces.usual_branch(
             self._seat, self._conversation, repository
@@ -119,6 +121,7 @@ class Ownership:
                 return name
 
     async def _has_row(self, branch: str) -> bool:
+        """Whether a stored row already ties this branch to an item."""
         blank = new_landing(self._spec.repo, self._seat, branch)
         row = await self._keeper.store.get(blank.id)
         return row is not None and bool(row.made_for or row.items)

@@ -43,7 +43,7 @@ DIFF_CHARS: Final = 24_000
 
 async def prepare(host: Host, turn: Turn) -> bool:
     """If the turn is a reviewer's, give it a checkout of the commit, and return True."""
-    if (row := await _row_before(host, turn.seat.handle, item_of(turn))) is None:
+    if (row := await _reviewed_row(host, turn.seat.handle, item_of(turn))) is None:
         return False
     state = state_of(turn)
     state.reviews = row.head
@@ -51,20 +51,20 @@ async def prepare(host: Host, turn: Turn) -> bool:
     return True
 
 
-async def _row_before(host: Host, handle: str, key: str) -> Landing | None:
+async def _reviewed_row(host: Host, handle: str, key: str) -> Landing | None:
     """Return the item's work that this seat reviews or has reviewed, unless it now has the item."""
     if not key or (item := await read_item(host.state_logs, key, stale=True)) is None:
         return None
     for row in await LandingStore(host.store).of_item(item.id):
-        is_its = row.opinion is not None and row.opinion.reviewer == handle != row.seat
-        if is_its and (row.open_review or item.assignee != handle):
+        is_its_reviewer = row.opinion is not None and row.opinion.reviewer == handle != row.seat
+        if is_its_reviewer and (row.open_review or item.assignee != handle):
             return row
     return None
 
 
 async def told(host: Host, turn: Turn) -> Told:
     """Return the briefing of a reviewer's turn: its instructions, the answer and the diff."""
-    row = await _row_before(host, turn.seat.handle, item_of(turn))
+    row = await _reviewed_row(host, turn.seat.handle, item_of(turn))
     if row is None or row.head != state_of(turn).reviews or (opinion := row.open_review) is None:
         return Told()
     item = await Holds(host, row.seat, exact=False).thread(opinion.key)
@@ -74,7 +74,7 @@ async def told(host: Host, turn: Turn) -> Told:
     diff = await diff_of(repository, row.work.start, row.head, binary=False)
     room = DIFF_CHARS
     patches: dict[str, str] = {}
-    for file in sorted(diff.files, key=lambda one: len(one.patch)):  # no lock file hides the rest
+    for file in sorted(diff.files, key=lambda one: len(one.patch)):  # so a huge one hides none
         share = room // (len(diff.files) - len(patches))
         patches[file.path] = cut(file.patch.decode(errors="replace"), share)
         room -= min(share, len(patches[file.path]))
@@ -124,6 +124,7 @@ def verdict_in(comments: Sequence[CommentView], asked: Opinion) -> Opinion | Non
 
 
 def _question(opinion: Opinion, comments: Sequence[CommentView]) -> CommentView | None:
+    """Return the latest comment that asks for a review of this opinion's commit."""
     asked = (one for one in reversed(comments) if reviews.is_review(one))
     return next((one for one in asked if one.options == reviews.options_for(opinion.commit)), None)
 
@@ -161,6 +162,7 @@ async def skip_needless(host: Host, work: PendingTurn) -> None:
 
 
 def _why_needless(item: Detail, seat: str, number: str, only_follows: bool) -> str:
+    """Return why the notification of the comment `number` needs no turn of `seat`, or ''."""
     if number in reviews.for_the_node(item.comments):
         return "the node acts on a review, and wakes the author after a no"
     asked = [one for one in item.comments if reviews.is_review(one) and one.ask == seat]

@@ -186,6 +186,7 @@ async def _tell_if_taken_out(turn: Turn, spec: WorkspaceSpec, row: Landing, base
 
 
 def _started(turn: Turn, workspace: Workspace, item: Detail | None) -> inputs.Started:
+    """Describe the turn's start for the rules: the base's commits it was given, and its item."""
     inherited = (start for one in state_of(turn).blockers for start in one.starts)
     checkout = workspaces_of(turn).checkout_of(workspace)
     own = checkout.starts
@@ -201,5 +202,9 @@ def _started(turn: Turn, workspace: Workspace, item: Detail | None) -> inputs.St
 
 
 async def _item(keeper: Keeper, turn: Turn, spec: WorkspaceSpec) -> Detail | None:
+    """Return the turn's item.
+
+    None without one, or if the seat has one checkout for all its work.
+    """
     key = "" if spec.per == "seat" else item_of(turn)
     return await read_item(keeper.host.state_logs, key, stale=True) if key else None

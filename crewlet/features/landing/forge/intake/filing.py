@@ -46,6 +46,7 @@ class Filing:
         self._company = round.company
 
     async def take(self, event: Delivery, item: Detail | None) -> None:
+        """Apply one event of a thread. `item` is the thread's item, if it has one yet."""
         action = event.payload["action"]
         if event.event == "issues" and action in HAND_OVERS:
             await self._begin(event, item)
@@ -109,6 +110,7 @@ class Filing:
         return ages.overrules_hand_over(event.at, item, ended_at)
 
     async def _end_of_pull(self, item: Detail) -> float | None:
+        """Return when the item's pull request was last closed, or None if it never was."""
         history = await self._round.history((await self._links.of_item(item.id)).pull)
         return max((one.at for one in history if one.payload["action"] == "closed"), default=None)
 
@@ -134,6 +136,7 @@ class Filing:
         return first
 
     async def _file(self, event: Delivery, seat: str) -> None:
+        """Create the issue's item for `seat`, quoting the writers' comments so far."""
         issue = event.payload["issue"]
         author = author_of(issue)
         is_strangers = await self._people.standing(author) != "writer"
@@ -182,6 +185,7 @@ class Filing:
     async def _link(
         self, event: Delivery, item: Detail, issue: Payload, *, is_strangers: bool
     ) -> None:
+        """Store that the item belongs to the event's issue, in both directions."""
         number = number_of(event)
         facts = {"place": place_of(self._address), "issue": number, "replies_to": number}
         facts |= {"handed_by": sender_of(event), "wording": issues.wording_of(issue)}
@@ -275,6 +279,7 @@ class Filing:
         return wordings_of([post]).items() <= known.items()
 
     async def _change(self, event: Delivery, item: Detail, **changes: Any) -> None:
+        """Update the item in the name of the person who caused the event."""
         by = self._people.author(sender_of(event))
         change = UpdateItem(key=item.key, **changes)
         await self._board.write(UPDATE, change, by, self._round.op_id(event))

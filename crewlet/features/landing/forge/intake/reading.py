@@ -50,7 +50,7 @@ log = structlog.get_logger(__name__)
 
 
 class Intake:
-    """For one read of one repository. Methods raise PostFailed and CrewletError."""
+    """Reads one repository, during one poll. Methods raise PostFailed and CrewletError."""
 
     def __init__(self, forges: Forges, forge: Forge) -> None:
         self._forges = forges
@@ -61,11 +61,12 @@ class Intake:
         self._filing = Filing(self._round)
 
     async def poll(self, failures: ThreadFailures) -> None:
+        """Apply all threads that have changed. A thread that fails is noted in `failures`."""
         cursor = await self._cursor()
         was_behind = set(cursor.behind)
         await self._round.poller.poll(cursor, self._take, failures, self._open_threads)
         if cursor.behind.keys() - was_behind - failures.reasons.keys():
-            self._forges.news += 1  # a hand-over waits for the follower
+            self._forges.news += 1  # a hand-over was put off (NotYet), so poll again soon
 
     async def catch_up(self, numbers: Sequence[int]) -> None:
         """Apply all that these threads have and their items lack, without waiting for a poll.
@@ -132,7 +133,11 @@ class Intake:
     # -- one thread ---------------------------------------------------------------------
 
     async def _take(self, thread: Thread) -> None:
-        """Apply a thread's posts and events in their order, as a closed item takes no post."""
+        """Apply a thread's posts and events to its item.
+
+        Their order matters, because a post is copied only while the item is open. So the posts
+        before each event are taken first.
+        """
         events = [
             (index, one)
             for index, one in enumerate(thread.history)
@@ -173,6 +178,11 @@ class Intake:
         return refusal
 
     async def _copy_unread(self, thread: Thread, written: Sequence[Delivery], item: Detail) -> str:
+        """Copy each post that is new or edited to the item. Return why one was refused, or ''.
+
+        The thread's *wordings* record which text of each post was copied. `taken` has those that
+        are not saved yet.
+        """
         link = await self._links.of_item(item.id)
         quoted = link.quoted  # it is left only if a crash came before or after the reopening
         if quoted and has_quoted(await self._round.board.changes_after(item, quoted.after)):
@@ -203,6 +213,7 @@ class Intake:
         return refusal
 
     async def _copy(self, thread: Thread, post: Delivery, item: Detail) -> None:
+        """Copy one post to the item if a writer wrote it. A stranger's is only counted."""
         round = self._round
         await round.host.disabled.confirm()
         login = await self._forge.me()

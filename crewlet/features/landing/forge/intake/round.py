@@ -21,7 +21,10 @@ from crewlet.sources import fields
 
 
 class Round:
-    """Methods raise PostFailed and CrewletError."""
+    """What filing.py and reading.py share during one poll.
+
+    Methods raise PostFailed and CrewletError.
+    """
 
     def __init__(self, forges: Forges, forge: Forge) -> None:
         host = self.host = forges.host
@@ -46,6 +49,7 @@ class Round:
         return Ages(self.host.clock.now(), self.forge.api.skew, self.forge.address.vendor)
 
     async def item_of(self, number: int) -> Detail | None:
+        """Return the item of the issue or pull request with this number, if it has one."""
         return await self.board.item(await self.links.key_of(self.forge.address, number))
 
     async def history(self, number: int) -> list[Delivery]:
@@ -68,6 +72,7 @@ class Round:
         return await self.people.standing(sender_of(one)) == "writer"
 
     async def needs_role(self, login: str) -> bool:
+        """Whether the node cannot tell if `login` may push, so that only a role would settle it."""
         is_unknown = await self.people.standing(login) == "unknown"
         return is_unknown and not self.people.is_disabled(login)
 

@@ -58,6 +58,7 @@ def is_agents(author: str, company: Company) -> bool:
 
 
 def _as_in_git(name: str) -> str:
+    """Return a name without the characters that git strips from an author's name."""
     return name.replace("<", "").replace(">", "").strip(" .,:;\"'\\")
 
 

@@ -43,6 +43,8 @@ class _Situation(NamedTuple):
 
 
 class Follower:
+    """The follower of one seat. It runs while this node has the seat."""
+
     def __init__(self, forges: Forges, keeper: Keeper, lease: SeatLease) -> None:
         self._forges = forges
         self._keeper = keeper
@@ -66,10 +68,15 @@ class Follower:
             await cancel_and_wait(*tasks.values())
 
     def _followed(self, id: str) -> Landing | None:
+        """Return the row with this id if its pull request is open or about to be opened."""
         row = self._keeper.rows.get(id)
         return row if row and row.has_pull else None
 
     async def _follow(self, id: str) -> None:
+        """Visit one pull request again and again, until it has ended.
+
+        The wait between visits is longer once its row has not changed for a while.
+        """
         while row := self._followed(id):
             before = self._situation(row)
             if self._lease.may_start(self._clock.monotonic()):
@@ -85,7 +92,7 @@ class Follower:
         return _Situation(self._followed(row.id), is_in_turn(self._keeper, row), self._forges.news)
 
     async def _try_visit(self, row: Landing) -> Landing:
-        """Return the row as the visit has left it."""
+        """Visit the pull request, and return its row. An error is noted in the row, not raised."""
         try:
             return await self._visit(row)
         except Stale:

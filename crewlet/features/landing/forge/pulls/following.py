@@ -42,6 +42,7 @@ class Following:
         self._keeper = visit.keeper
 
     async def run(self) -> None:
+        """Read the pull request and do the due step, until nothing is due or nothing changes."""
         await close_twins(self._visit)
         for _ in range(STEPS):
             due = await self._read()
@@ -105,12 +106,16 @@ class Following:
         return seen
 
     def _expect_unchanged(self) -> None:
+        """Raise Stale if the row has changed since this visit read it, or a turn has it."""
         visit = self._visit
         if self._keeper.rows.get(visit.row.id) != visit.row or visit.is_in_turn:
             raise Stale("a turn or a person has acted since the read")
 
     async def _is_dropped(self) -> bool:
-        """Whether all its items are dropped. One that a person took over or finished is not."""
+        """Whether all items of the pull request are dropped.
+
+        One that is done or reassigned is not.
+        """
         visit = self._visit
         for exact in (False, True):  # an exact read costs a write, so it only confirms
             if any(one.item.state != "dropped" for one in await visit.subjects(exact=exact)):
@@ -143,6 +148,7 @@ class Following:
         return Merger(self._keeper, job, row, in_turn=False, report=lambda _: None)
 
     async def _fetch(self) -> None:
+        """Fetch the branch and its base, compare them, and store the result in the row."""
         visit = self._visit
         merger = self._merger()
         tips = await merger.fetch(visit.row.base)
@@ -197,7 +203,7 @@ class Following:
             await self._update()
 
     async def _update(self) -> None:
-        """Push the merge with the base that has passed the check."""
+        """Update the branch: push to it the merge with the base that has passed the check."""
         row = self._visit.row
         repository = await self._merger().trials.repository()
         if await repository.has(commit := head_of(row).update):

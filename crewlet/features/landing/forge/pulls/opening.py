@@ -60,6 +60,7 @@ async def open_once(visit: Visit) -> None:
 
 
 async def close_twins(visit: Visit) -> None:
+    """Close any second pull request that one of the node's earlier tries has opened."""
     if visit.pull.tries < 2:
         return
     for one in await _of_branch(visit):
@@ -120,6 +121,7 @@ async def _open(visit: Visit) -> PullRequest:
 
 
 async def _point_to_successor(visit: Visit, found: PullRequest) -> None:
+    """Comment on the replaced pull request that the work goes on in `found`."""
     text = f"The work goes on in #{found.number}, because this pull request cannot show it."
     for number in visit.pull.replaced[-1:]:
         await unless_refused(visit.forge.comment_once(number, text, f"successor-{found.number}"))
@@ -137,6 +139,7 @@ async def _describe_adopted(visit: Visit, found: PullRequest) -> None:
 
 
 async def _link(visit: Visit, found: PullRequest) -> None:
+    """Link the pull request and its items to each other."""
     address = visit.forge.address
     for item in reversed([one.item for one in await visit.subjects(exact=True)]):
         await visit.forges.links.change(

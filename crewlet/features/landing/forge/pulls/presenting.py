@@ -25,7 +25,10 @@ LEFT: Final = (
 
 
 async def follow_title(visit: Visit, found: PullRequest) -> None:
-    """Update the title to the work's current one, unless a person has changed it."""
+    """Update the title to the work's current one, unless a person has changed it.
+
+    `found` has the title on the forge, and `visit.pull.title` the one that the node has last set.
+    """
     title = description.commit_title(visit.row)
     last = visit.pull.title
     if not (last and title) or title == last or found.title not in (last, title):

@@ -47,7 +47,7 @@ async def read(
     *,
     exact: bool,
 ) -> Seen:
-    """Read the pull request, and its items last. With `exact`, no write to those is missed."""
+    """Read the pull request from the forge, then its items. With `exact`, no write is missed."""
     jobs = await forge.jobs(found.head)
     own_reviews = await forge.all_reviews(found.number)
     listed = [*await forge.objections_on(pull_of(row).replaced), *own_reviews]
@@ -206,6 +206,7 @@ async def _approvals(people: People, row: Landing, reviews: Sequence[Review]) ->
 
 
 async def _left_queue(forge: Forge, row: Landing, found: PullRequest) -> str:
+    """Return why the pull request has left the forge's merge queue unmerged, or ''."""
     head = head_of(row)
     if head.queued_since is None:
         return ""
@@ -214,6 +215,7 @@ async def _left_queue(forge: Forge, row: Landing, found: PullRequest) -> str:
 
 
 async def _log(forge: Forge, job: Job, commit: str) -> str:
+    """Return a job's name and the end of its log, or its description and URL if it has no log."""
     text = await forge.log(job, commit) or f"{job.description}\n{job.url}"
     return f"{end_of_log(job.name, 200)}:\n{end_of_log(text, LOG_CHARS)}"
 

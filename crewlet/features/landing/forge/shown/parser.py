@@ -14,13 +14,16 @@ from crewlet.features.outbound.formatting.markdown import html_comment
 from crewlet.features.outbound.formatting.meter import add_meter
 
 MAX_DEPTH: Final = 20
+"""The deepest nesting of blocks or brackets that the parser follows."""
 
 _FOOTNOTE: Final = re.compile(r"(\[\^[^\]\n]{1,999}\]):[ \t]*")
 
 
 class _Parser(MarkdownIt):
+    """Leaves the addresses of links as they were written."""
+
     def validateLink(self, url: str) -> bool:
-        """A forge also hides the title of a link whose address it refuses."""
+        """Accept every address. A forge hides a link's title even if it refuses the address."""
         return True
 
     def normalizeLink(self, url: str) -> str:
@@ -32,7 +35,11 @@ class _Parser(MarkdownIt):
 
 @cache
 def parser() -> MarkdownIt:
-    """Without the rules for emphasis and line breaks, `__init__` and indentation stay text."""
+    """Return the shared parser.
+
+    Its rules for emphasis and line breaks are off, so that `__init__` and indentation stay as they
+    were written.
+    """
     options = {"maxNesting": MAX_DEPTH, "inline_definitions": True, "store_labels": True}
     markdown = _Parser("commonmark", options).disable(["emphasis", "newline"])
     ends = ["paragraph", "reference", "blockquote"]
@@ -46,7 +53,7 @@ def parser() -> MarkdownIt:
 
 
 def _code(state: StateInline, silent: bool) -> bool:
-    """The content is the source, with its backticks and line breaks."""
+    """The rule for inline code. Its token keeps the source, with backticks and line breaks."""
     start, count = state.pos, len(state.tokens)
     if not backtick(state, silent):
         return False
@@ -56,7 +63,11 @@ def _code(state: StateInline, silent: bool) -> bool:
 
 
 def _footnote(state: StateBlock, line: int, end: int, silent: bool) -> bool:
-    """It holds blocks as the item of a list does, indented by four spaces."""
+    """The rule for a footnote, `[^label]: text`. Return whether one starts in `line`.
+
+    Like a list item, it holds further blocks that are indented by four spaces. With `silent`, the
+    parser only asks, and no tokens are made.
+    """
     found = _FOOTNOTE.match(state.src, state.bMarks[line] + state.tShift[line])
     if found is None or state.is_code_block(line):
         return False

@@ -70,6 +70,7 @@ class Forge(ABC):
         )
 
     async def tip(self, branch: str) -> str:
+        """Return the commit at the tip of a branch."""
         commit = fields.obj(await self._branch(branch), "commit")
         return fields.text(commit, "sha") or fields.text(commit, "id")
 
@@ -85,7 +86,7 @@ class Forge(ABC):
         return await if_allowed(self._get(f"/contents/{quote(path)}", ref=branch))
 
     async def may_push(self, login: str) -> bool | None:
-        """None if the forge does not tell this token."""
+        """Whether `login` may push, or None if the forge does not tell this token."""
         try:
             found = await self._get(f"/collaborators/{quote(login, safe='')}/permission")
         except PostFailed as failure:
@@ -95,7 +96,10 @@ class Forge(ABC):
         return fields.text(found, "permission") in ("write", "admin", "owner")
 
     async def possible_writers(self) -> list[str] | None:
-        """Return the logins for which only an admin's token learns whether they may push."""
+        """Return the logins that may have the right to push, or None if there is no such list.
+
+        It is for a forge that tells only an admin's token who really has it.
+        """
         return None
 
     async def ensure_label(self, name: str) -> None:
@@ -105,7 +109,7 @@ class Forge(ABC):
             await self._write("POST", "/labels", label)
 
     async def try_reads(self, base: str) -> None:
-        """Make one read of each kind that the node needs."""
+        """Make one read of each kind that the node needs, so that a missing right shows now."""
         await self.me()
         await self._get("/pulls")
         if (await self.repository()).has_issues:
@@ -115,7 +119,7 @@ class Forge(ABC):
     # -- issues and comments ------------------------------------------------------------
 
     async def issue(self, number: int) -> Payload:
-        """It is empty if the issue was deleted or moved."""
+        """Return an issue, or {} if it was deleted or moved."""
         return await read_issue(self.api, self._path, number)
 
     async def may_be_edited(self, issue: Payload, since: float) -> bool:
@@ -137,7 +141,10 @@ class Forge(ABC):
         return await self._all(f"/issues/{fields.number(issue, 'number')}/timeline")
 
     async def is_own(self, post: Payload) -> bool:
-        """Whether the node wrote it. A person may share the account, or copy a marker."""
+        """Whether the node wrote this post: it has a marker, and is from the node's account.
+
+        Neither is enough alone, because a person may share the account or copy a marker.
+        """
         if not marker_in(fields.text(post, "body")):
             return False
         if login := await self.me():
@@ -145,6 +152,7 @@ class Forge(ABC):
         return fields.text(post, "user", "type") == "Bot"
 
     async def comment_once(self, number: int, text: str, marker: str) -> None:
+        """Post a comment with a hidden `marker`, unless the node has one with that marker."""
         if not await self._own_comment(number, marker):
             await self._write("POST", f"/issues/{number}/comments", {"body": marked(text, marker)})
 
@@ -193,7 +201,7 @@ class Forge(ABC):
         return [one for one in listed if one.get("id") in standing]
 
     async def _reviews_if_any(self, number: int) -> list[Payload]:
-        """An admin of Gitea can delete a pull request."""
+        """Return a pull request's reviews, or [] if it was deleted, as Gitea's admins can do."""
         return await self.all_reviews(number) if await self.issue(number) else []
 
     async def lines_of(self, number: int, review: int) -> Sequence[Payload]:
@@ -202,7 +210,10 @@ class Forge(ABC):
         return [one for one in found if one.get("pull_request_review_id") == review]
 
     async def commit_messages(self, number: int) -> dict[str, str]:
-        """By commit, without merges. GitHub lists at most 250."""
+        """Return the messages of a pull request's commits by id, except merges.
+
+        GitHub lists at most 250 commits.
+        """
         return {
             fields.text(one, "sha"): fields.text(one, "commit", "message")
             for one in await self._all(f"/pulls/{number}/commits")
@@ -217,9 +228,11 @@ class Forge(ABC):
 
     @staticmethod
     def verdicts_in(listed: Sequence[Payload]) -> list[Review]:
-        """A review that only comments leaves its author's earlier verdict standing.
+        """Return each reviewer's latest approval or request for changes, unless it is dismissed.
 
-        Only Gitea lists the requests for a review. There, a new one replaces an approval."""
+        A review that only comments leaves its author's earlier verdict standing. Gitea also lists
+        requests for a review, and there a new request ends an earlier approval.
+        """
         latest: dict[str, Payload] = {}
         for one in listed:
             by = fields.name(one, "user", "login")
@@ -307,7 +320,7 @@ class Forge(ABC):
 
 
 async def if_allowed[T](read: Awaitable[T]) -> T | None:
-    """Return None if the token, the plan or the server's version does not have this read."""
+    """Await a read. Return None if the token, the plan or the server's version lacks it."""
     try:
         return await read
     except PostFailed as failure:
@@ -317,7 +330,10 @@ async def if_allowed[T](read: Awaitable[T]) -> T | None:
 
 
 async def unless_refused(write: Awaitable[None]) -> bool:
-    """False if the forge refuses a write that must hold up nothing, as in a locked thread."""
+    """Await a write whose refusal must hold up nothing, such as a post in a locked thread.
+
+    Return whether it was accepted. A refusal is only logged.
+    """
     try:
         await write
     except PostFailed as failure:
@@ -341,5 +357,5 @@ def review_of(listed: Payload) -> Review:
 
 
 def is_dismissed(listed: Payload) -> bool:
-    """GitHub replaces the review's state, and Gitea adds a flag."""
+    """Whether a review was dismissed. GitHub then replaces its state, and Gitea adds a flag."""
     return listed.get("state") == "DISMISSED" or bool(listed.get("dismissed"))

@@ -14,14 +14,17 @@ _AT_GITHUB: Final = re.compile(r"(?i)https://((www\.)?github\.com|[\w-]+\.ghe\.c
 
 
 async def detect(repo: str, token: str, clock: Clock) -> Address | None:
-    """Return None if the server has neither API. Raises PostFailed if it did not tell."""
+    """Return the repository's address on GitHub or Gitea, or None if its server is neither.
+
+    Raises PostFailed if that stays unknown, because the server is down or refuses the token.
+    """
     try:
         if _AT_GITHUB.match(repo):
             return address_of("github", repo)
         addresses = [address_of(vendor, repo) for vendor in FORGES]
     except ValueError:
         return None
-    doubt = None
+    unclear_failure = None
     for address in addresses:
         try:
             async with connect(address, token, clock) as forge:
@@ -29,7 +32,7 @@ async def detect(repo: str, token: str, clock: Clock) -> Address | None:
                     return address
         except PostFailed as failure:
             if failure.kind == "outage" or failure.status in (401, 403):
-                doubt = failure
-    if doubt is not None:
-        raise doubt
+                unclear_failure = failure
+    if unclear_failure is not None:
+        raise unclear_failure
     return None

@@ -23,6 +23,8 @@ from crewlet.sources.fields import Payload
 
 
 class Gitea(Forge):
+    """The parts of `Forge` in which Gitea and Forgejo differ from GitHub."""
+
     async def protection(self, branch: str) -> Protection:
         found = await self._branch(branch)
         return Protection(
@@ -31,7 +33,11 @@ class Gitea(Forge):
         )
 
     async def may_push(self, login: str) -> bool | None:
-        """Only admins may ask. Any token can see who is not even a possible assignee."""
+        """Whether `login` may push, or None if that is unknown.
+
+        Gitea tells that only to an admin's token. But any token can list the possible assignees,
+        and a person who is not among them cannot push.
+        """
         if (told := await super().may_push(login)) is not None:
             return told
         if (members := await self.possible_writers()) is None:
@@ -43,15 +49,21 @@ class Gitea(Forge):
         return None if members is None else [fields.name(one, "login") for one in members]
 
     async def may_be_edited(self, issue: Payload, since: float) -> bool:
-        """Versions after 1.25 count the edits of the text."""
+        """Whether the issue may have been edited since then.
+
+        Versions after 1.25 count the edits of its text, so a count of 0 rules that out.
+        """
         return issue.get("content_version") != 0 and await super().may_be_edited(issue, since)
 
     async def _timeline(self, issue: Payload) -> Sequence[Payload]:
         return await read_timeline(self.api, self._path, issue)
 
     async def pull(self, number: int) -> PullRequest:
-        """The head is the tip of the branch. The page shows a ref that only a push to an open
-        pull request moves."""
+        """Return the pull request, with the commit that its page shows in `shown`.
+
+        That may differ from `head`, which is the tip of the branch. The page shows a ref that moves
+        only with a push while the pull request is open.
+        """
         found = await super().pull(number)
         if found.state == "merged":
             return found
@@ -63,7 +75,11 @@ class Gitea(Forge):
         raise PostFailed("refused", f"gitea does not say which commit #{number} shows")
 
     async def pulls_of(self, branch: str, since: datetime) -> list[PullRequest]:
-        """The list has no filter by branch. Only `label` keeps the name of a deleted one."""
+        """Return the branch's open pull requests, and the closed ones that changed since `since`.
+
+        Gitea's list has no filter by branch. `head.label` is compared, because only it keeps the
+        name of a deleted branch.
+        """
         found = await self._all("/pulls", state="open", sort="oldest")
         closed = lists.each(self.api, f"{self._path}/pulls", state="closed", sort="recentupdate")
         async for one in closed:
@@ -78,7 +94,10 @@ class Gitea(Forge):
         ]
 
     async def _statuses(self, commit: str) -> list[Payload]:
-        """A skipped job is the latest status too, so an earlier one counts instead."""
+        """Return the latest status of each job.
+
+        For a skipped job, return its status before that.
+        """
         latest = await super()._statuses(commit)
         if not any(map(results.is_skipped, latest)):
             return latest
@@ -91,10 +110,15 @@ class Gitea(Forge):
         return (await self._method()).startswith("rebase")
 
     async def _method(self) -> str:
+        """Return the repository's default way to merge, such as `squash`."""
         return fields.text(await self._get(""), "default_merge_style") or "merge"
 
     async def log(self, job: Job, commit: str) -> str:
-        """A status of Gitea's own CI links to its job. Only owners may list those."""
+        """Return the end of a job's log, or '' unless it is a job of Gitea's own CI.
+
+        The job's id is found by its URL among the commit's runs, which only an owner's token may
+        list.
+        """
         if "/actions/runs/" not in job.url:
             return ""
         for run in await if_allowed(self._runs(commit)) or ():
@@ -115,14 +139,14 @@ class Gitea(Forge):
         except PostFailed as failure:
             if failure.status not in (405, 409, 422):
                 raise
-            said = str(failure)  # no field tells the refusals apart
-            if method.startswith("rebase") and said.endswith(CONFLICT):
+            refusal = str(failure)  # no field tells the refusals apart
+            if method.startswith("rebase") and refusal.endswith(CONFLICT):
                 return MergeResult("rebase")
-            if "try again later" in said or "push out of date" in said:
+            if "try again later" in refusal or "push out of date" in refusal:
                 return MergeResult("later")
-            if "enough approvals" in said:
-                return MergeResult("unapproved", said)
-            return MergeResult("behind" if "behind the base" in said else "refused", said)
+            if "enough approvals" in refusal:
+                return MergeResult("unapproved", refusal)
+            return MergeResult("behind" if "behind the base" in refusal else "refused", refusal)
         return MergeResult("merged")
 
     async def comments_in(self, number: int, review: Payload) -> Sequence[Payload]:

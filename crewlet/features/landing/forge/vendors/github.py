@@ -22,7 +22,7 @@ from crewlet.sources import fields
 from crewlet.sources.fields import Payload
 
 DENIED_FOR: Final = timedelta(hours=1)
-"""A refused request counts against the rate limit, so it is not repeated for this long."""
+"""How long an optional read is not tried again after a refusal, which costs rate limit."""
 
 MAX_RUNS: Final = 10
 """Of one workflow and event on a commit, the newest runs whose jobs are read."""
@@ -34,6 +34,8 @@ _METHODS: Final = {
     "rebase": "allow_rebase_merge",
 }
 _CLOSING_RULES: Final = ("pull_request", "required_status_checks", "update", "merge_queue")
+"""The types of rule that forbid a direct push to a branch."""
+
 _DEMANDS: Final = {
     "required_review_thread_resolution": "resolved conversations",
     "require_code_owner_review": "a code owner's approval",
@@ -43,7 +45,7 @@ _DEMANDS: Final = {
     "code_scanning_tools": "results of code scanning",
     "workflows": "a required workflow",
 }
-"""By the parameter of a rule."""
+"""What a rule demands of a merge, in words, by the rule's parameter."""
 
 _QUEUE_EVENTS: Final = ("added_to_merge_queue", "removed_from_merge_queue", "merged")
 _ROUNDING_S: Final = 2.0
@@ -52,6 +54,8 @@ _OBSTACLES: Final = {
     "unstable": "a check has not passed",
     "dirty": "it has a conflict",
 }
+"""Why a pull request cannot be merged, by its `mergeable_state`."""
+
 _OF_NUMBER: Final = (
     "query($owner: String!, $name: String!, $number: Int!) "
     "{ repository(owner: $owner, name: $name) { %s(number: $number) { %s } } }"
@@ -63,11 +67,15 @@ log = structlog.get_logger(__name__)
 
 class GitHub(Forge):
     async def _login(self) -> str:
-        """The token of an app has no user, and so the login ''."""
+        """Return the token's login, or '' for the token of an app, which has no user."""
         return await if_allowed(super()._login()) or ""
 
     async def protection(self, branch: str) -> Protection:
-        """Only admins can read the approvals of a classic protection, so only rulesets count."""
+        """Return what the branch's rules demand.
+
+        The details come only from rulesets, because only an admin can read those of a classic
+        protection.
+        """
         is_protected = fields.flag(await self._branch(branch), "protected")
         rules = await self._rules(branch)
         counts = (
@@ -87,7 +95,10 @@ class GitHub(Forge):
         return await self._method(await self._rules(base)) == "rebase"
 
     async def may_be_edited(self, issue: Payload, since: float) -> bool:
-        """Only GraphQL has the time of the last edit."""
+        """Whether the issue may have been edited since then.
+
+        Only GraphQL has the time of an edit.
+        """
         try:
             found = await self._look_up(
                 "issue", fields.number(issue, "number") or 0, "lastEditedAt"
@@ -102,6 +113,7 @@ class GitHub(Forge):
         return found["lastEditedAt"] is not None and not 0 < seconds(found, "lastEditedAt") < since
 
     async def _look_up(self, kind: str, number: int, wanted: str) -> Payload:
+        """Read the GraphQL fields `wanted` of an `issue` or a `pullRequest`."""
         owner, _, name = self.address.name.partition("/")
         query = _OF_NUMBER % (kind, wanted)
         found = await self.api.graphql(query, owner=owner, name=name, number=number)
@@ -117,7 +129,11 @@ class GitHub(Forge):
         ]
 
     async def jobs(self, commit: str) -> list[Job]:
-        """Workflows are read as runs: a job that waits for another has no check yet."""
+        """Return the commit's statuses, the checks of apps, and the jobs of its workflows.
+
+        Workflows are read from their runs and not from their checks, because a job that waits for
+        another has no check yet.
+        """
         found = await super().jobs(commit)
         path = f"/commits/{commit}/check-runs"
         read = partial(self._all, path, "check_runs", filter="all")
@@ -127,7 +143,11 @@ class GitHub(Forge):
         return found
 
     async def base_jobs(self, commit: str) -> list[Job]:
-        """Each schedule and each event of an issue adds runs to the default branch's tip."""
+        """Like `jobs`, but for a base's tip, of which only the newest checks and runs are read.
+
+        That commit can have very many, because each schedule and each event of an issue adds runs
+        to it.
+        """
         found = await super().jobs(commit)
         read = partial(self._first_page, f"/commits/{commit}/check-runs", "check_runs")
         checks = await self._optional("checks", read)
@@ -144,6 +164,7 @@ class GitHub(Forge):
         return [fields.obj(one) for one in fields.items(answer, key)]
 
     async def _results_of(self, runs: Sequence[Payload]) -> list[Job]:
+        """Return the results of one workflow's jobs from its `runs`, which are newest first."""
         if results.is_service(runs[0]):
             return results.of_service(runs[0])
         workflow = results.Workflow()
@@ -157,7 +178,11 @@ class GitHub(Forge):
     async def merge(
         self, pull: PullRequest, title: str, message: str, *, waives_ci: bool = False
     ) -> MergeResult:
-        """An admin's token would pass the protection, so GitHub's own verdict is read first."""
+        """Merge the pull request, or put it into the merge queue if the base has one.
+
+        An admin's token could merge in spite of the protection, so GitHub's own `mergeable_state`
+        is checked first.
+        """
         path = f"/pulls/{pull.number}"
         state = fields.text(await self._get(path), "mergeable_state")
         if state in ("behind", "unknown"):
@@ -180,7 +205,11 @@ class GitHub(Forge):
         return MergeResult("merged")
 
     async def left_queue(self, number: int, request: str, since: datetime) -> str:
-        """The request ends once it is enqueued, so only the timeline tells of a removal."""
+        """Return why the pull request has left the merge queue unmerged, or '' if it has not.
+
+        `request` is the id of the request that queued it, at the time `since`. That request ends
+        once it is queued, so only the timeline tells of a later removal.
+        """
         result = await self._result_of(number, request)
         if fields.text(result, "status") == "failed":
             return f"the merge queue has refused it: {fields.short(result, 'details', 'message')}"
@@ -192,7 +221,11 @@ class GitHub(Forge):
         return "it was removed from the merge queue" if is_new else ""
 
     async def leave_queue(self, number: int, request: str) -> bool:
-        """Only GraphQL has this call. A pending request cannot be withdrawn."""
+        """Take the pull request out of the merge queue. Return whether it was in it.
+
+        Only GraphQL has this call. A `request` that is still pending cannot be withdrawn, so
+        PostFailed is raised for the caller to try again.
+        """
         is_pending = fields.text(await self._result_of(number, request), "status") == "pending"
         found = await self._look_up("pullRequest", number, "id state isInMergeQueue")
         if found.get("isInMergeQueue"):
@@ -203,10 +236,12 @@ class GitHub(Forge):
         return False
 
     async def _result_of(self, number: int, request: str) -> Payload:
+        """Return the state of an asynchronous request to merge, or {} if it is unknown."""
         path = f"/pulls/{number}/merge-async/{quote(request, safe='')}"
         return fields.obj(await if_allowed(self._get(path)) if request else None)
 
     async def _method(self, rules: Sequence[Payload]) -> str:
+        """Return the first of `_METHODS` that the repository and the rules allow."""
         repository = await self._get("")
         methods = [
             name for name, key in _METHODS.items() if fields.flag(repository, key) is not False
@@ -222,7 +257,10 @@ class GitHub(Forge):
     async def _optional(
         self, kind: str, read: Callable[[], Awaitable[list[Payload]]]
     ) -> list[Payload]:
-        """A fine-grained token may lack the checks, and a free private repository has no rules."""
+        """Return the result of `read`, or [] if it is refused. Then skip that `kind` for a while.
+
+        A fine-grained token may not read checks, and a free private repository has no rules.
+        """
         denied_until = self.api.memory.denied_until
         if kind in denied_until and self.api.now() < denied_until[kind]:
             return []
@@ -242,6 +280,7 @@ def _app(check: Payload) -> str:
 
 
 def _results_of_apps(checks: Iterable[Payload]) -> list[Job]:
+    """Return the newest result of each check that is not one of GitHub Actions."""
     of_apps = (one for one in checks if _app(one) != "github-actions")
     groups = _grouped(of_apps, ("app", "slug"), ("check_suite", "id"), ("name",))
     return [results.of_check(tries[0]) for tries in groups]
@@ -252,6 +291,7 @@ def _by_workflow(runs: Iterable[Payload]) -> Iterator[list[Payload]]:
 
 
 def _grouped(found: Iterable[Payload], *paths: tuple[str, ...]) -> Iterator[list[Payload]]:
+    """Group payloads by their values at `paths`. Each group has its newest first."""
     groups = defaultdict(list)
     for one in found:
         groups[tuple(str(fields.at(one, *path)) for path in paths)].append(one)
@@ -259,7 +299,7 @@ def _grouped(found: Iterable[Payload], *paths: tuple[str, ...]) -> Iterator[list
 
 
 def _refusal(said: str) -> MergeResult:
-    """No field tells the refusals apart."""
+    """Classify a refused merge by GitHub's message, because no field tells the causes apart."""
     if "Base branch was modified" in said:
         return MergeResult("later")
     return MergeResult("rebase" if "can't be rebased" in said else "refused", said)

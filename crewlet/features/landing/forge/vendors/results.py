@@ -37,18 +37,21 @@ _NOT_RUN: Final = re.compile(
     r"|(build|deployment) (was |has been )?(blocked|cancell?ed|rate limited)"
     r"|authorization required to|git author .* must have access|no github account was found"
 )
-"""A status has no state for this, so the description of a failure says it. Its wording changes
-with the CI and its version, so each short sentence that says "cancelled" and no failure counts."""
+"""The description of a failed status whose job was cancelled or never ran.
+
+A status has no state for that. The wording changes with the CI and its version, so any short
+sentence that says "cancelled" and names no failure counts.
+"""
 
 _SERVICES: Final = ("dynamic/pages/", "dynamic/dependabot/", "dynamic/copilot", "dynamic/agents/")
-"""Paths of runs. Code scanning is `dynamic` too, but it tests the commit."""
+"""The paths of GitHub's own runs that test nothing. Code scanning does, so it is not here."""
 
 _REVIEW_EVENTS: Final = ("pull_request_review", "pull_request_review_comment")
 _BASE_EVENTS: Final = ("push", "merge_group", "pull_request", "schedule", "workflow_dispatch")
 
 
 def of_status(status: Payload) -> Job:
-    """An unknown state counts as running."""
+    """Return the job that a commit status describes. An unknown state counts as running."""
     state = _STATUSES.get(str(status.get("state") or status.get("status")), "running")
     description = fields.short(status, "description")
     return Job(
@@ -60,13 +63,13 @@ def of_status(status: Payload) -> Job:
 
 
 def is_skipped(result: Payload) -> bool:
-    """An older Gitea reports a skipped job as a success."""
+    """Whether a job was skipped. An older Gitea says so only in the description of a success."""
     states = (result.get("conclusion"), result.get("status"))
     return "skipped" in states or result.get("description") in ("Has been skipped", "Skipped")
 
 
 def newest_first(results: Iterable[Payload]) -> list[Payload]:
-    """Skipped ones count only if there is no other."""
+    """Sort results by id, newest first, without skipped ones. If all are skipped, keep one."""
     ordered = sorted(results, key=lambda one: fields.number(one, "id") or 0, reverse=True)
     return [one for one in ordered if not is_skipped(one)] or ordered[:1]
 
@@ -82,7 +85,10 @@ def before_skip(skipped: Payload, statuses: Sequence[Payload]) -> Payload:
 
 
 def of_check(found: Payload) -> Job:
-    """`found` is a check, a run or a job of a run. Any other conclusion needs a person."""
+    """Return the job for a check, a run, or a job of a run.
+
+    A conclusion that `_CONCLUSIONS` lacks counts as cancelled, which needs a person.
+    """
     ended = _CONCLUSIONS.get(fields.text(found, "conclusion"), "cancelled")
     return Job(
         name=fields.short(found, "name"),
@@ -102,13 +108,19 @@ def is_service(run: Payload) -> bool:
 
 
 def of_service(run: Payload) -> list[Job]:
-    """Its result says nothing, but Copilot's review should arrive before the merge."""
+    """Return one of GitHub's own runs as a job while it is running, and nothing afterwards.
+
+    Its result says nothing about the commit, but Copilot's review should arrive before the merge.
+    """
     job = replace(of_check(run), is_ci=False)
     return [job] if job.state == "running" else []
 
 
 def of_unread(runs: Iterable[Payload]) -> list[Job]:
-    """One that has not passed needs a person, because no later run may have repeated its jobs."""
+    """Return a job that needs a person if one of these old, unread runs has not passed.
+
+    It is unknown whether a later run has repeated the jobs that did not pass.
+    """
     for run in runs:
         job = of_check(run)
         is_unstarted = _is_of_review(run) and run.get("conclusion") == "action_required"
@@ -123,7 +135,11 @@ def _is_of_review(run: Payload) -> bool:
 
 
 class Workflow:
-    """Takes the runs of one workflow on a commit, newest first, until it `is_complete`."""
+    """Collects the `results` of one workflow on a commit, from its runs, newest first.
+
+    A later run may have skipped or cancelled some jobs, and an earlier run then has their results.
+    `is_complete` says that no earlier run is needed.
+    """
 
     def __init__(self) -> None:
         self.results: list[Job] = []
@@ -131,6 +147,7 @@ class Workflow:
         self._tested: set[str] = set()
 
     def add(self, run: Payload, jobs: Sequence[Payload]) -> None:
+        """Add the next older run. Its jobs that did not pass count, unless a later run had them."""
         whole = of_check(run)
         parts = [_part_of(whole, one) for one in jobs if not is_skipped(one)]
         if _is_of_review(run) and whole.state != "running" and not parts:
@@ -144,6 +161,7 @@ class Workflow:
 
 
 def _part_of(run: Job, job: Payload) -> Job:
+    """Return one job of a run. A failed job of a run that has passed is `optional`."""
     part = of_check(job)
     part = replace(part, name=f"{run.name} / {part.name}", log=fields.number(job, "id") or 0)
     if part.state == "red" and job.get("steps") == []:

@@ -15,10 +15,14 @@ from crewlet.sources import fields
 MAX_FILES: Final = 50
 
 _BRANCH: Final = "crewlet/seat/item"
+"""A sample of an agent's branch name, to try the filters of `push` with."""
 
 
 async def may_stay_silent(forge: Forge, base: str) -> bool:
-    """Whether there are workflows, of which none starts for every pull request."""
+    """Whether CI may report nothing for an agent's pull request into `base`.
+
+    That is so if the repository has workflows, but none of them starts for every pull request.
+    """
     paths = []
     for folder in (one for one in CI_FILES if one.endswith("/workflows")):
         paths += [fields.text(one, "path") for one in await forge.contents(folder, base) or ()]
@@ -36,6 +40,7 @@ async def may_stay_silent(forge: Forge, base: str) -> bool:
 
 
 def always_starts(workflow: str, base: str) -> bool:
+    """Whether a workflow with this YAML starts for each push to an agent's pull request."""
     if not isinstance(keys := yaml.safe_load(workflow), dict):
         return False
     events = keys.get(True) or keys.get("on")  # YAML 1.1 reads a bare `on` as true
@@ -48,6 +53,7 @@ def always_starts(workflow: str, base: str) -> bool:
 
 
 def _passes(filters: object, branch: str) -> bool:
+    """Whether an event's `filters` let every push for `branch` through. Any on paths do not."""
     stated = set(_names(filters))
     if stated & {"paths", "paths-ignore"}:
         return False
@@ -61,7 +67,10 @@ def _passes(filters: object, branch: str) -> bool:
 
 
 def _matches(patterns: object, branch: str) -> bool:
-    """The last pattern that fits decides. Only `**` matches a slash."""
+    """Whether a workflow's branch patterns select the branch.
+
+    The last pattern that fits decides, and `!` negates it. Only `**` matches a slash.
+    """
     for pattern in reversed(_names(patterns)):
         is_as_deep = "**" in pattern or pattern.count("/") == branch.count("/")
         if is_as_deep and fnmatchcase(branch, pattern.removeprefix("!")):
@@ -70,6 +79,6 @@ def _matches(patterns: object, branch: str) -> bool:
 
 
 def _names(value: object) -> list[str]:
-    """A workflow may state one name, a list, or a table by name."""
+    """Return the names in a YAML value, which may be one name, a list, or a mapping by name."""
     values = value if isinstance(value, list | dict) else [value]
     return [one for one in values if isinstance(one, str)]
