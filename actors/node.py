@@ -103,16 +103,16 @@ class NodeActor(Actor):
         self._gateway = self.spawn(Gateway, spec.broker, name=GATEWAY, supervision=ESCALATE)
         self._children: dict[str, Address] = {}
         self._plans: dict[Address, DesiredState] = {}
-        self._broken: dict[str, None] = {}
+        self._broken: dict[str, None] = {}  # consumers that have failed and not restarted yet
         self._leaving = False
-        self._reclaim: dict[str, bool] = {}
+        self._reclaim: dict[str, bool] = {}  # for each consumer that is not started yet
         self._to_establish: deque[str] = deque()
         self._establishing: dict[str, None] = {}
-        self._starter: Address | None = None
-        self._drainer: Address | None = None
+        self._starter: Address | None = None  # waits for `NodeStarted`
+        self._drainer: Address | None = None  # waits for `NodeDrained`
         self._draining: dict[str, None] = {}
-        self._flushed: bool | None = None
-        self._cut: list[tuple[str, str]] = []
+        self._flushed: bool | None = None  # None: not asked yet; False: asked; True: done
+        self._cut: list[tuple[str, str]] = []  # the consumer and key of each cancelled turn
         self._stuck: list[str] = []
         self._fleet = None if spec.fleet is None else Membership(self, spec.fleet, self._gateway)
         self._session_left = self._fleet is None
@@ -136,7 +136,10 @@ class NodeActor(Actor):
         self._establish_more()
 
     def _establish_more(self) -> None:
-        """Start more seats, and the router once all seats are attached."""
+        """Take the next step of the start: fixed seats, then the fleet's, then the router.
+
+        When all of them are attached, answer the starter.
+        """
         while self._to_establish and len(self._establishing) < ESTABLISH_LIMIT:
             self._establish(self._to_establish.popleft())
         if self._establishing or not self._starter:
@@ -287,6 +290,7 @@ class NodeActor(Actor):
 
     @handles(_BoundReached)
     def on_bound(self, bound: _BoundReached, sender: Address) -> None:
+        """The drain has timed out. Cancel the turns; at a second timeout, report what is stuck."""
         if bound.given_up:
             self._report_drained(stuck=tuple(self._draining) or (GATEWAY,))
             return
@@ -296,8 +300,11 @@ class NodeActor(Actor):
         self.timer("bound", CUT_GRACE_S, _BoundReached(given_up=True))
 
     def _report_drained(self, stuck: tuple[str, ...] = ()) -> None:
-        """Flush the gateway, end the session and reply. If a seat is stuck, the session is left to
-        expire, because that seat's handler may still run."""
+        """Take the drain's next step: flush the gateway, then end the session, then reply.
+
+        If a seat is stuck, the session is left to expire, because that seat's handler may still
+        run.
+        """
         if not self._drainer:
             return
         if self._flushed is None and not self._draining:

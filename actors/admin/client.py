@@ -126,7 +126,10 @@ class AdminClient:
         return frames.encode_request(verb, args or {})
 
     def _paths(self) -> Iterator[Path]:
-        """The usual path comes first, because the others need the folder's links resolved."""
+        """Yield the paths at which the socket may be.
+
+        The usual one comes first, because finding the others needs the folder's links resolved.
+        """
         if len(bytes(self._usual_path)) <= peer.MAX_PATH_BYTES:
             yield self._usual_path
         yield from socket_candidates(self._data_dir)
@@ -262,7 +265,7 @@ def _lines(
 
 
 def _next_wait_s(connection: socket.socket, deadline: float) -> float:
-    """Raises NoAnswer after the deadline."""
+    """Return how long to wait before the next check. Raises NoAnswer after the deadline."""
     left_s = deadline - time.monotonic()
     if left_s <= 0:
         pid = peer.pid_of(connection)
@@ -276,7 +279,11 @@ def _check_silence(connection: socket.socket, silent_s: float, wait_s: float | N
 
 
 def silence(pid: int, silent_s: float, wait_s: float | None) -> str:
-    """Say why a wait ends: at once if the node's process is stopped, otherwise after `wait_s`."""
+    """Return why to give up waiting for the node, or '' to wait on.
+
+    The client gives up at once if the node's process is stopped, and otherwise after `wait_s` of
+    silence. With None, silence alone is no reason.
+    """
     if peer.is_stopped(pid):
         hint = f"`kill -CONT {pid}` resumes it, and it may then run this command"
         return f"its process {pid} is stopped: {hint}"

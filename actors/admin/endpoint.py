@@ -18,8 +18,11 @@ from actors.admin.unix_socket import AlreadyServed, socket_path
 __all__ = ["AlreadyServed", "Endpoint"]
 
 MAX_CONNECTIONS: Final = 512
-"""Further clients get the error `busy`. Calls that may wait for long leave an eighth of these
-free, so that they cannot lock out an operator's commands."""
+"""The most clients at once. Further ones get the error `busy`.
+
+Calls that may wait for long must leave an eighth of the connections free, so that they cannot lock
+out an operator's commands.
+"""
 
 FINISH_S: Final = 2.0
 """How long `stop` waits for verbs that end by themselves."""
@@ -82,6 +85,7 @@ class Endpoint:
             await asyncio.wait(tuple(self._running), timeout=FINISH_S)
 
     def _remove(self) -> None:
+        """Delete the socket's file, unless another endpoint has replaced it."""
         path = self._path
         self._path = None
         if path is not None and binding.identity(path) == self._identity:
@@ -113,7 +117,7 @@ class Endpoint:
         return None
 
     def _has_room_to_wait(self) -> bool:
-        """Whether a new connection may stay for long. An idle one gives up its place for it."""
+        """Whether a new connection may stay for long. If needed, an idle one is closed for it."""
         if len(self._running) <= MAX_CONNECTIONS - MAX_CONNECTIONS // 8:
             return True
         return any(connection.end_if_idle() for connection in self._running.values())

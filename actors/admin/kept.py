@@ -1,7 +1,8 @@
-"""A client that keeps its connections: one for all threads, and one for each event loop.
+"""A client of the admin socket that keeps its connections open between calls.
 
-It starts no thread and no task. The callers themselves read the socket while they wait, so an idle
-connection needs no attention, and the end of a loop or a fork leaves nothing behind.
+All threads share one connection, and each event loop has its own. The client starts no thread and
+no task: the callers read the socket themselves while they wait. So an idle connection needs no
+attention, and nothing is left behind when a loop ends or the process forks.
 """
 
 from __future__ import annotations
@@ -38,7 +39,7 @@ class KeptClient(AdminClient):
         """Wait up to `within_s` for the whole reply. Its rows and errors are those of `call`."""
         self._check_process()
         thread = threading.get_ident()
-        if thread in self._asking:  # a signal handler: the call beneath it may hold the locks
+        if thread in self._asking:  # in a signal handler: the interrupted call may hold the locks
             return self.call(verb, args, within_s=within_s)
         self._asking.add(thread)
         try:
@@ -62,6 +63,7 @@ class KeptClient(AdminClient):
                 self._loops.pop(loop, None)
 
     def _check_process(self) -> None:
+        """After a fork, drop the parent's connections."""
         if self._pid != os.getpid():
             self._begin_anew()
 
@@ -73,7 +75,11 @@ class KeptClient(AdminClient):
 
 
 class _InThreads:
-    """One waiting thread reads for all. When it leaves, it wakes another to take over."""
+    """The connection that all threads share.
+
+    One of the waiting threads reads the socket for all of them. When its own call ends, it wakes
+    another thread to take over.
+    """
 
     def __init__(self, client: AdminClient) -> None:
         self._client = client
@@ -112,6 +118,7 @@ class _InThreads:
         woken: SimpleQueue[None],
         left_s: float,
     ) -> None:
+        """Make progress once: send what is unsent, else read, else wait for the reading thread."""
         with self._lock:
             is_sent = shared.send()
         if not is_sent:
@@ -135,7 +142,10 @@ class _InThreads:
                 shared.receive()
 
     def _poll(self, shared: SharedConnection, event: int, left_s: float) -> bool:
-        """Wait a moment for the socket. A stopped node ends the connection."""
+        """Wait briefly, and return whether the socket is ready.
+
+        If it is not, and the node's process is found to be stopped, end the connection.
+        """
         poll = select.poll()
         poll.register(shared.fd, event)
         if poll.poll(min(LOOK_S, left_s) * 1000):
@@ -147,9 +157,11 @@ class _InThreads:
 
 
 class _OnLoop:
-    """The loop watches the socket only while a call is open.
+    """The connection of one event loop, which watches the socket only while a call is open.
 
-    It keeps no reference to the loop, so one that its owner drops without closing it is freed."""
+    This keeps no reference to the loop, so a loop that is dropped without being closed can be
+    freed.
+    """
 
     def __init__(self, shared: SharedConnection) -> None:
         self.shared = shared

@@ -33,7 +33,11 @@ class OpenCall:
 
 
 class SharedConnection:
-    """Its user waits for the socket, and keeps two threads from calling it at the same time."""
+    """Sends requests and sorts the reply lines to their calls, without ever waiting.
+
+    The caller polls `fd` and then calls `send` or `receive`. It is not thread-safe: the caller
+    locks.
+    """
 
     def __init__(self, connection: socket.socket) -> None:
         connection.setblocking(False)
@@ -43,7 +47,7 @@ class SharedConnection:
         self.is_open = True
         self.callers = 0
         self._socket = connection
-        self._close = weakref.finalize(self, connection.close)  # a client needs no closing
+        self._close = weakref.finalize(self, connection.close)  # closes it at garbage collection
         self._numbers = itertools.count(1)
         self._calls: dict[int, OpenCall] = {}
         self._unsent: dict[int, bytes] = {}
@@ -51,7 +55,7 @@ class SharedConnection:
         self._received = bytearray()
 
     def is_usable(self) -> bool:
-        """Nothing reads an idle connection, so this looks whether the node has closed it."""
+        """Whether the connection is open. An idle one is read first, to notice the node's close."""
         if self.is_open and not self.callers:
             self.receive()
         return self.is_open
@@ -69,13 +73,14 @@ class SharedConnection:
         self.callers -= 1
         if self._calls.pop(call.number, None) is not None:
             if not self._calls:
-                self.end()  # the node ends the call, and a silent node gets no further one here
+                self.end()  # closing ends the call on the node, which may have stopped answering
             elif self._unsent.pop(call.number, None) is None:
                 self._unsent[call.number] = frames.encode_request(frames.LEAVE, {}, call.number)
         if not (self.is_open or self.callers):
             self._close()
 
     def wake_one(self) -> None:
+        """Wake the oldest open call, so that its thread takes over reading the socket."""
         for call in itertools.islice(self._calls.values(), 1):
             call.wake()
 

@@ -24,11 +24,15 @@ LEASES: Final = "leases"
 REBALANCE: Final = "rebalance"
 
 TOGETHER: Final = Supervision(on_failure="escalate")
-"""Their state exists nowhere else, so the node stops if one of them fails."""
+"""For the fleet's actors. Their state exists nowhere else, so the node stops if one fails."""
 
 
 class Membership:
-    """Created in the root's constructor. `settled`: the node's first seats are established."""
+    """Spawns the session keeper, the seat supervisor and the rebalancer, and talks to them.
+
+    The root actor creates it in its constructor. `settled` is True once the node's first seats are
+    established, and `held` is their number.
+    """
 
     def __init__(self, root: Actor, spec: FleetSpec, gateway: Address) -> None:
         self.spec = spec

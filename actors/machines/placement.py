@@ -198,15 +198,20 @@ def _group_shares(board: Board) -> list[_Shares]:
 
 
 class _Shares:
-    """The quotas of one group of seats on its eligible nodes."""
+    """The quotas of one group of seats on its eligible (`able`) nodes.
+
+    Each node's quota is `_base`, and one more for the nodes in `_has_extra`. With 7 seats on 3
+    nodes, the quotas are 3, 2 and 2. A node to which an operator has moved more seats has those as
+    its quota.
+    """
 
     def __init__(self, able: Sequence[str], places: Sequence[Place]) -> None:
         self.able = frozenset(able)
         self.places = places
         self._free = [place for place in places if not place.holder]
         self._held = dict.fromkeys(able, 0)
-        self._claims = dict.fromkeys(able, 0)
-        self._ordered = dict.fromkeys(able, 0)
+        self._claims = dict.fromkeys(able, 0)  # seats that a node holds or is being handed
+        self._ordered = dict.fromkeys(able, 0)  # those of them that an operator has moved there
         self._has_extra: set[str] = set()
         for place in places:
             target = "" if place.waits else place.preferred
@@ -215,7 +220,7 @@ class _Shares:
             if (at := place.holder or target) in self._held:
                 self._claims[at] += 1
                 self._ordered[at] += place.ordered and place.preferred == at
-        self._by_order: dict[str, int] = {}
+        self._by_order: dict[str, int] = {}  # quotas that an operator's moves have fixed
         self._base, self._extra = self._divided()
 
     def _divided(self) -> tuple[int, int]:
@@ -235,8 +240,10 @@ class _Shares:
         return 0, 0
 
     def choose(self, totals: dict[str, int]) -> None:
-        """Give the extra seats to the nodes that have them, then to those with the lowest
-        totals."""
+        """Choose the nodes that get an extra seat, and add this group's quotas to `totals`.
+
+        Nodes that have such a seat already come first, and then those with the lowest totals.
+        """
 
         def rank(id: str) -> tuple[bool, int, int, str]:
             return self._ordered[id] <= self._base, -self._claims[id], totals[id], id
@@ -274,9 +281,9 @@ class _Shares:
         room = {id: self._quota(id) - held for id, held in self._held.items()}
         given: dict[str, str] = {}
         for place in sorted(self._free, key=lambda place: not place.ordered):
-            meant = place.preferred in room and not place.waits
+            is_reserved = place.preferred in room and not place.waits
             if (
-                meant
+                is_reserved
                 and place.preferred != place.avoid
                 and (place.ordered or room[place.preferred] > 0)
             ):
@@ -285,8 +292,10 @@ class _Shares:
         for place in self._free:
             if place.handle not in given:
                 late = place.preferred if place.waits else ""
-                bad = place.avoid
-                id = min(room, key=lambda id: (id == bad, room[id] <= 0, id == late, -room[id], id))
+                avoided = place.avoid
+                id = min(
+                    room, key=lambda id: (id == avoided, room[id] <= 0, id == late, -room[id], id)
+                )
                 given[place.handle] = id
                 room[id] -= 1
         return given, room
@@ -294,8 +303,8 @@ class _Shares:
     def successors(self, me: str, mine: Sequence[Place]) -> list[tuple[Place, str]]:
         """Pair each seat that this node may no longer work with its next owner, or "" if none.
 
-        Owners are chosen round-robin. Nodes that release at the same time divide the sequence in
-        the order of their ids.
+        Owners are chosen round-robin among the nodes with room. If several nodes release seats at
+        once, each takes its own stretch of that sequence, in the order of their ids.
         """
         room = self.assigned()[1] if self.able else {}
         turns = sorted((turn, id) for id, lacks in room.items() for turn in range(lacks))
@@ -309,7 +318,8 @@ class _Shares:
     def shed(self, me: str, mine: Sequence[Place], room: Mapping[str, int]) -> list[GiveUp]:
         """Release the seats above this node's quota to nodes below theirs.
 
-        Seats handed off to this node go late, and seats that an operator moved here go last.
+        Seats that were handed to this node are chosen after the others, and those that an operator
+        has moved here last of all.
         """
         over = {id: max(0, held - self._quota(id)) for id, held in sorted(self._held.items())}
         before = sum(count for id, count in over.items() if id < me)

@@ -49,8 +49,11 @@ class ProcessBroker(LeasingBroker, Protocol):
 
 
 class Host:
-    """`inc` counts the node's processes. `points` has the armed failpoints, each with the passes
-    left and the restart delay. The node fails to establish the `unprepared` seats."""
+    """A simulated node. It outlives each of its processes, which `inc` counts.
+
+    `points` has the armed failpoints: for each name, how many more passes it takes to kill the
+    process, and the delay before the restart. The node fails to establish the `unprepared` seats.
+    """
 
     def __init__(self, name: str, index: int, random: Random) -> None:
         self.name = name

@@ -30,10 +30,12 @@ PARKED: Final = 0.1
 class NodeLink:
     """The link of one node to the broker, shared by all its processes.
 
-    `up` and `down` are False while that direction is cut, and `slow` multiplies the latency.
-    `mute`: the broker has no leader. `old`: the link ends at the old leader, which answers reads.
-    `parked` are writes that the next leader will carry out. A purge is sent up to `ack_delay_s`
-    late.
+    - `up`, `down`: False while the direction to or from the broker is cut.
+    - `slow`: multiplies the latency.
+    - `mute`: the broker has no leader.
+    - `old`: the link ends at the old leader, which still answers reads.
+    - `parked`: writes that the next leader will carry out.
+    - `ack_delay_s`: a purge is sent up to this much late.
     """
 
     def __init__(self, random: Random) -> None:
@@ -47,9 +49,11 @@ class NodeLink:
         self.parked: list[Callable[[], object]] = []
 
     def reaches(self, read: bool) -> bool:
+        """Whether a request gets to the broker now. `read` is False for a write."""
         return self.up and (not self.mute or (read and self.old))
 
     def brings(self, read: bool) -> bool:
+        """Whether the broker's reply to such a request gets back now."""
         return self.down and (not self.mute or (read and self.old))
 
     def latency(self) -> float:
@@ -101,10 +105,11 @@ class SimulatedConnection:
         self.process = process
         self.line = line
         self.open = True
+        # The last arrival time in each stream, so that no later message overtakes.
         self._up_at = 0.0
         self._down_at = 0.0
         self._watch_at = 0.0
-        self._going: deque[Call] = deque()
+        self._going: deque[Call] = deque()  # requests on their way to the broker
         self._held: list[Callable[[], object]] = []
 
     # -- the process's end ----------------------------------------------------------------
@@ -230,8 +235,9 @@ class SimulatedConnection:
         held: list[Callable[[], object]] = []
         while self._going and len(held) < most:
             call = self._going.pop()
-            held.append(call._args[0])
-            call._args[2]()
+            act, _read, lost = call._args
+            held.append(act)
+            lost()
             call.cancel()
         self._held.extend(reversed(held))
         self._up_at = self._going[-1]._when if self._going else 0.0

@@ -80,6 +80,7 @@ def _count(turns: list[int]) -> None:
 
 
 async def _play(fleet: Fleet, faults_s: float) -> None:
+    """Boot the fleet, publish under faults, heal everything, run the drills, and audit."""
     workload = Workload(fleet)
     faults = FaultInjector(fleet, workload)
     drills = Drills(fleet, workload, faults)

@@ -159,7 +159,10 @@ class SimulatedBroker:
 
 
 def _kind_of(verdict: Verdict) -> str:
-    """The kind of its record. Empty for a dead letter, which is recorded when it is stored."""
+    """Return the kind of record for a verdict, or '' for a dead letter.
+
+    A dead letter is recorded later, when it is stored.
+    """
     match verdict:
         case Done():
             return "ack"

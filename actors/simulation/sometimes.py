@@ -1,7 +1,7 @@
-"""Counts the rare events that the promises are about.
+"""Counts how often the simulation reaches the rare situations that it is meant to test.
 
-A simulation whose faults miss their targets also passes, so each campaign reports which of these
-events it did not reach.
+A run also passes if its faults never hit anything, for example if no node is ever killed during a
+turn. So a campaign (a run of many seeds) reports which of these situations it did not reach.
 """
 
 from __future__ import annotations
@@ -55,20 +55,20 @@ WANTED: Final = 10
 
 
 class Sometimes:
-    """Counts rare events in the history."""
+    """Counts rare events. Each method `on_KIND` gets the history's records of that kind."""
 
     def __init__(self) -> None:
         self.seen = dict.fromkeys(NAMES, 0)
-        self._holder: dict[str, tuple[str, bool]] = {}
+        self._holder: dict[str, tuple[str, bool]] = {}  # by seat: last holder, has it released
         self._sessions: dict[str, tuple[int, int, bool]] = {}
         self._running: dict[str, str] = {}
         self._completed: dict[tuple[str, str], str] = {}
         self._resumed: dict[str, float] = {}
         self._stopped: dict[str, float] = {}
         self._held: dict[str, None] = {}
-        self._back: tuple[str, float] = ("", -1.0)
-        self._out = 0
-        self._from_the_dead: set[str] = set()
+        self._back: tuple[str, float] = ("", -1.0)  # the seat and time of the last requeue
+        self._out = 0  # deliveries in flight
+        self._from_the_dead: set[str] = set()  # seats that were taken over without a release
         self._counts: dict[tuple[str, int], int] = {}
 
     def listen(self, history: History) -> None:

@@ -22,8 +22,11 @@ EFFECT_GRACE_S: Final = 5.0
 
 
 class ActorCell(RunningCell):
-    """The lifecycle of one actor. `grace` is its only pending deadline: either the wait for
-    cancelled effects or the backoff of a restart."""
+    """The lifecycle of one actor.
+
+    `rule` says what happens after a failure, and `intensity` counts the recent restarts. `grace` is
+    the one pending timer: either the wait for cancelled effects, or the backoff before a restart.
+    """
 
     __slots__ = ("args", "grace", "intensity", "rule")
 
@@ -75,6 +78,10 @@ class ActorCell(RunningCell):
             self.base.signal(partial(self._supervise, reason, started))
 
     def _supervise(self, reason: str, started: bool) -> None:
+        """Decide what to do about a failure, tell the parent, and do it.
+
+        `started` is False if the actor failed while it was starting. It cannot be resumed then.
+        """
         if self.state is not ActorState.FAILED:
             return
         rule = self.rule

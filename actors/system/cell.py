@@ -1,4 +1,8 @@
-"""The cell: the state that the system keeps for one actor across restarts."""
+"""The cell: the state that the system keeps for one actor across restarts.
+
+An "incarnation" is one instance of the actor's class; a restart replaces it, and keeps the address
+and the mailbox. An "effect" is a coroutine that the actor has started.
+"""
 
 from __future__ import annotations
 
@@ -57,8 +61,8 @@ class Cell:
         self.children: dict[Address, Cell] | None = None
         self.watchers: dict[Watcher, None] | None = None
         self.on_gone: list[Callable[[], None]] | None = None
-        self.scheduled = False
-        self.open = False
+        self.scheduled = False  # it is in the dispatcher's ready queue, or is running
+        self.open = False  # messages may be handled
         self.state = ActorState.STARTING
         self.reason = ""
 
@@ -134,11 +138,11 @@ class Cell:
         """Stop this actor, its children first. Idempotent; runs as system work, not in a turn."""
         if self.state is ActorState.STOPPING or self.state is ActorState.GONE:
             return
-        tearing = self.state is ActorState.RESTARTING
+        is_tearing_down = self.state is ActorState.RESTARTING
         self.state = ActorState.STOPPING
         self.open = False
         self.reason = reason
-        if not tearing:
+        if not is_tearing_down:
             self.tear_down()
 
     def tear_down(self) -> None:

@@ -1,4 +1,9 @@
-"""Runs an `Actor`'s messages, each once, and commits a handler's actions when it returns."""
+"""Runs an `Actor`'s messages, each once, and commits a handler's actions when it returns.
+
+What a handler asks for (a message, a timer, an effect) is first put in the dispatcher's outbox. If
+the handler raises, none of it happens. An outbox entry is `(address, message)`, or `(None,
+function)` for any other action.
+"""
 
 from __future__ import annotations
 
@@ -49,7 +54,7 @@ class ActorHooks(ThespianActor):
 
 
 class StagedAction:
-    """Called when the handler returns; undone when it raises."""
+    """An entry of the outbox that must clean up, in `undo`, if its handler raises."""
 
     __slots__ = ()
 
@@ -199,6 +204,7 @@ class RunningCell(Cell):
             handler(self.actor, message, sender)
 
     def _dispatch_other(self, message: object, sender: Address) -> None:
+        """Deliver a wrapped message unless it is stale, or else call `unhandled`."""
         if isinstance(message, PendingMessage):
             if message.live and message.incarnation == self.restarts:
                 self.dispatch(message.unwrap(), sender)

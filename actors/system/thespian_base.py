@@ -1,4 +1,8 @@
-"""The methods that `thespian.actors.ActorSystem` calls on its system base, from any thread."""
+"""Makes this runtime a "system base" (a backend) of the actor library Thespian.
+
+`thespian.actors.ActorSystem` calls these methods, from any thread. Their camel-case names are
+Thespian's.
+"""
 
 from __future__ import annotations
 
@@ -333,7 +337,7 @@ class ThespianBase(Dispatcher):
         return ThespianContext(self, self._new_external())
 
     def _handleDeadLetters(self, address: Address, enable: bool) -> None:
-        """Set or clear the dead-letter handler. The latest wins, and only it can unregister."""
+        """Set or clear the dead-letter handler. The last one set wins, and only it can clear."""
         if enable:
             self.dead_letter_handler = address
         elif self.dead_letter_handler == address:

@@ -14,7 +14,10 @@ from actors.simulation.history import CHAT, FREE, NEW_CONSUMER, Record
 
 
 class _Inbox(Struct):
-    """One consumer's messages, as their `queued` records by position."""
+    """One consumer's messages, as their `queued` records by position.
+
+    In such a record, `key` is the conversation, `pos` the batch and `sent` the timestamp.
+    """
 
     waiting: dict[int, Record] = field(default_factory=dict)
     running: dict[int, Record] = field(default_factory=dict)
@@ -22,12 +25,20 @@ class _Inbox(Struct):
     head_starts: dict[str, float] = field(default_factory=dict)
 
     def may_start(self, message: Record, at_once: int) -> bool:
+        """Whether the message's conversation is idle and a place is free for it.
+
+        With several places, one is kept for chats.
+        """
         busy = {one.key for one in self.running.values()}
         work = {one.key for one in (*self.running.values(), message) if one.code != CHAT}
         return message.key not in busy and len(busy) < at_once and len(work) <= max(1, at_once - 1)
 
     def due(self, at_once: int) -> Record | None:
-        """The oldest message of the conversation that has to start next."""
+        """Return the oldest message of the conversation that must start next, or None.
+
+        Conversations are queued by batch and then by age. Each is ranked by the latest timestamp up
+        to its place in that queue, minus its head start.
+        """
         oldest: dict[tuple[int, str], Record] = {}
         for one in sorted(self.waiting.values(), key=lambda one: (one.pos, one.sent)):
             oldest.setdefault((one.pos, one.key), one)
@@ -41,7 +52,7 @@ class _Inbox(Struct):
 
 
 class Choices(Checker):
-    """At each choice exactly one conversation is right. A wrong one is named by its cause."""
+    """Checks each choice. Only one conversation is right; a wrong one fails by its cause."""
 
     def __init__(self, rules: Rules, fail: Fail) -> None:
         super().__init__(rules, fail)

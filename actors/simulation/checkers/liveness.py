@@ -1,7 +1,7 @@
-"""What must happen after the faults have ended: L1 to L4, L7 and L8.
+"""Checks what must happen after the faults have ended: L1 to L4, L7 and L8.
 
-The drills (a lost leader, a lifted hold, a node that leaves, a kill) run one after the other,
-each with its own deadline.
+docs/reference/simulation.md defines these invariants. The drills (a lost leader, a lifted hold, a
+node that leaves, a kill) run one after the other, and each sets a deadline here.
 """
 
 from __future__ import annotations
@@ -27,8 +27,12 @@ class Awaited(Struct):
 
 
 class _Holder(Struct):
-    """The process that was granted a seat last. `not_before` has the messages that it need not
-    fetch yet (a retry) or ever (settled). A deferral lets it rest until its next fetch."""
+    """The process that was granted a seat last.
+
+    `not_before` has, by position, the time before which it need not fetch a message: the end of a
+    retry's backoff, or infinity for a settled one. After a deferral it may rest until its next
+    fetch.
+    """
 
     process: str
     in_flight: set[int] = field(default_factory=set)
@@ -39,8 +43,11 @@ class _Holder(Struct):
 
 
 class Liveness(Checker):
-    """`excuses` are the settled messages whose purge the broker lost or undid. They may stay
-    until the next purge or the next owner."""
+    """Checks that messages are fetched in time, and that none is left at the end.
+
+    `excuses` are the settled messages whose purge the broker has lost or undone. They may stay
+    until the next purge or the next owner.
+    """
 
     def __init__(self, rules: Rules, fail: Fail) -> None:
         super().__init__(rules, fail)
@@ -54,14 +61,14 @@ class Liveness(Checker):
         self._waiting: dict[str, set[int]] = {}
         self._released: dict[str, float] = {}
         self._stored: dict[tuple[str, str], float] = {}
-        self._steady = False
+        self._steady = False  # during the drill of a lost leader, when no seat may move
 
     def in_flight(self, seat: str) -> bool:
         """Whether the seat's holder has fetched a message that has no verdict yet."""
         return seat in self._holders and bool(self._holders[seat].in_flight)
 
     def _holder(self, record: Record) -> _Holder:
-        """For the record of a former holder, a state that is thrown away."""
+        """Return the seat's holder, or a throwaway one if the record is a former holder's."""
         holder = self._holders.get(record.seat)
         return holder if holder and holder.process == who(record) else _Holder("")
 
@@ -157,9 +164,13 @@ class Liveness(Checker):
     # -- drills ---------------------------------------------------------------------------
 
     def on_drill(self, record: Record) -> None:
-        """`crash` names a seat with messages in flight whose holder was killed. `leave` names a
-        seat with messages whose holder leaves. A `hold` ends with `unhold`, or with `lift` if a
-        message waits. `leader_loss` and `leader_back` bracket an outage shorter than a lease."""
+        """Set the deadline, or note the state, for one step of a drill.
+
+        - `crash`: the seat's holder was killed with messages in flight.
+        - `leave`: the seat's holder leaves while it has messages.
+        - `hold`: the seat is held, until `unhold`, or until `lift` if a message waits.
+        - `leader_loss`, `leader_back`: the start and end of an outage that is shorter than a lease.
+        """
         holder = self._holders.get(record.seat) or _Holder("")
         match record.code:
             case "crash":

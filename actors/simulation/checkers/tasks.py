@@ -1,6 +1,7 @@
-"""What becomes of a task that a caller delays, cancels or lets expire: S30 to S33, L11 and L12.
+"""Checks what becomes of a task that a caller delays, cancels or lets expire.
 
-Times in `sent` are readings of wall clocks, which differ from node to node.
+These are the invariants S30 to S33, L11 and L12 of docs/reference/simulation.md. A record's `t` is
+the simulation's true time. Its `sent` is read from a node's wall clock, and those clocks differ.
 """
 
 from __future__ import annotations
@@ -24,15 +25,19 @@ WORN_OFF_S: Final = 40.0
 """A turn that began among the faults may keep its seat busy for this long after them."""
 
 OFFER_S: Final = 10.0
-"""From then on a task that is due reaches its seat in this time. One call may time out in it."""
+"""After WORN_OFF_S, a due task must reach its seat within this time. It allows for one timeout."""
 
 
 class _Task(Struct):
-    """A repeated send reads another node's clock, so a task has a time for each send.
+    """What the checker knows of one task.
 
-    `offered` is when each process last got the task, and `in_time` whether one did so before its
-    expiry. `ended` is when the `result` was stored, and `overdue` since when it should have been
-    offered."""
+    - `due`: its due time for each send, because a repeated send may read another node's clock.
+    - `offered`: when each process last got the task.
+    - `in_time`: whether some process got it before its expiry.
+    - `cancelled`: when a cancel was confirmed.
+    - `ended`: when its `result` was stored.
+    - `overdue`: since when it should have been offered.
+    """
 
     due: list[float] = field(default_factory=list)
     expires_s: float = INF
@@ -47,7 +52,7 @@ class _Task(Struct):
 
 
 class TimedTasks(Checker):
-    """A former owner may still start the turn that it was about to start; the fence stops it."""
+    """Checks that a task starts neither early nor after its end, and gets exactly one result."""
 
     def __init__(self, rules: Rules, fail: Fail) -> None:
         super().__init__(rules, fail)
@@ -59,7 +64,10 @@ class TimedTasks(Checker):
         self._punctual_from = record.t + WORN_OFF_S
 
     def on_drill(self, record: Record) -> None:
-        """A drill is a fault again. It may also move the scheduler, which hides a stuck one."""
+        """Stop checking L12, because a drill causes faults again.
+
+        A drill may also move the scheduler to another node, which would hide a stuck one.
+        """
         self._punctual_from = INF
 
     def on_grant(self, record: Record) -> None:
@@ -96,7 +104,7 @@ class TimedTasks(Checker):
         if not task.in_time:
             self.fail("S31", f"{starts}, which no node got before its expiry")
         if self._fences.get(record.seat) != record.fence:
-            return
+            return  # a former owner may still start a turn, but the fence stops its effects
         offered = task.offered[who(record)]
         if task.cancelled < offered:
             self.fail("S31", f"{starts}, which was cancelled")
@@ -154,7 +162,7 @@ class TimedTasks(Checker):
 
 
 class Reflections(Checker):
-    """S33. A turn is known by its answer, which is unique."""
+    """S33: each finished turn is reflected on, and no other. A turn's answer identifies it."""
 
     def __init__(self, rules: Rules, fail: Fail) -> None:
         super().__init__(rules, fail)
