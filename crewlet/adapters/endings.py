@@ -10,9 +10,15 @@ from crewlet.agents.models.ending import Ending
 from crewlet.turns.contract.outcomes import raised
 
 Kind: TypeAlias = Literal["blocked", "declined", "limit", "slip", "broken"]
-"""`blocked` by a guardrail, `declined` by the model or its provider, or at a `limit` of the run.
-Only a `slip` of the model and an answer that is `broken` are tried again: a guardrail may give way,
-and the others would recur."""
+"""Why a run has ended without an answer.
+
+- `blocked`: a guardrail has tripped. It is not retried, because the guardrail might then let it
+  pass.
+- `declined`: the model or its provider has refused. It is not retried.
+- `limit`: the run has reached one of its limits. It is not retried.
+- `slip`: the model has made a mistake, such as an invalid call. It is retried.
+- `broken`: the answer broke off. It is retried.
+"""
 
 CUT: Final = "the model's answer was cut off at its length limit"
 EMPTY: Final = "the answer is empty"
@@ -20,7 +26,10 @@ CUT_CALL: Final = "the model's call was cut off, or is no valid JSON"
 
 
 class NoAnswer(Exception):
-    """`request` is what the request counts that this error has ended, if it has ended one."""
+    """A framework's run has ended without an answer.
+
+    If the error has ended a model request, `request` has the usage to charge for that.
+    """
 
     def __init__(self, kind: Kind, reason: str, request: Ending | None = None) -> None:
         super().__init__(reason)
@@ -38,7 +47,7 @@ def check_answer(reason: str | None, *, has_calls: bool) -> None:
             raise NoAnswer("broken", broken_off(reason))
         case "declined" if has_calls:
             raise declined(reason)
-        case "cut" if has_calls:  # LangChain completes half a call's JSON
+        case "cut" if has_calls:  # LangChain would complete the JSON and make the call
             raise NoAnswer("slip", CUT_CALL)
         case "whole" | "cut" | "declined":
             return
@@ -51,8 +60,10 @@ def declined(reason: str | None) -> NoAnswer:
 
 
 def by_class(error: Exception, kinds: Mapping[str, Kind | None]) -> NoAnswer | None:
-    """The error's nearest class in `kinds` decides. It goes by names, because some classes are in
-    optional packages, or only in some versions."""
+    """Return the NoAnswer for the error's nearest class in `kinds`, or None.
+
+    Classes are given by name, because some are in optional packages or only in some versions.
+    """
     names = (one.__name__ for one in type(error).__mro__)
     kind = next((kinds[name] for name in names if name in kinds), None)
     reason = raised(error).reason.partition(", body:\n")[0]  # pydantic-ai appends the response

@@ -1,4 +1,8 @@
-"""Runs a graph of LangGraph. A callback meters every model, and the state gives the messages."""
+"""Runs a graph of LangGraph as a seat's handler.
+
+A callback meters the requests of every model in the graph. The messages to log are read from the
+graph's state after each step.
+"""
 
 from __future__ import annotations
 
@@ -37,9 +41,13 @@ _ENDINGS: Final[Mapping[str, Kind]] = {
     "OutputParserException": "slip",
     "LengthFinishReasonError": "slip",
 }
+"""What each exception, by class name, means for the turn."""
 
 _FINISH_KEYS: Final = ("normalized_finish_reason", "finish_reason", "stop_reason", "stopReason")
-"""Not every integration of a provider sets the first. It is `other` for an unknown word."""
+"""The metadata keys that may hold an answer's finish reason.
+
+Not every provider's integration sets the first one, and it is `other` for an unknown word.
+"""
 
 _REASON: Final = re.compile("|".join([*sorted(REASONS, key=len, reverse=True), ".+"]), re.I)
 
@@ -73,9 +81,8 @@ class LangGraph(Adapter):
         seen = {one.id for one in messages}
         state = {}
         answer = None
-        modes = (
-            ["values", "messages"] if self._streams else ["values"]
-        )  # the second makes models stream
+        # The mode `messages` makes the graph's models stream.
+        modes = ["values", "messages"] if self._streams else ["values"]
         steps = self._graph(run).astream({"messages": messages}, config, stream_mode=modes)
         async with aclosing(steps):
             async for mode, found in steps:
@@ -115,8 +122,11 @@ class LangGraph(Adapter):
 
 
 class _Reporter(BaseCallbackHandler):
-    """LangChain calls it in a thread. It is not async, because `model.invoke` only logs the error
-    of an async callback and then makes the request."""
+    """Meters each model request, and records the start and end of each tool call.
+
+    LangChain calls it in a thread. It is not async, because `model.invoke` would only log the error
+    of an async callback, and then make the request although a budget has refused it.
+    """
 
     raise_error = True
 
@@ -169,17 +179,22 @@ class _Reporter(BaseCallbackHandler):
         self._note(self._run.inner_calls.end(run_id, text))
 
     def _note(self, work: Coroutine[Any, Any, None]) -> None:
-        """A coroutine may `invoke` a tool of its own, and cannot wait for the log then."""
+        """Run `work` on the node's loop, and wait for it unless this is the loop's own thread.
+
+        It is the loop's thread if a coroutine of the graph calls a tool's `invoke`. Waiting would
+        then block the loop for ever.
+        """
         noting = asyncio.run_coroutine_threadsafe(work, self._loop)
         if asyncio._get_running_loop() is not self._loop:
             noting.result()
 
 
 class _Drafter(BaseCallbackHandler):
-    """Puts into the draft the text of each request that answers the graph's last message.
+    """Streams the text of the graph's own answers into the turn's draft.
 
-    A message of the graph's state has an id. A summary's prompt has none, and a sub-agent runs
-    inside a tool."""
+    It skips a request whose last message has no id, such as the prompt for a summary: every message
+    of the graph's state has one. It also skips requests inside a tool, such as a sub-agent's.
+    """
 
     run_inline = True  # a thread for each token could change their order
 
@@ -218,7 +233,11 @@ class _Drafter(BaseCallbackHandler):
 
 
 def _finish_reason(answer: Any) -> str:
-    """LangChain joins the reasons of a stream's pieces, as in `lengthlength`."""
+    """Return the answer's finish reason.
+
+    LangChain concatenates the reasons of a stream's pieces, as in `lengthlength`. They are split
+    again, and `deciding` chooses among them.
+    """
     stated = [str(one) for one in map(answer.response_metadata.get, _FINISH_KEYS) if one]
     known = [one for one in stated if "other" not in one] or stated
     words = _REASON.findall(known[0]) if known else []
@@ -227,12 +246,16 @@ def _finish_reason(answer: Any) -> str:
 
 
 def _text_of(response: Any) -> str:
-    """After an error in a stream, LangChain passes what had arrived."""
+    """Return the generated text. After an error in a stream, that is what had arrived."""
     return "".join(one.text for row in getattr(response, "generations", ()) for one in row)
 
 
 class _SeatTool(BaseTool):
-    """It overrides `invoke`, because with a JSON schema only that sees the call's id."""
+    """One of the seat's tools, as a LangChain tool.
+
+    It overrides `invoke`, because for a tool with a JSON schema only that method gets the call's
+    id.
+    """
 
     seat_run: Any
     loop: Any
@@ -261,6 +284,7 @@ class _SeatTool(BaseTool):
 
 
 def _from_thread(loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, Any]) -> Any:
+    """Run `work` on the node's loop and wait. Raises SeatBlocked on the loop's own thread."""
     if asyncio._get_running_loop() is loop:
         work.close()
         reason = "a coroutine of the graph calls `invoke`, which would block the node"

@@ -1,4 +1,8 @@
-"""Runs an agent of pydantic-ai. A capability reports its requests."""
+"""Runs an agent of pydantic-ai as a seat's handler.
+
+The framework makes the model requests itself. A "capability", which is its kind of plug-in, reports
+each one to crewlet, which meters the cost and logs the answer.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +26,7 @@ from crewlet.turns.contract.tool import Tool as SeatTool
 from crewlet.turns.contract.turn import Turn
 
 _KEY = "request"
-"""A run makes one request at a time."""
+"""Identifies the open request to the meter. One key is enough: a run makes one at a time."""
 
 _ENDINGS: Final[Mapping[str, Kind | None]] = {
     "ContentFilterError": "declined",
@@ -32,6 +36,7 @@ _ENDINGS: Final[Mapping[str, Kind | None]] = {
     "RunCancelled": "limit",
     "RunTimedOut": None,
 }
+"""What each exception, by class name, means for the turn. With None, it is not a NoAnswer."""
 
 
 class PydanticAi(Adapter):
@@ -86,6 +91,8 @@ class PydanticAi(Adapter):
 
 
 class _Reporter(AbstractCapability[Any]):
+    """The capability that meters each request, and logs its answer and the tools' results."""
+
     def __init__(self, run: FrameworkRun) -> None:
         self._run = run
         self.usage: Any = None
@@ -128,7 +135,11 @@ class _Reporter(AbstractCapability[Any]):
 
 
 class _StreamingReporter(_Reporter):
-    """pydantic-ai streams its requests if a capability wraps the events. No other agent's do."""
+    """Also streams the answer's text into the turn's draft.
+
+    pydantic-ai streams an agent's requests if one of its capabilities wraps the event stream. Other
+    agents, such as one inside a tool, are not affected.
+    """
 
     def __init__(self, run: FrameworkRun) -> None:
         super().__init__(run)
@@ -153,7 +164,10 @@ class _StreamingReporter(_Reporter):
 
 
 def _finish_reason(response: Any) -> str:
-    """pydantic-ai has none for a word that it does not know, and `error` for many others."""
+    """Return the response's finish reason, in the provider's own word where that says more.
+
+    pydantic-ai gives None for a word that it does not know, and `error` for many others.
+    """
     stated = (response.provider_details or {}).get("finish_reason")
     if response.finish_reason is None:
         return str(stated or ("" if response.state == "complete" else response.state))
@@ -180,6 +194,7 @@ def _tool(run: FrameworkRun, tool: SeatTool) -> Any:
 
 
 def _message(one: Message) -> Any:
+    """Convert a message of the log to pydantic-ai's form."""
     if one.native is not None:
         return parts.ModelMessagesTypeAdapter.validate_python([one.native])[0]
     if one.role == "assistant":

@@ -23,7 +23,11 @@ log = structlog.get_logger(__name__)
 
 
 class Meter:
-    """A `key` names a request from `begin` to `end` or `fail`; several may be open."""
+    """Pays for the model requests of one run of a framework.
+
+    Call `begin` before each request, and `end` or `fail` after it, with the same `key`. Several
+    requests may be open at once.
+    """
 
     def __init__(self, turn: Turn, phase: Phase) -> None:
         self.watch = Watch()
@@ -40,9 +44,11 @@ class Meter:
         return self._failed or bool(self._open)
 
     def note_stop(self, error: BaseException | None, key: object = None) -> bool:
-        """Note a provider's safety stop in the error. True after any such stop of this attempt.
+        """Record a provider's safety stop if the error is one. Return whether the attempt has one.
 
-        The text counts only if the error has ended the request `key`: a tool's may say anything."""
+        The error's text is searched only if the error has ended the request `key`. An error of a
+        tool could contain any text.
+        """
         if (
             error is not None
             and (key in self._open or has_stop_body(error))
@@ -52,8 +58,11 @@ class Meter:
         return bool(state_of(self._turn).safety_stop)
 
     async def begin(self, key: object, model: str, size_bytes: int, limit: int | None) -> None:
-        """Raises BudgetExhausted. `limit` is the agent's own for an answer, in tokens."""
-        if words := state_of(self._turn).safety_stop:  # the agent's own retry or fallback
+        """Reserve the most that a request may cost. Raises BudgetExhausted or TurnStopped.
+
+        `limit` is the agent's own limit of output tokens, if it has one.
+        """
+        if words := state_of(self._turn).safety_stop:  # refuse the agent's retry or fallback
             raise TurnStopped(words)
         await self.fail(key)
         request = Request(
@@ -72,7 +81,7 @@ class Meter:
             raise TurnStopped("the turn is over")
 
     async def end(self, key: object, usage: Usage, *, calls: bool, written: str = "") -> None:
-        """`written` is the answer, which is counted if the provider states no `usage`."""
+        """Charge an answered request. Without a `usage`, estimate it from the answer `written`."""
         if (payment := self._open.pop(key, None)) is not None:
             self._failed = False
             stop_reason = "tool_use" if calls else "end"
@@ -91,7 +100,7 @@ class Meter:
     async def fail(
         self, key: object, error: BaseException | None = None, written: str = ""
     ) -> None:
-        """`written` is what had arrived of the answer."""
+        """Charge a failed request, if it is open. `written` is what had arrived of its answer."""
         self.note_stop(error, key)
         if (payment := self._open.pop(key, None)) is not None:
             self._failed = True
@@ -103,13 +112,17 @@ class Meter:
             )
 
     async def close(self) -> None:
+        """Charge the requests that are still open as cancelled, and admit no further one."""
         self._closed = True
         while self._open:
             _, payment = self._open.popitem()
             await payment.end(Ending(is_cut=True, error_kind="cancelled"))
 
     def add_rest(self, model: str, input_tokens: int, output_tokens: int) -> None:
-        """Charge what the framework's totals have beyond the requests seen: nested agents."""
+        """Charge the part of the framework's token totals that no metered request accounts for.
+
+        It comes from nested agents, whose requests this meter does not see.
+        """
         seen = [one for one in self._phase.rounds if not one.estimated]
         input_tokens = max(0, input_tokens - sum(one.input_tokens for one in seen))
         output_tokens = max(0, output_tokens - sum(one.output_tokens for one in seen))

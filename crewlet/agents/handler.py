@@ -36,7 +36,7 @@ class LoopHandler:
         self._settings = settings
 
     async def __call__(self, turn: Turn) -> Outcome:
-        session = await agent_session(turn, flush=False)  # the loop does, before it asks or calls
+        session = await agent_session(turn, flush=False)  # the loop flushes before it acts
         if (answer := session.log.answer) is not None:
             return Ack(answer or None)
         return await unless_stopped(turn, session.log, partial(self._work, turn, session))

@@ -53,14 +53,16 @@ FULL: Final = 0.9
 """A prompt above this share of the context leaves no room for an answer."""
 
 ALWAYS_FITS_BYTES: Final = 4096
+"""A system text and tools below this size are assumed to fit, without a test request."""
 SCHEMA_BYTES_PER_TOKEN: Final = 3
 """Most of a large fixed prompt is JSON Schema, which has more tokens than prose."""
 
 MAX_IMAGES: Final = 8
 MAX_IMAGE_CHARS: Final = 8_000_000
-"""Of one request, in base64: 6 MB of images. Providers refuse requests from 20 MB."""
+"""The most base64 in one request, which is 6 MB of images. Providers refuse 20 MB."""
 
 KEPT_ROUNDS: Final = 4
+"""How many of the latest rounds a compaction leaves unchanged, if they fit."""
 LINE_CHARS: Final = 160
 REMOVED: Final = " [the rest of this old result was removed]"
 
@@ -98,16 +100,16 @@ class Compactor:
         self._briefing = briefing
         self._tool_bytes = sum(map(size_of, briefing.definitions))
         self._bytes_per_token = float(BYTES_PER_TOKEN)
-        self._refused_bytes = float("inf")
+        self._refused_bytes = float("inf")  # the context's size, as the last refusal shows it
         self._tried_smaller = False
-        self._built: tuple[int, list[Json], int] = (-1, [], 0)
+        self._built: tuple[int, list[Json], int] = (-1, [], 0)  # log position, messages, bytes
 
     @property
     def _context_bytes(self) -> float:
         return min(self._chain.context_tokens * self._bytes_per_token, self._refused_bytes)
 
     def context_tokens(self) -> int:
-        """The context's size. A refusal lowers it, also one that states no size."""
+        """The context's size. A refusal lowers it, even one that states no size."""
         return round(self._context_bytes / self._bytes_per_token)
 
     def request(self) -> list[Json]:
@@ -156,7 +158,10 @@ class Compactor:
         return ModelError("too_long", reason, FIX_TRUNCATED, context_tokens=tokens)
 
     async def make_room(self, progress: Progress) -> ModelError | None:
-        """Compact above COMPACT_AT. Returns the error if no model is available for a summary."""
+        """Compact the log if the next request would exceed COMPACT_AT of the context.
+
+        Returns an error only if a summary is needed and no model is available.
+        """
         messages = self._log.messages
         if cut := cut_for_images(messages):
             await self._log.replace(cut, list(map(without_images, messages[:cut])))
@@ -308,9 +313,7 @@ class Compactor:
     async def _by_auxiliary_model(
         self, messages: Sequence[Json], max_bytes: int
     ) -> ModelReply | None:
-        """Ask the seat's auxiliary model for the summary. None if it has none, or that
-        model fails.
-        """
+        """Ask the seat's auxiliary model for the summary. None if it has none, or that fails."""
         from crewlet.agents.models import ModelChain
 
         if (agents := agents_of(self._turn)) is None:
@@ -333,7 +336,10 @@ def _request(messages: Sequence[Json], max_bytes: int) -> list[Json]:
 
 
 def cut_before(messages: Sequence[Json], kept: int) -> int:
-    """Return the index at which the last `kept` rounds start; 0 if there are fewer."""
+    """Return the index at which the last `kept` rounds start; 0 if there are fewer.
+
+    With `kept` 0, return where the turn's newest mail starts, which is never summarised.
+    """
     if not kept:
         ends = (n + 1 for n, one in enumerate(messages) if one["role"] != "user")
         return _start_of_mail(messages, max(ends, default=0))
@@ -353,7 +359,10 @@ def _start_of_mail(messages: Sequence[Json], first: int) -> int:
 
 
 async def halve_earlier(conversation: ConversationLog) -> bool:
-    """Halve what precedes the turn's mail, without a summary. False if that would gain little."""
+    """Halve the messages before the turn's mail, without a summary.
+
+    Returns False, and changes nothing, if that would save little.
+    """
     messages = conversation.messages
     cut = _start_of_mail(messages, conversation.turn_index)
     size = sum(map(bytes_of, messages[:cut]))

@@ -60,8 +60,8 @@ def entries_of(
 ) -> list[Entry]:
     """Return the entries of all attempts of a turn.
 
-    Rows count as the turn's if they have its id or one of its `events`. So the replay of a dead
-    letter is shown with the turn that it continues.
+    An attempt's rows count as the turn's if it has the turn's id or one of the event ids in
+    `events`. So the replay of a dead letter is shown with the turn that it continues.
     """
     entries: list[Entry] = []
     own_calls: set[str] = set()
@@ -93,7 +93,10 @@ def _drop_repetition(entries: list[Entry], answer: str) -> None:
 
 
 def page_of(entries: Iterable[Entry], after: int) -> tuple[list[Entry], bool]:
-    """The entries of whole rows after this position, without secrets, and whether more follow."""
+    """Return the next page of entries after the position `after`, and whether more follow.
+
+    Secrets are masked. A page never ends between two entries of the same row.
+    """
     # Arguments are JSON, in which a secret may be escaped.
     known = known_secrets()
     secrets = {*known, *(json.dumps(one)[1:-1] for one in known)}
@@ -111,7 +114,11 @@ def page_of(entries: Iterable[Entry], after: int) -> tuple[list[Entry], bool]:
 
 
 class _Calls:
-    """Joins the two records of a model's write: its messages, and `begun` with `result`."""
+    """Turns rows into entries, and shows each tool call only once.
+
+    A model's writing call is in the log twice: in the model's messages, and as a `Begun` row with
+    its `Result`. The entries take their text from the messages and their status from the `Result`.
+    """
 
     def __init__(self) -> None:
         self._open: dict[str, Entry] = {}
@@ -145,6 +152,7 @@ class _Calls:
                 )
 
     def _output(self, position: int, row: Output) -> Iterator[Entry]:
+        """Yield the entry for a row of an agent program's output."""
         if row.kind == "call":
             self._of_program[row.call] = _call(position, 0, row.tool, row.text)
             yield self._of_program[row.call]
@@ -154,6 +162,7 @@ class _Calls:
             yield structs.replace(self._result(position, call, row.text), status=row.status)
 
     def _begin(self, position: int, row: Begun) -> Iterator[Entry]:
+        """Match a `Begun` row with the model's open call of that tool, or yield a call for it."""
         waiting = (one for one in self._open.values() if one.call not in self._statuses)
         call = next((one for one in waiting if one.tool == row.tool), None)
         if call is None:

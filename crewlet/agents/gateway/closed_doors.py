@@ -1,6 +1,8 @@
-"""Explains a failure in the sandbox: which host or path was closed, and which key opens it.
+"""Explains why a command failed in a closed sandbox, which reaches only listed hosts and paths.
 
-The key is one of the company file. Both the agent and a person are told.
+To the command, a hidden file just seems to be missing, and a local port to be down. This module
+finds such errors in its output. The agent and a person are then told which key of the company file
+would allow the access.
 """
 
 from __future__ import annotations
@@ -32,7 +34,9 @@ _REFUSED: Final = re.compile(r"refused|(could not|couldn't|failed to) connect", 
 _LOCAL_PORT: Final = re.compile(
     r"(?:localhost|127\.0\.0\.1|::1)[\]\"')]*(?:[:/]|,? port[ =]|, )(\d{4,5})\b"
 )
+"""Finds the port in texts such as `localhost:5432` or `127.0.0.1, port 5432`."""
 _PATH: Final = re.compile(r"(?<![\w./:~-])/[\w.@+-]+(?:/[\w.@+-]+)+")
+"""Finds an absolute path of at least two parts."""
 
 
 def refusals_at(gateway: object) -> Refusals | None:
@@ -56,9 +60,10 @@ def explained(job: Job, output: str, hidden: Iterable[Path] = ()) -> str:
 
 
 def _refused_ports(job: Job, output: str) -> list[int]:
-    """Return the local ports that the output says were refused, and that the file does not list.
+    """Return the local ports that the output reports as refused, except listed ones.
 
-    Only the output tells, because the gateway never sees a connection to the sandbox's loopback.
+    Only the output shows them, because the gateway never sees a connection to the sandbox's
+    loopback.
     """
     lines = filter(_REFUSED.search, output[-SEARCHED_CHARS:].splitlines())
     own = (line for line in lines if not line.startswith("crewlet: "))
@@ -86,7 +91,7 @@ def note_missing_paths(
         Path(resolve(one)) for one in others for resolve in (os.path.abspath, os.path.realpath)
     }
     outside = (path for path in paths if folders.isdisjoint((path, *path.parents)))
-    # The top folder tells a file from the path of a URL.
+    # Skip what is probably the path of a URL, such as /api/v1: its top folder does not exist here.
     files = [path for path in outside if os.path.isdir(path.parents[-2])]  # noqa: PTH112
     for path in files[:MAX_PATHS]:
         refusals.path(str(path), exists=os.path.exists(path))  # noqa: PTH110 - it never raises

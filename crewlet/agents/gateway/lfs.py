@@ -1,7 +1,8 @@
 """Git LFS through the gateway.
 
-A batch answer names a URL and credentials for each object, and some hosts repeat the token there.
-So the gateway keeps both, and gives git-lfs a URL of its own.
+git-lfs first sends a "batch" request that lists objects. The host's answer has a URL and
+credentials for each transfer, and some hosts repeat the workspace's token there. The sandbox must
+not see that. So the gateway keeps the URL and the credentials, and gives git-lfs a URL of its own.
 """
 
 from __future__ import annotations
@@ -17,9 +18,10 @@ from crewlet.agents.gateway.exchange import Exchange, Refusal
 from crewlet.agents.gateway.upstream import Upstream, body_of, passed_on
 
 TRANSFERS: Final = "/-/lfs/"
+"""The start of the gateway's own paths for transfers."""
 MAX_BATCH_BYTES: Final = 8 * 1024 * 1024
 MAX_TRANSFERS: Final = 10_000
-"""Older ones are forgotten. git-lfs asks for 100 objects at a time."""
+"""The most offered transfers that are remembered. git-lfs asks for 100 objects at a time."""
 
 _METHODS: Final = {"download": "GET", "upload": "PUT", "verify": "POST"}
 _REDIRECTS: Final = 3
@@ -41,6 +43,7 @@ class Transfers:
         self._offered: dict[str, tuple[str, _Action]] = {}
 
     async def batch(self, exchange: Exchange, url: str, token: dict[bytes, bytes]) -> None:
+        """Forward a batch request with `token`, and replace each transfer's URL in the answer."""
         asked = _object(await exchange.whole_body(MAX_BATCH_BYTES), 400)
         body = msgspec.json.encode(asked | {"transfers": ["basic"]})
         headers = passed_on(exchange.headers, b"content-length", b"accept-encoding") | token
@@ -67,6 +70,7 @@ class Transfers:
         await exchange.answer(200, msgspec.json.encode(answer), JSON)
 
     async def make(self, exchange: Exchange, token: dict[bytes, bytes]) -> None:
+        """Carry out a transfer that `batch` has offered. `token` is sent only to the git host."""
         method, action = self._offered.get(exchange.path, ("", None))
         if action is None or method != exchange.method:
             raise Refusal(404, "the git host has not offered this transfer")
@@ -86,6 +90,7 @@ class Transfers:
         raise Refusal(502, "the git host redirects too often")
 
     def _kept(self, name: str, action: object) -> dict[str, str]:
+        """Remember an offered transfer, and return the action that git-lfs gets in its place."""
         path = TRANSFERS + secrets.token_hex(16)
         self._offered[path] = _METHODS[name], msgspec.convert(action, _Action)
         if len(self._offered) > MAX_TRANSFERS:

@@ -31,7 +31,7 @@ class _Batch(Struct):
 
 
 class LocalFiles:
-    """Serves the folder `lfs` of a repository. Only a file's digest leads to it."""
+    """Serves a repository's `lfs` folder. A client can name a file only by its SHA-256."""
 
     def __init__(self, folder: Path, base: str, *, takes_uploads: bool) -> None:
         self._folder = folder
@@ -39,6 +39,7 @@ class LocalFiles:
         self._takes_uploads = takes_uploads
 
     async def batch(self, exchange: Exchange) -> None:
+        """Answer an LFS batch request with the URL of each transfer that is needed."""
         try:
             asked = msgspec.json.decode(await exchange.whole_body(MAX_BATCH_BYTES), type=_Batch)
         except ValueError, RecursionError:
@@ -47,6 +48,7 @@ class LocalFiles:
         await exchange.answer(200, msgspec.json.encode({"objects": objects}), JSON)
 
     async def transfer(self, exchange: Exchange) -> None:
+        """Send or receive one file, at a URL that `batch` has given."""
         oid = exchange.path.removeprefix(TRANSFERS)
         is_valid = re.fullmatch(_OID, oid) is not None
         if is_valid and exchange.method == "PUT" and self._takes_uploads:
@@ -63,7 +65,8 @@ class LocalFiles:
         for one in asked.objects:
             answer: dict[str, object] = {"oid": one.oid, "size": one.size, "authenticated": True}
             is_there = self._path(one.oid).is_file()
-            if is_there == (asked.operation == "download"):
+            needs_transfer = is_there if asked.operation == "download" else not is_there
+            if needs_transfer:
                 answer["actions"] = {asked.operation: {"href": self._base + TRANSFERS + one.oid}}
             elif not is_there:
                 answer["error"] = {"code": 404, "message": "the repository lacks this file"}

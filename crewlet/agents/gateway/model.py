@@ -1,4 +1,8 @@
-"""`/model`: adds the key to a program's requests, and reserves what each may cost."""
+"""The gateway's route `/model`: a proxy between an agent program and its model provider.
+
+It adds the API key, which the program never gets. It refuses models and web access that the seat
+may not use, reserves what each request may cost, and charges the usage that the answer reports.
+"""
 
 from __future__ import annotations
 
@@ -35,15 +39,18 @@ from crewlet.agents.models.reply import Json, ModelError, decoded
 from crewlet.common.redaction import redacted
 
 MAX_REQUEST_BYTES: Final = 32 * 1024 * 1024
-"""Anthropic's limit."""
+"""The largest request that is accepted. It is Anthropic's limit."""
 
 MAX_ERROR_BYTES: Final = 64 * 1024
 MAX_AT_ONCE: Final = 16
-"""Further requests wait, because each is held in memory."""
+"""The most requests that are served at once. Others wait, because each is held in memory."""
 
 ESCAPED_AT: Final = "\ufdd0\\@"
-"""Stands for `@` in a program's input. Gemini CLI takes `@word` for a file unless a backslash
-precedes it, and then leaves the backslash in. The noncharacter marks those that the node added."""
+"""Stands for `@` in a program's input, until this route turns it back.
+
+Gemini CLI takes `@word` for a file to attach unless a backslash precedes it, and then leaves the
+backslash in the text. The noncharacter marks the backslashes that the node has added.
+"""
 
 _ESCAPED_AT: Final = json.dumps(ESCAPED_AT, ensure_ascii=False).strip('"').encode()
 _JSON: Final = b"application/json"
@@ -104,6 +111,7 @@ class ModelRoute:
             self._serving.discard(task)
 
     async def _serve(self, exchange: Exchange) -> None:
+        """Check one request, reserve its cost, and forward it. Raises Refusal."""
         path = self._api.paths.fullmatch(exchange.path)
         if path is None or exchange.method != "POST":
             raise Refusal(404, "only the provider's inference paths pass the gateway")
@@ -142,6 +150,7 @@ class ModelRoute:
             await payment.end(reader.ending())
 
     def _check(self, model: str, request: Json) -> None:
+        """Raise Refusal if the request names a forbidden model, or has forbidden web access."""
         provider = self._provider
         for name in (model, *other_models_in(request)):
             if not provider.allows(name):
@@ -156,6 +165,10 @@ class ModelRoute:
     async def _forward(
         self, exchange: Exchange, body: bytes, paid: tuple[Payment, UsageReader] | None
     ) -> None:
+        """Send the request with the key, and stream the answer back.
+
+        `paid` is None for a free request, such as one that counts tokens.
+        """
         api = self._api
         key = self._provider.key
         headers = passed_on(exchange.headers, *_ENCODED) | {b"accept-encoding": b"identity"}
@@ -186,7 +199,8 @@ class ModelRoute:
     ) -> AsyncIterator[bytes]:
         """Pass the answer on, and count its usage.
 
-        The payment ends before the last event goes out, so that the next request finds the room.
+        The payment ends before the last event goes out. Otherwise the program's next request could
+        find the budget still taken by this one's reservation.
         """
         async for chunk in chunks:
             try:
@@ -202,9 +216,7 @@ class ModelRoute:
         await payment.end(reader.ending())
 
     async def _error(self, response: httpx2.Response) -> AsyncIterator[bytes]:
-        """Yield the body of an error without secrets: some providers repeat a key that
-        they refuse.
-        """
+        """Yield an error's body without secrets, since some providers repeat a refused key."""
         text = b""
         async for chunk in response.aiter_bytes():
             if len(text := text + chunk) > MAX_ERROR_BYTES:
@@ -213,6 +225,7 @@ class ModelRoute:
         yield redacted(text.decode(errors="replace")).encode()
 
     def _note(self, error: ModelError | None) -> None:
+        """Stop the run if the error is the provider's safety stop."""
         if error is not None and error.is_safety_stop:
             self._meter.stop_as_unsafe(error.reason)
 

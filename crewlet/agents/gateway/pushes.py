@@ -1,4 +1,10 @@
-"""Reads the commands at the start of a push, and words a refusal (gitprotocol-pack). No I/O."""
+"""Parses the start of a git push and the host's report, and builds a refusal. No I/O.
+
+The format is that of gitprotocol-pack(5). Each packet begins with its length in four hex digits,
+and `0000` ends a list. A push begins with one command for each ref: `OLD-ID NEW-ID REF`. With the
+capability `side-band`, the report is wrapped in further packets, whose first byte is 1 for the
+report itself and 2 for messages to the user.
+"""
 
 from __future__ import annotations
 
@@ -18,6 +24,7 @@ _BAND_BYTES: Final = 995
 _SIZE: Final = re.compile(rb"[0-9a-fA-F]{4}")
 _ID: Final = rb"(?:[0-9a-f]{40}|[0-9a-f]{64})"
 _COMMAND: Final = re.compile(_ID + b" " + _ID + rb" ([^\0- \x7f]+)(?:\0([^\0\n]*))?\n?")
+"""One command. Group 1 is the ref, and group 2 the capabilities that may follow a NUL."""
 _SHALLOW: Final = re.compile(b"shallow " + _ID + b"\n?")
 
 
@@ -66,11 +73,11 @@ def refusal_of(push: Push, reasons: Mapping[str, str]) -> bytes:
 
 def results_in(report: bytes, push: Push) -> dict[str, str]:
     """For each ref of the push, why the host's report refuses it; '' if it was accepted."""
-    said = b""
+    remote_output = b""
     if not push.capabilities.isdisjoint((b"side-band", b"side-band-64k")):
-        said = b"".join(part[1:] for part in _packets(report) if part.startswith(b"\2"))
+        remote_output = b"".join(part[1:] for part in _packets(report) if part.startswith(b"\2"))
         report = b"".join(part[1:] for part in _packets(report) if part.startswith(b"\1"))
-    message = message_of(map(printable, said.decode(errors="replace").splitlines()))
+    message = message_of(map(printable, remote_output.decode(errors="replace").splitlines()))
     results = dict.fromkeys(push.refs, "the git host did not confirm it")
     for line in _packets(report):
         word, _, rest = line.decode(errors="surrogateescape").strip().partition(" ")

@@ -261,6 +261,7 @@ class CommandHandler:
         return socket.outcome() or outcome
 
     async def _run(self, turn: Turn, file: OutcomeFile, shown: Turn) -> Outcome:
+        """Run the command and return its outcome. `shown` is the turn as its stdin gets it."""
         command = self._command
         try:
             launch = Launch(
@@ -280,7 +281,7 @@ class CommandHandler:
             return child
         if child.exit_code in (0, process.EX_TEMPFAIL, process.EX_UNAVAILABLE):
             return _outcome(child, file)
-        if wrong := command.misconfigured():  # `env` or the interpreter has started, and failed
+        if wrong := command.misconfigured():  # such as `python` with a missing script
             return wrong
         if len(tail := list(child.stderr.tail)[-LOGGED_TAIL:]) > 1:
             _warn(turn, "handler_failed", exit_code=child.exit_code, exception="\n".join(tail))
@@ -291,6 +292,7 @@ class CommandHandler:
     async def _run_watched(
         self, turn: Turn, launch: Launch, private: Path
     ) -> ChildProcess | Outcome:
+        """Run the process. In a workspace, it is ended if it fills the disk."""
         timeout_s = allowed_s(turn, self._timeout_s)
         if (workspace := open_workspace(turn)) is None:
             return await self._command.run(turn, launch, timeout_s)
@@ -349,13 +351,13 @@ def _own_folder(turn: Turn) -> Path | None:
 
 
 def _closed_doors(turn: Turn, stderr: str) -> str:
-    """Name the keys that would open what a sandboxed command has missed."""
+    """Say what the sandbox has denied the command, and which key allows it. May be ''."""
     if (job := job_of(turn)).gateway is None:
         return ""
     from crewlet.agents.gateway.closed_doors import explained  # it imports httpx2
     from crewlet.agents.gateway.turn_gateway import fix_of_last_refusal
 
-    # git names the key of a refused push, but not in its last line.
+    # After a refused push, git prints the key to change, but not in the last line of its output.
     return explained(job, stderr).replace("\n", "; ") or fix_of_last_refusal(turn)
 
 

@@ -1,6 +1,9 @@
-"""`/mcp`: a turn's tools as streamable HTTP without a session, so no request needs an earlier one.
+"""The gateway's route `/mcp`, at which an agent program calls the turn's tools.
 
-Call `load_protocol` before importing it.
+It speaks MCP's streamable HTTP without a session. No request depends on an earlier one, so another
+node can answer the next request after a restart.
+
+Call `load_protocol` before importing this module.
 """
 
 from __future__ import annotations
@@ -24,7 +27,7 @@ from crewlet.turns.contract.tool import instructions_of
 
 VERSIONS: Final = ("2025-11-25", "2025-06-18", "2025-03-26")
 PING_S: Final = 15.0
-"""Clients give up a silent answer, and a tool may take much longer."""
+"""How often a slow call sends a keep-alive comment. Clients give up on a silent answer."""
 
 MAX_CALLS: Final = 64
 
@@ -45,7 +48,7 @@ class _Message(Struct):
 
 
 class McpRoute:
-    """A call goes on if its client disconnects, until `calls` are stopped."""
+    """Answers MCP requests. A call outlives its client's connection, until `calls` are stopped."""
 
     def __init__(self, served: ServedTools) -> None:
         self._served = served
@@ -75,11 +78,12 @@ class McpRoute:
             result = await self._result(message.method, message.params or _Params())
             missing = {"code": _NO_METHOD, "message": "Method not found"}
             reply = {"error": missing} if result is None else {"result": result}
-        except Exception as error:  # `TurnTools` keeps what it means for the turn
+        except Exception as error:  # `TurnTools` has noted how it affects the turn
             reply = {"error": {"code": _INTERNAL, "message": redacted(str(error))}}
         return msgspec.json.encode({"jsonrpc": "2.0", "id": message.id, **reply})
 
     async def _result(self, method: str, params: _Params) -> Json | None:
+        """Return the result of an MCP method, or None if this server lacks the method."""
         match method:
             case "initialize":
                 asked = params.protocol_version
@@ -103,6 +107,7 @@ class McpRoute:
 
 
 async def _events(reply: asyncio.Task[bytes]) -> AsyncIterator[bytes]:
+    """Yield keep-alive comments until the reply is ready, and then the reply as an event."""
     while not reply.done():
         yield b": working\n\n"
         await asyncio.wait([reply], timeout=PING_S)

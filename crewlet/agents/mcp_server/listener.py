@@ -1,4 +1,4 @@
-"""A Unix socket that speaks MCP and nothing else."""
+"""A Unix socket at which a turn's processes call the turn's tools over MCP."""
 
 from __future__ import annotations
 
@@ -30,7 +30,8 @@ async def load_protocol() -> None:
 class McpSocket:
     """Listens in `folder`, which only the node's user may enter. May raise OSError.
 
-    Until a client connects, it starts no task, imports nothing and does not call `served`.
+    `served` returns the tools to serve. Until a client connects, this starts no task, imports
+    nothing and does not call `served`, so a turn that uses no tool pays almost nothing.
     """
 
     def __init__(self, folder: Path, served: Callable[[], ServedTools]) -> None:

@@ -34,7 +34,11 @@ _BUDGETS: Final = {"minimal": _LEAST_BUDGET, "low": 2048, "medium": 8192, "high"
 def request(
     endpoint: ModelEndpoint, messages: Sequence[Json], tools: Sequence[Json], *, final: bool = False
 ) -> Json:
-    """Return the request's fields. Cache marks end the tools, the system text and the messages."""
+    """Return the request's fields. Those that are None are not sent.
+
+    The last tool, the system text and the last message each get a mark that asks the provider to
+    cache the request up to there. `final` forbids tool calls.
+    """
     system = "\n".join(one["content"] for one in messages if one["role"] == "system")
     sent: list[Json] = []
     for role, blocks in _converted(messages):
@@ -52,7 +56,7 @@ def request(
         # Otherwise the API holds a reply's text back until it is whole.
         eager = {"eager_input_streaming": True}
         offered = [one | eager if one["name"] == REPLY_TOOL else one for one in offered]
-    if offered:  # seats share their tools, but not their system text
+    if offered:  # the tools get their own mark, so seats with equal tools share that cache
         offered[-1] |= CACHED
     return {
         "model": endpoint.model,
@@ -68,6 +72,7 @@ def request(
 
 
 def _thinking(endpoint: ModelEndpoint) -> Json:
+    """Return the fields that express `reasoning_effort` for this model's version."""
     effort = endpoint.reasoning_effort
     (family, version) = family_of(endpoint.model)
     if effort in ("", "auto"):
@@ -83,7 +88,7 @@ def _thinking(endpoint: ModelEndpoint) -> Json:
 
 
 def _least_thinking(model: str, version: tuple[int, int]) -> Json:
-    """The newer models refuse `disabled`. Some of them always think."""
+    """Return the fields for as little thinking as possible. Newer models refuse `disabled`."""
     if "sonnet" in model and version == (5, 5):
         return {"thinking": {"type": "between_tools"}}
     is_recent = ("opus" in model or "sonnet" in model) and version >= (5, 5)
@@ -145,6 +150,8 @@ def _is_not_blank(block: Json) -> bool:
 
 
 class _Assembly:
+    """Builds a whole message from the events of a stream, and tells `listener` of each piece."""
+
     def __init__(self, listener: Listener) -> None:
         self._listener = listener
         self._message: Json = {}
@@ -219,13 +226,14 @@ def read_completion(found: Json, settings: Collection[str] = ()) -> Completion |
 
 
 def usage_in(counts: object) -> Usage:
-    read = count_at(counts, "cache_read_input_tokens")
-    written = count_at(counts, "cache_creation_input_tokens")
+    """Read Anthropic's counts. Its `input_tokens` leaves out cached tokens, so they are added."""
+    cache_read = count_at(counts, "cache_read_input_tokens")
+    cache_written = count_at(counts, "cache_creation_input_tokens")
     return Usage(
-        count_at(counts, "input_tokens") + read + written,
+        count_at(counts, "input_tokens") + cache_read + cache_written,
         count_at(counts, "output_tokens"),
-        read,
-        written,
+        cache_read,
+        cache_written,
         count_at(counts, "cache_creation", "ephemeral_1h_input_tokens"),
         count_at(counts, "server_tool_use", "web_search_requests"),
     )

@@ -1,4 +1,7 @@
-"""Calls any other provider through any-llm-sdk, without a stream. No other module uses it."""
+"""The client for providers that have none of their own here. It uses any-llm-sdk.
+
+It does not stream. No other module imports that library.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +37,7 @@ class AnyLlmClient(SdkClient):
         return AnyLLM.create(*place, unified_exceptions=True)
 
     async def _close(self) -> None:
-        """The library has no `close`; most of the vendors' clients inside it have one."""
+        """Close the vendor's client inside the library, which has no `close` of its own."""
         client = getattr(self._sdk, "client", None)
         self._sdk = None
         close = getattr(client, "aclose", None) or getattr(client, "close", None)

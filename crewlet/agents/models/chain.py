@@ -45,7 +45,8 @@ class ModelChain:
         self.provider = ", ".join(model.identity for model in self._models)
         self.rounds = self._models[0].spec.rounds
         self._benched: dict[Model, Benched] = {}
-        self._answered = self._models[0]
+        self._answered = self._models[0]  # the model that answered last
+        # The turn id and the model of each request that was tried again in a shorter form.
         self._shortened: deque[tuple[str, Model]] = deque(maxlen=1000)
 
     @staticmethod
@@ -135,10 +136,11 @@ class ModelChain:
         final: bool,
         audience: Audience | None,
     ) -> ModelReply | ModelError:
+        """Try the models in order, and return the first answer or error that ends the search."""
         clock = asyncio.get_running_loop().time
         skipped = {model: one for model, one in self._benched.items() if one.until > clock()}
         if len(skipped) == len(self._models):
-            skipped = {}  # the seat's hold has already spaced this try
+            skipped = {}  # all are benched, so try all; the seat's hold has caused a pause
         errors: list[tuple[str, ModelError]] = []
         for model, following in zip(self._models, [*self._models[1:], None], strict=True):
             if (bench := skipped.get(model)) is not None:
@@ -154,7 +156,8 @@ class ModelChain:
                 error = found
                 if self._may_be_too_long(turn, model, error, RequestSize.of(messages, tools)):
                     return structs.replace(error, try_smaller=True)
-                # Seats with other tools may share this chain.
+                # Do not bench a model for an error of this request or its tools, because other
+                # seats may share this chain.
                 if error.kind not in OF_ONE_REQUEST and error.cause != "tools":
                     self._benched[model] = benched(self._benched.get(model), error, clock())
             errors.append((model.spec.name, error))

@@ -39,13 +39,13 @@ def request(
     family, version = family_of(endpoint.model)
     is_old = family == "gemini" and version < (3, 0)
     contents: list[Json] = []
-    before = ""
+    last_role = ""
     for role, parts in _converted(messages, is_old):
-        if role == before:
+        if role == last_role:
             contents[-1]["parts"] += parts
         elif parts:
             contents.append({"role": "model" if role == "assistant" else "user", "parts": parts})
-            before = role
+            last_role = role
     config = {
         "temperature": endpoint.temperature,
         "maxOutputTokens": endpoint.max_completion_tokens,
@@ -62,7 +62,7 @@ def request(
 
 
 def _declaration(function: Json) -> Json:
-    """`parametersJsonSchema` takes JSON Schema; `parameters` only a part of it."""
+    """Declare a tool. `parametersJsonSchema` takes all of JSON Schema, unlike `parameters`."""
     names = {"name": "name", "description": "description", "parameters": "parametersJsonSchema"}
     return {name: function[key] for key, name in names.items() if key in function}
 
@@ -76,6 +76,11 @@ def _thinking(effort: str, is_old: bool) -> Json | None:
 
 
 def _converted(messages: Sequence[Json], is_old: bool) -> Iterator[tuple[str, list[Json]]]:
+    """Yield the role and the parts of each message, without the system text.
+
+    `is_old` means a model before Gemini 3. Its images follow a tool's result, and are not inside
+    it.
+    """
     called: dict[str, Json] = {}
     for one in messages:
         if one["role"] == "tool":
@@ -94,6 +99,10 @@ def _converted(messages: Sequence[Json], is_old: bool) -> Iterator[tuple[str, li
 
 
 def _parts(message: Json, calls: Sequence[Json]) -> list[Json]:
+    """Return the parts of a message: the stored original ones if possible, else new ones.
+
+    Gemini needs a signature on the first call, so that call gets one if it has none.
+    """
     arguments = [decoded(call["function"]["arguments"]) or {} for call in calls]
     if parts := blocks_of(message, [{} for _ in calls], lambda part: _CALL in part):
         given = iter(arguments)
@@ -124,7 +133,10 @@ def _image(media_type: str, data: str) -> Json:
 
 
 class _Assembly:
-    """Pieces of text are joined. A signed part stays on its own, as Google asks."""
+    """Builds a whole response from the events of a stream, and tells `listener` of each piece.
+
+    Pieces of text are joined. A part with a signature stays on its own, as Google asks.
+    """
 
     def __init__(self, listener: Listener) -> None:
         self._listener = listener

@@ -1,4 +1,9 @@
-"""Bounds and estimates the input tokens of a request before it is sent. No I/O."""
+"""Bounds and estimates the input tokens of a request before it is sent. No I/O.
+
+A budget must reserve the most that a request can cost. Counting one token for each byte is safe,
+but several times too much. A request mostly repeats the one before it, so the provider's count of
+that one, plus the bytes of the new parts, gives a tighter bound.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +19,7 @@ from crewlet.agents.models.openai.wire import IMAGES
 from crewlet.agents.models.reply import BYTES_PER_TOKEN, Json, count_at
 
 MOST_IMAGE_TOKENS: Final = 12_000
-"""Vendors scale a picture down: Claude to 4,784 tokens, and OpenAI to 10,000 patches."""
+"""An upper bound for one image. Claude scales it to 4,784 tokens, OpenAI to 10,000 patches."""
 
 _CONVERSATION: Final = ("messages", "input", "contents")
 _CONTENT: Final = ("content", "output", "parts", "source", "inlineData", "functionResponse")
@@ -37,7 +42,7 @@ class Parts:
         self.standing_bytes = 0
         self.caches_for_an_hour = False
         self._approx_bytes = 0
-        self._sizes: Counter[tuple[int, int]] = Counter()
+        self._sizes: Counter[tuple[int, int]] = Counter()  # each part's hash and most tokens
         for name, value in request.items():
             for part in value if isinstance(value, list) else [value]:
                 self._add(part, in_conversation=name in _CONVERSATION)
@@ -106,9 +111,9 @@ def _files(part: object) -> Iterator[tuple[str, str]]:
 
 
 def _pictures(kind: str, data: str) -> int:
-    """Return as how many pictures a file counts: an image as one, a PDF as one for each page.
+    """Return how many pictures a file counts as: one for an image, one a page for a PDF.
 
-    It is 0 if that is not known. The file's size then bounds its tokens.
+    Returns 0 if that is not known. The file's size then bounds its tokens.
     """
     if kind != "application/pdf":
         return int(kind.startswith("image/"))

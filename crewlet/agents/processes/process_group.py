@@ -1,4 +1,4 @@
-"""Watches a command's process group: what is left in it, and that it dies with the node."""
+"""Makes sure that a command's process group dies with the node, and counts what is left in it."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ import psutil
 from actors.forks import drop_at_fork
 
 IDLE_GRACE_S: Final = 0.5
-"""Seconds that any process gets to leave the group after the command has exited."""
+"""How long a process gets to leave the group after the command has exited."""
 
 BUSY_GRACE_S: Final = 5.0
 """The same for a process that is still computing or loading, as it does on its way to `setsid`."""
@@ -22,6 +22,7 @@ _FIRST_POLL_S: Final = 0.001
 _POLL_S: Final = 0.02
 _BUSY: Final = (psutil.STATUS_RUNNING, psutil.STATUS_DISK_SLEEP)
 _GUARD: Final = 'read -r group || exit; read -r _; kill -s KILL -- "-$group"'
+"""The guard's script: read the group's id, wait until stdin closes, and kill the group."""
 
 
 class GroupGuard:
@@ -65,19 +66,19 @@ async def left_in(group: int) -> int:
     """Give the group's processes time to end or detach, and return how many are left."""
     loop = asyncio.get_running_loop()
     started = loop.time()
-    before = [psutil.STATUS_RUNNING]
+    earlier_states = [psutil.STATUS_RUNNING]
     while _exists(group):
         known = set(psutil.pids())
-        now = _states(group)
-        if not now and known.issuperset(psutil.pids()):
+        states = _states(group)
+        if not states and known.issuperset(psutil.pids()):
             return 0  # only zombies, as bwrap leaves one, and nothing was forked during the look
         waited_s = loop.time() - started
         # Two looks, because one can miss a process that is forked meanwhile.
-        busy = any(state in _BUSY for state in before + now)
-        if not (before or now) or waited_s >= (BUSY_GRACE_S if busy else IDLE_GRACE_S):
-            return len(now)
-        before = now
-        await asyncio.sleep(min(_FIRST_POLL_S + waited_s, _POLL_S) if now else _POLL_S)
+        busy = any(state in _BUSY for state in earlier_states + states)
+        if not (earlier_states or states) or waited_s >= (BUSY_GRACE_S if busy else IDLE_GRACE_S):
+            return len(states)
+        earlier_states = states
+        await asyncio.sleep(min(_FIRST_POLL_S + waited_s, _POLL_S) if states else _POLL_S)
     return 0
 
 
@@ -90,6 +91,7 @@ def _exists(group: int) -> bool:
 
 
 def _states(group: int) -> list[str]:
+    """Return the status of each process in the group, without zombies."""
     states: list[str] = []
     for pid in psutil.pids():
         with suppress(OSError, psutil.Error):

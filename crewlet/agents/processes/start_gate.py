@@ -1,4 +1,7 @@
-"""Holds a new process back until its `GroupGuard` knows the group.
+"""Holds a new process back until its `GroupGuard` knows the process group.
+
+The guard kills that group if the node dies. Without this gate, a node that dies just after a start
+would leave the program running unguarded.
 
 The node starts a small wrapper, which reads one line from stdin and then replaces itself with the
 program. If the node dies before it has sent the line, stdin closes and the program never runs.
@@ -21,16 +24,19 @@ _SHELL: Final = "/bin/sh"
 _NAME: Final = "crewlet-start"
 _HEAD_BYTES: Final = 256
 _NATIVE: Final = (b"#!", b"\x7fELF", b"\xcf\xfa\xed\xfe", b"\xca\xfe\xba\xbe")
+"""The first bytes of a file that the kernel can run: a script, ELF, or Mach-O."""
 
 _SET_BY_SHELL: Final = ("PWD", "OLDPWD", "SHLVL")
-"""The wrapper gets their values as arguments and restores them."""
+"""Variables that a shell overwrites. The wrapper gets their values as arguments to restore."""
 
 _KEPT_BY_SHELL: Final = re.compile(
     r"(?!(IFS|OPTIND|PPID|PS[124]|LINENO|RANDOM|SHELLOPTS|BASHOPTS|crewlet_gate)$)[A-Za-z_]\w*",
     re.ASCII,
 )
+"""Matches the name of a variable that a shell passes on. Any other needs the Python wrapper."""
 
-# Slower than the shell, but it passes on any variable and never reads a binary as a script.
+# The wrapper in Python. It is slower than the shell, but it passes on any variable and never reads
+# a binary as a script.
 _PYTHON: Final = f"""
 import os, sys, _signal as signal
 if not os.read(0, 1):
@@ -52,7 +58,8 @@ except OSError as error:
 def gated(argv: Sequence[str], environment: Mapping[str, str], folder: Path | None) -> list[str]:
     """Return the arguments that run `argv` after OPEN, with the same pid and environment.
 
-    Raises the OSError that a direct start would, if the program's file shows the fault.
+    If the program is missing, is not executable or has a bad `#!` line, this raises the OSError
+    that a direct start would.
     """
     head = _head(_find(argv[0], environment, folder or Path()))
     if head is not None:
@@ -86,6 +93,7 @@ def _by_shell(argv: Sequence[str], environment: Mapping[str, str]) -> list[str]:
 
 
 def _find(program: str, environment: Mapping[str, str], folder: Path) -> Path:
+    """Find the program as `execvp` would, starting in `folder`. Raises OSError."""
     number = errno.ENOENT
     for entry in [""] if "/" in program else os.get_exec_path(environment):
         path = os.path.join(folder, entry, program)  # noqa: PTH118 - a `Path` for each is slow

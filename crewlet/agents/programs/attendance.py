@@ -53,7 +53,7 @@ EXIT_S: Final = 10.0
 """A program whose request was refused gets this time to save its session and end by itself."""
 
 FINISH_S: Final = 10.0
-"""A stopping node lets the requests under way go on for this long, so that few are paid twice."""
+"""How long a stopping node waits for running requests. Each one that it cuts is paid twice."""
 
 NO_LOG: Final = "the conversation log is unavailable"
 
@@ -117,7 +117,7 @@ class Attendance:
 
     @property
     def has_unsent_result(self) -> bool:
-        """Whether a tool has ended, and no request for the model's next step has followed."""
+        """Whether one of the program's own tools has ended, and no model request has followed."""
         return self._requests_at_hook == state_of(self._turn).program_requests
 
     def save(self, **fields: object) -> None:
@@ -163,9 +163,10 @@ class Attendance:
             yield
 
     async def attend(self, stop: asyncio.Future[None] | None = None) -> bool:
-        """Wait for the program's end. False if its runner had ended before. Raises Left.
+        """Wait for the program's end. Returns False if its runner had ended already.
 
-        `stop` takes the place of the turn's own request to stop.
+        The program is stopped when `stop` is done or, without it, when the turn is asked to stop.
+        Raises Left if this node leaves the run.
         """
         run = self._run
         async with run.folder.attached() as attached:
@@ -202,6 +203,7 @@ class Attendance:
             await tasks.stop()
 
     async def _stay(self, attached: Attached) -> None:
+        """Record that this node attends the run, and leave the run when the node stops."""
         await self._run.note(pid=attached.pid, awaited_until=None)
         await self._run.leave_at_stop()
 
@@ -218,6 +220,7 @@ class Attendance:
             await self._run.hand_over(NO_LOG)
 
     async def _overstays(self) -> None:
+        """Return once the program has had EXIT_S to exit after the meter's refusal."""
         await asyncio.shield(self._meter.stopped)
         await asyncio.sleep(EXIT_S)
 
@@ -228,11 +231,13 @@ class Attendance:
     # -- requests of the program -------------------------------------------------------
 
     async def _admit(self) -> None:
+        """Check before each request that the node has the seat and the turn may still act."""
         await self._run.fence()
         await self._run.refuse_if_stopped()
         self._run.progressed()
 
     async def _pushed(self, results: Mapping[str, str]) -> None:
+        """Show a git push and its result in the transcript, like a tool call."""
         lines = (f"{ref}: {why or 'pushed'}" for ref, why in results.items())
         arguments = json.dumps({"refs": list(results)})
         rows = call_rows("push", arguments, "\n".join(lines), failed=any(results.values()))
@@ -247,6 +252,7 @@ class Attendance:
         await exchange.answer(200, json.dumps(added if text else {}).encode(), b"application/json")
 
     async def take_notes(self) -> str:
+        """Return the unread notes of people as one text, or '', and add them to the log."""
         text = prompt.notes_text(self._turn.notes(self._meter.phase.name, len(self._meter.rounds)))
         if text:
             try:
@@ -263,6 +269,7 @@ class Attendance:
             await self._run.hand_over(NO_LOG)
 
     async def call(self, name: str, arguments: Mapping[str, Any]) -> ToolResult:
+        """Make a call of a seat's tool, record it, and add unread notes to its result."""
         self._has_served_call = True
         await self._show()
         written = len(self._log.state.writes)

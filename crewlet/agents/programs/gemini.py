@@ -26,6 +26,7 @@ from crewlet.agents.programs.preset import (
 )
 
 _APPROVAL: Final = {"none": "default", "edit": "auto_edit", "shell": "yolo"}
+"""Gemini CLI's `--approval-mode` for each `access`."""
 _HOOK: Final = "AfterTool"
 _NO_KEY: Final = re.compile(r".*must specify the GEMINI_API_KEY.*")
 
@@ -76,23 +77,25 @@ def _rows(line: Json) -> Iterator[Output]:
 
 
 def _report(stdout: str, stderr: str) -> Report | None:
-    """The answer is the last text, also if a tool was called after it.
+    """Read the run's result from its output. Returns None if it has printed no result.
 
-    A run that Gemini CLI stops has the status `success`. It ends with a warning, or has no entry.
+    The answer is the model's last text, even if a tool was called after it. If Gemini CLI stops a
+    run by itself, it still reports `success`. Such a run is recognised by a warning at its end, or
+    by having neither a text nor a tool's result.
     """
     result = None
     session_id = ""
     error = ""
     pieces: list[str] = []
-    is_whole = False
+    text_has_ended = False
     ends_at_result = False
     for line in json_lines(stdout):
         if piece := _text_piece(line):
-            pieces = [] if is_whole else pieces
+            pieces = [] if text_has_ended else pieces
             pieces.append(piece)
             error = ""
             ends_at_result = False
-        is_whole = not piece
+        text_has_ended = not piece
         match line.get("type"):
             case "init":
                 session_id = text_at(line, "session_id")
@@ -129,7 +132,7 @@ def _report(stdout: str, stderr: str) -> Report | None:
 
 
 def _keeps_failed_run(report: Report) -> bool:
-    """Whether Gemini CLI's session still has a failed run.
+    """Whether Gemini CLI has kept this failed run in its session.
 
     It keeps a run that the vendor's error has ended, and removes one that was cancelled.
     """

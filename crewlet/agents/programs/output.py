@@ -25,7 +25,7 @@ MAX_ROWS: Final = 5000
 """The most transcript rows of one turn. A restarted node has to read them all."""
 
 MAX_LINE_BYTES: Final = 16 * 1024 * 1024
-"""A longer line is skipped. The result is looked for in as much of the output's end."""
+"""A longer line is skipped. The program's result is looked for in this many last bytes."""
 
 FULL: Final = f"[The transcript shows the first {MAX_ROWS} entries of a program.]"
 
@@ -40,7 +40,10 @@ def call_rows(tool: str, arguments: str, result: str, *, failed: bool = False) -
 
 
 def stored(row: Output) -> Output:
-    """Keep the start and the end of a long text, because errors and summaries come last."""
+    """Return the row as it is stored: without secrets, and shortened.
+
+    A long text keeps its start and its end, because errors and summaries come last.
+    """
     text = redacted_for_storage(row.text).encode("utf-8", "replace").decode()
     if (missing := len(text) - MAX_CHARS) > 0:
         half = MAX_CHARS // 2
@@ -50,11 +53,15 @@ def stored(row: Output) -> Output:
 
 
 class Follower:
-    """Follows the start `start_id` of a program. Methods raise the errors of the log.
+    """Reads the output files of one start of a program, and writes rows to the log.
 
-    Without `log`, no row is written. `on_output` is called when there is new output, and
-    `on_tool` with the id of a call and its tool, or with '' once it has its result. `on_result`
-    gets the text of each result that no earlier node has written.
+    Rows are numbered within the start `start_id`. So a node that adopts the run reads the output
+    from its beginning, and skips the rows that are written already. Without `log`, no row is
+    written. Methods raise the errors of the log.
+
+    - `on_output` is called when there is new output.
+    - `on_tool` gets the id of a call and its tool, and the id and '' once the call has its result.
+    - `on_result` gets the text of each result that no earlier node has written.
     """
 
     def __init__(
@@ -108,6 +115,7 @@ class Follower:
         return data.decode("utf-8", "replace")
 
     def _rows_in(self, data: bytes) -> Iterator[Output]:
+        """Yield the rows of the lines that these bytes complete. Streamed text is joined first."""
         *ends, rest = data.split(b"\n")
         for end in ends:
             line = self._line + end
@@ -130,8 +138,8 @@ class Follower:
     def _is_new(self, row: Output) -> bool:
         """Track the open calls, and return whether the row belongs in the transcript.
 
-        A call does not if it is repeated, as programs do together with its result. A result does
-        not if its call was left out.
+        A repeated call is left out: some programs print a call again with its result. A result is
+        left out if its call was.
         """
         if row.kind == "text":
             return bool(row.text)
@@ -186,6 +194,7 @@ class _Growing:
         return b""
 
     def ends(self, tail_bytes: int) -> bytes:
+        """Return the file's first line, followed by its last `tail_bytes`."""
         with suppress(OSError), self._path.open("rb") as file:
             first = file.readline(_READ_BYTES)
             if (skipped := os.fstat(file.fileno()).st_size - tail_bytes) > len(first):

@@ -1,4 +1,9 @@
-"""Chooses the folder in which a server's command runs."""
+"""Chooses the folder in which a tool server's command runs.
+
+That is the company file's folder if `cwd` says so, or if the command seems to need files there. A
+server with `per: conversation` runs in the turn's checkout, or else in a temporary folder. Any
+other gets a folder of its own in the node's data folder.
+"""
 
 from __future__ import annotations
 
@@ -44,7 +49,11 @@ class Place(Struct, frozen=True):
 
 
 class Folders:
-    """`company` is the company file's folder. Without `data`, own folders are temporary."""
+    """Provides the folders of a node's tool servers.
+
+    `company` is the company file's folder, and `data` the node's data folder. Without `data`, the
+    servers' own folders are temporary.
+    """
 
     def __init__(self, company: Path | None, data: Path | None) -> None:
         self._company = company
@@ -74,7 +83,7 @@ class Folders:
         return f"it runs in {where}; `cwd: company` runs it in {self.company}"
 
     def exposes_data(self, spec: ToolServerSpec) -> bool:
-        """Whether the server is given its current folder, and that holds the node's data."""
+        """Whether the server gets `.` as an argument, and that folder holds the node's data."""
         return (
             "." in map(os.path.normpath, filter(None, spec.address.command))
             and self.in_company_folder(spec)
@@ -123,6 +132,7 @@ class Folders:
         return word
 
     def _own(self) -> Path:
+        """Return the parent of the servers' own folders, and create it on first use."""
         if self._root is None:
             data = self._data
             root = data.absolute() / "tools" if data else Path(tempfile.mkdtemp(prefix="crewlet-"))

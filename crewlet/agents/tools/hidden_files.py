@@ -21,7 +21,10 @@ _LIST_MISSING: Final = r'for file; do [ -e "$file" ] || printf "%s\0" "$file"; d
 
 
 async def fix_for_hidden(command: Sequence[str], scope: Scope) -> str:
-    """Return what to add to `workspace.read`, or ''. The sandbox itself is asked what it lacks."""
+    """Return advice on what to add to `workspace.read`, or '' if nothing seems hidden.
+
+    It runs a script in the sandbox that prints which of the command's files it cannot see.
+    """
     with suppress(OSError, ValueError, SeatBlocked):
         needed = dict(_needed_by(command))
         argv = scope.confined(["sh", "-c", _LIST_MISSING, "sh", *map(str, needed)])
@@ -35,7 +38,10 @@ async def fix_for_hidden(command: Sequence[str], scope: Scope) -> str:
 
 
 def _needed_by(command: Sequence[str]) -> Iterator[tuple[Path, Path]]:
-    """Yield each file that the command needs, and the path that shows it with its libraries."""
+    """Yield each file that the command needs, with the path to allow so that it can run.
+
+    That path is the file's whole virtual environment or `node_modules`, if it is in one.
+    """
     absolute = (word for word in command if word.startswith("/"))
     for named in map(Path, filter(os.path.exists, absolute)):
         for file in (named, named.resolve()):

@@ -24,6 +24,10 @@ READ_RESOURCE: Final = ListedTool(
 
 
 def listed_tool(tool: types.Tool, instructions: str) -> ListedTool:
+    """Convert a tool as the server lists it, and note in `withheld` if it cannot be offered.
+
+    `instructions` are the server's.
+    """
     hints = tool.annotations or types.ToolAnnotations()
     size = len(msgspec.json.encode(tool.input_schema))
     fitted = schemas.Fitted(tool.input_schema)

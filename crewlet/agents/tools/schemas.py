@@ -23,6 +23,7 @@ MAX_RULE_CHARS: Final = 600
 _TYPES: Final = ("array", "boolean", "integer", "null", "number", "object", "string")
 _UNIONS: Final = ("allOf", "anyOf", "oneOf")
 _NOT_AT_THE_TOP: Final = (*_UNIONS, "not", "enum", "const", "if", "then", "else")
+# Keywords whose value is one schema, a list of schemas, or a mapping of names to schemas.
 _ONE_SCHEMA: Final = (
     *("items", "contains", "not", "if", "then", "else", "propertyNames", "contentSchema"),
     *("additionalProperties", "unevaluatedProperties", "unevaluatedItems"),
@@ -40,6 +41,10 @@ def _is(*kinds: type) -> Callable[[Any], bool]:
 
 def _texts(value: Any) -> bool:
     return isinstance(value, list) and all(isinstance(each, str) for each in value)
+
+
+def _is_list_of_types(value: Any) -> bool:
+    return _texts(value) and bool(value) and set(value) <= set(_TYPES)
 
 
 _COUNTS: Final = [f"{end}{of}" for end in ("min", "max") for of in ("Length", "Items", "Contains")]
@@ -60,7 +65,7 @@ _VALID: Final[Mapping[str, Callable[[Any], bool]]] = {
     "examples": _is(list),
     "multipleOf": lambda value: type(value) in (int, float) and value > 0,
     "required": _texts,
-    "type": lambda value: value in _TYPES or (_texts(value) and {*_TYPES} >= {*value} > set()),
+    "type": lambda value: value in _TYPES or _is_list_of_types(value),
 }
 """What draft 2020-12 allows as the value of each keyword."""
 
@@ -92,7 +97,11 @@ class _Fitter:
         self.changes: list[str] = []
 
     def top(self) -> Schema:
-        """Return an object with properties, and without the keywords that are refused there."""
+        """Return the schema as a plain object with `properties`.
+
+        Providers refuse keywords such as `anyOf` at the top. The properties of their branches are
+        merged, and the removed rule is added to the description if it is short.
+        """
         top = self._repaired(self._root, 0)
         if rules := {key: top[key] for key in _NOT_AT_THE_TOP if key in top}:
             self.changes.append(f"{', '.join(f'`{key}`' for key in rules)} flattened")
@@ -110,7 +119,10 @@ class _Fitter:
         return dict(self._repaired(self._root | ({"required": required} if required else {}), 0))
 
     def _flattened(self, schema: Any, depth: int) -> tuple[Schema, list[str]]:
-        """Return the properties of all branches, and those that every valid call has."""
+        """Return the properties of the schema and all its branches, and the required names.
+
+        A name in a branch of `anyOf` or `oneOf` stays required only if every branch requires it.
+        """
         if not isinstance(schema, dict):
             return {}, []
         properties = dict(schema.get("properties", {}))
@@ -141,6 +153,7 @@ class _Fitter:
         return properties, list(dict.fromkeys(required))
 
     def _repaired(self, schema: Any, depth: int) -> Any:
+        """Return a copy without invalid keywords, and with `items` for each array."""
         if depth > MAX_DEPTH:
             raise TooDeep
         if isinstance(schema, bool):

@@ -1,6 +1,10 @@
-"""One tool call of a turn: shows its progress, asks a person for it, and reports a restart.
+"""One call of a tool server in a turn: shows its progress, and handles the server's questions.
 
-What must outlast the attempt is kept in notes of the conversation log.
+If the server asks something, the question goes to a person and the turn is suspended. When the turn
+resumes, the same call is made again and is given the answer. The questions and answers are kept in
+a note of the conversation log, so that they outlast the attempt.
+
+The model is also told if the server was restarted since its last call.
 """
 
 from __future__ import annotations
@@ -45,16 +49,24 @@ TOO_LATE: Final = (
 )
 
 _DIALOGUE: Final = "tool_dialogue"
+"""The key of the log's note with the `_Dialogue`."""
 _INSTANCE: Final = "tool_server:"
+"""The start of the key of the note with a server's instance id, which each start changes."""
 
 
 class _Answer(Struct, frozen=True):
+    """A person's reply, and the digest of the form that it answers."""
+
     form: str
     reply: Reply
 
 
 class _Dialogue(Struct):
-    """The questions of the call `key`. `form` is the open one, which the run `run_id` asks."""
+    """The questions of the call `key`, and the answers so far.
+
+    `form` is the open question. `run_id` is the run that waits for its answer, and `tries` counts
+    how often it was asked.
+    """
 
     key: str = ""
     answers: list[_Answer] = []
@@ -113,7 +125,7 @@ class TurnCall(Caller):
         own = {name: value for name, value in arguments.items() if name != tool.key_argument}
         self.key = _digest([turn.turn_id, tool.name, own])
         self._dialogue = _Dialogue(self.key)
-        self._given = 0
+        self._given = 0  # how many of the answers the server has been given
 
     async def run(self, call: Callable[[], Awaitable[ToolResult | Form]]) -> ToolResult | Parked:
         """Make or continue the call. Parked means that it waits for a person's answer."""
@@ -141,6 +153,11 @@ class TurnCall(Caller):
         self._show(f" ({printable(redacted(text)[:200])})")
 
     def reply(self, form: Form, number: int) -> Reply | None:
+        """Return the stored answer to the server's question `number`, or None to ask a person.
+
+        The question is cancelled if there is nobody to ask, or if another call of the turn is
+        asking.
+        """
         answers = self._dialogue.answers
         if number < len(answers) and answers[number].form == _digest(form):
             self._given = number + 1
@@ -162,8 +179,8 @@ class TurnCall(Caller):
         reply = forms.CANCEL
         try:
             if verdict.answer != "expired":
-                said = verdict.text if verdict.answer == "text" else verdict.answer
-                reply = forms.reply_to(form, said)
+                answer = verdict.text if verdict.answer == "text" else verdict.answer
+                reply = forms.reply_to(form, answer)
         except ValueError as error:
             if dialogue.tries < MAX_TRIES:
                 return await self._ask(form, f"Answer {dialogue.tries} did not fit: {error}.\n")
@@ -196,9 +213,9 @@ class TurnCall(Caller):
         if self._log is None or not self.instance:
             return ""
         span = "" if server.per == "conversation" else self._turn.turn_id
-        instance, _, of = self._log.note(_INSTANCE + server.name).partition(" ")
+        instance, _, noted_span = self._log.note(_INSTANCE + server.name).partition(" ")
         await self._log.set_note(_INSTANCE + server.name, f"{self.instance} {span}")
-        restarted = of == span and instance not in ("", self.instance)
+        restarted = noted_span == span and instance not in ("", self.instance)
         return RESTARTED.format(server.name) if restarted else ""
 
     def _stored(self) -> _Dialogue:
@@ -210,6 +227,7 @@ class TurnCall(Caller):
             await self._log.set_note(_DIALOGUE, msgspec.json.encode(dialogue).decode())
 
     def _show(self, progress: str | None) -> None:
+        """Show that the turn waits for this tool, with its progress. None removes that."""
         if (context := node_context(self._turn)) is not None:
             text = f"waits for {self._offered.tool.name}{progress}"
             context.report(self.key, "" if progress is None else text)

@@ -44,6 +44,7 @@ It has several, because a direct chat has several threads.
 """
 
 KEPT_MARKS: Final = 50
+"""How many post ids the note READ_UP_TO keeps."""
 
 KNOWN_BY_CHARS: Final = 3000
 """A refused text or an instruction is recognised by this much of its start."""
@@ -69,6 +70,7 @@ ISSUE_EDITED: Final = f"""\
 A person has edited the title or the description of this issue. The earlier text {_CURRENT}"""
 
 _OPENING: Final = re.compile(r".*\.open(ed)?|jira:issue_created|(issue|workitem)\.created")
+"""The types of events that create an issue. Such an event has the issue's whole text."""
 
 log = structlog.get_logger(__name__)
 
@@ -80,9 +82,12 @@ async def rows_before(
     threads: Sequence[ReadThread],
     told: Mapping[str, str] | None = None,
 ) -> list[Row]:
-    """Return what to log before `text`, which presents the turn's events.
+    """Return the rows with background to log before `text`, which presents the turn's events.
 
-    `told` has the texts of an item that reach the model with it as a person's words."""
+    That may be the item's description, unread posts of its thread, a notice of a person's edit, or
+    a hint that something is not shown. `threads` are the readers to try. `told` has the item's
+    texts that reach the model together with `text` as a person's words.
+    """
     is_first = not state.earlier and {one.id for one in turn.events}.issuperset(state.event_ids)
     if not is_first and _may_lack_comments(turn, state):
         return [*await _item_again(turn, state, text, threads), *_noted(state, told, Thread())]
@@ -144,6 +149,7 @@ def _edit_notices(state: LogState, item: Thread) -> list[Row]:
 
 
 def _noted(state: LogState, told: Mapping[str, str] | None, item: Thread) -> list[Note]:
+    """Return the notes that record which of the item's texts a person has written."""
     return orders.noted(state.notes, orders.with_fields(told, item)) if told else []
 
 
@@ -153,7 +159,11 @@ def _missing(text: str, *, stays: bool) -> Said:
 
 
 def _may_lack_comments(turn: Turn, state: LogState) -> bool:
-    """Whether the turn is on an item whose log has a gap, or that comes back to the seat."""
+    """Whether the log may lack comments of the turn's tracker item.
+
+    That is so if the item is assigned to the seat again, or if the log has a gap and the item has
+    not been read again since.
+    """
     if turn.work_item is None or turn.work_item.backend != TRACKER:
         return False
     if any(event.metadata.get("reason") == "assigned" for event in turn.events):
@@ -166,7 +176,7 @@ def _may_lack_comments(turn: Turn, state: LogState) -> bool:
 async def _item_again(
     turn: Turn, state: LogState, text: str, threads: Sequence[ReadThread]
 ) -> list[Row]:
-    """The description and the comments of others that the log lacks."""
+    """Read the item again, and return rows for the texts of it that the log lacks."""
     if (thread := await _read(turn, threads)) is None:
         return [_missing(NOT_READ, stays=False)]
     others = [post for post in thread.posts if post.by != turn.seat.handle]
@@ -208,10 +218,10 @@ def _comments_again(state: LogState, posts: Sequence[Post], room: int) -> list[t
 
 
 def _mark_for(text: str, words: str, by: str, max_chars: int = MAX_THREAD_CHARS) -> Mark:
-    """Return the mark for a text that is read again, of which a person wrote `words`.
+    """Return the mark for a text that is read again. `words` is the part that a person wrote.
 
-    As when it first arrived, it is trusted only if it has nothing else. Otherwise it is shown as
-    data, and the person's words are repeated after it.
+    The text is trusted only if it consists of those words alone, as when it first arrived.
+    Otherwise it is shown as data, and the person's words are repeated after it.
     """
     if not words:
         return Mark()
@@ -221,7 +231,7 @@ def _mark_for(text: str, words: str, by: str, max_chars: int = MAX_THREAD_CHARS)
 
 
 def _lacks(known: str, words: str) -> bool:
-    """Whether there are `words`, and the text `known` does not have their start."""
+    """Whether `words` is not empty, and its start does not occur in the text `known`."""
     return bool(words) and f" {_plain(words)} "[:KNOWN_BY_CHARS] not in f" {known} "
 
 
@@ -229,8 +239,9 @@ def _lacking(posts: Sequence[Post], state: LogState, new: str) -> list[Post]:
     """Return the posts that must be shown again. `new` is the text of the turn's new events.
 
     Those are the posts that the log does not have, and a person's instructions that it has only as
-    data. After one of these, each short post is shown too: its text may be in the log by chance,
-    and it may take the earlier post back. A post that the provider has refused is never shown.
+    data. After the first of these, each short post is shown too. A text such as "no, don't" may be
+    in the log by chance, and may withdraw the earlier post. A post that the provider has refused is
+    never shown.
     """
     known = _plain(" ".join([new, *_inputs(state)]))
     told = _plain(orders.told_in(state.messages))
@@ -256,6 +267,7 @@ def _about(state: LogState, text: str, description: str) -> list[str]:
 
 
 def _as_background(parts: Iterable[tuple[str, Mark]], *, renewed: bool = False) -> list[Row]:
+    """Turn texts into rows, after a note that the conversation is no longer trusted."""
     said = [
         Said(message=user_message(text, replace(mark, background=True, renewed=renewed)))
         for text, mark in parts
@@ -272,9 +284,7 @@ def _refused_text(state: LogState) -> str:
 
 
 def _plain(text: str) -> str:
-    """Normalise a text for comparison: digests indent their texts, and other messages
-    quote them.
-    """
+    """Drop quote marks and extra white space, so that an indented or quoted copy is equal."""
     return " ".join(word for word in text.split() if word != ">")
 
 
@@ -306,7 +316,11 @@ def thread_text(posts: Sequence[Post], room: int = MAX_THREAD_CHARS) -> str:
 
 
 def _thread_parts(posts: Sequence[Post], room: int) -> list[tuple[str, Post | None]]:
-    """The first post, which usually says what a thread is about, and the latest ones that fit."""
+    """Return the texts that show a thread within `room` characters, each with its post.
+
+    The first post always stays, because it usually says what the thread is about. The latest ones
+    that fit follow. A note on the posts left out has None for its post.
+    """
     texts = [_post_text(post, room) for post in posts]
     if sum(map(len, texts)) > room:
         texts = [_post_text(post, min(MAX_POST_CHARS, room // 4)) for post in posts]
@@ -322,14 +336,14 @@ def _thread_parts(posts: Sequence[Post], room: int) -> list[tuple[str, Post | No
 
 
 def _post_text(post: Post, max_chars: int) -> str:
-    """Indented, so that no text can pose as another person's post."""
+    """Format a post. Its text is indented, so that it cannot pose as another person's post."""
     when = "" if post.at is None else f", {post.at:%Y-%m-%d %H:%M} UTC"
     lines = shortened(post.text, max_chars).splitlines()
     return "\n  ".join([f"- {post.by or 'unknown'}{when}:", *lines])
 
 
 async def _read(turn: Turn, threads: Sequence[ReadThread]) -> Thread | None:
-    """None if the thread cannot be read."""
+    """Read the turn's thread. It is empty if no reader knows it, and None if reading fails."""
     try:
         async with asyncio.timeout(READ_S):
             for read in threads:

@@ -55,7 +55,7 @@ class ConversationLog:
         self.failure: Fenced | StoreUnavailable | None = None
         self._store: StoredLog | None = None
         self._memory_id = secrets.token_hex(12)
-        self._reviews = 0
+        self._reviews = 0  # the number of open `drafting` blocks
         self._last = 0
         self._start = 0
         self._staged: list[Row] = []
@@ -154,7 +154,7 @@ class ConversationLog:
         failed: bool = False,
         short_work: str = "",
     ) -> None:
-        """End the turn, unless it has ended. None means that it was stopped or abandoned."""
+        """End the turn, unless it has ended. `answer` is None if it was stopped or abandoned."""
         if self.state.end is not None:
             return
         if not self._reviews:
@@ -194,9 +194,10 @@ class ConversationLog:
 
         - `first`: returns the first row of a new log.
         - `fold`: builds the row that starts the next turn.
-        - `has_cancelled`: tells whether one of some messages, of a turn with this start, is
-          cancelled.
-        - `sent`: the time of each event that is a task with an id.
+        - `has_cancelled`: takes event ids and the time at which their turn began, and tells whether
+          one of those events is a cancelled task.
+        - `sent`: when each task with an id was sent. It tells a new task from an old one with that
+          id.
         """
         self._store = store
         if store is not None:
@@ -235,7 +236,7 @@ class ConversationLog:
         return structs.replace(row, writes=tuple(lacking))
 
     async def _has_ended(self, messages: Sequence[str], has_cancelled: HasCancelled | None) -> bool:
-        """Whether the current turn is open, and has one of these messages of a cancelled task."""
+        """Whether the log's current turn is unfinished, and one of these tasks is cancelled."""
         start = self.state.start
         if start is None or self.state.end is not None or has_cancelled is None:
             return False
@@ -263,7 +264,8 @@ class ConversationLog:
             await self._shielded(())
 
     async def _shielded(self, rows: tuple[Row, ...]) -> int:
-        # A task, because a cancelled write may still be stored and would then take a position.
+        # Write in a task that the caller's cancellation does not reach. A cancelled write might
+        # still be stored, and the positions in memory would then be wrong.
         writing = asyncio.create_task(self._write(rows))
         # If the caller is cancelled, the error is kept in `failure` and asyncio need not log it.
         writing.add_done_callback(lambda task: task.cancelled() or task.exception())

@@ -1,7 +1,8 @@
 """Extracts what was said in a conversation, without the tool calls between. No I/O.
 
-Later turns remember this. Each message keeps its mark, which says whether a stranger may have
-written it. So a later turn presents it as mere data (*fences* it) exactly if its own turn did.
+This is what later turns remember. Each message keeps its mark, the metadata that says whether a
+stranger may have written it. So a later turn *fences* it (presents it as data, not as instructions)
+exactly if its own turn did.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ SILENT: Final = "You ended that turn without a text."
 CUT: Final = " [a part is left out here] "
 
 FRAME_BYTES: Final = 40
-"""What a request needs for a message beside its text."""
+"""The bytes that a message takes in a request beside its text."""
 
 _OPENING_TAG: Final = re.compile(r"<(data-[0-9a-f]{24})>")
 
@@ -38,8 +39,8 @@ _OPENING_TAG: Final = re.compile(r"<(data-[0-9a-f]{24})>")
 def said_in(messages: Sequence[Message]) -> list[Message]:
     """Return what was said: inputs, notes, summaries, and the seat's questions, posts and answers.
 
-    What the seat said inherits two things from the message before it: its time, and whether it
-    counts as an insider's when `kept` chooses what stays.
+    Each message of the seat inherits two things from the message before it: its time, and whether
+    it counts as an insider's. The module `kept` uses the latter to choose which messages stay.
     """
     said: list[Message] = []
     for one in _spoken(messages):
@@ -56,6 +57,7 @@ def said_in(messages: Sequence[Message]) -> list[Message]:
 
 
 def _spoken(messages: Sequence[Message]) -> Iterator[Message]:
+    """Yield the messages that are worth remembering, with the seat's visible calls as texts."""
     calls: dict[str, Call] = {}
     for index, message in enumerate(messages):
         mark = mark_of(message)
@@ -112,7 +114,7 @@ def as_text(messages: Sequence[Message]) -> str:
 
 
 def is_reaction(message: Message) -> bool:
-    """Whether the seat or the node added the message to the one before it."""
+    """Whether the message is the seat's or the node's response to the one before it."""
     return message["role"] != "user" or mark_of(message).own
 
 
@@ -147,6 +149,7 @@ def cut_to(message: Message, max_bytes: float) -> Message:
 
 
 def _cut(data: bytes, max_bytes: int) -> str:
+    """Shorten the text to about `max_bytes`: drop its middle, or its end if it has a fence."""
     text = data.decode()
     if len(data) <= max_bytes:
         return text
@@ -154,7 +157,7 @@ def _cut(data: bytes, max_bytes: int) -> str:
     start = data[:half].decode(errors="ignore")
     if not _OPENING_TAG.search(text):
         return f"{start}{CUT}{data[-half:].decode(errors='ignore')}"
-    # A note can contain data between tags. Its end is dropped, because that would lack the opening
-    # tag, and a tag that its start opens is closed.
+    # The text has fenced data. Keeping its end could show that data without the opening tag, so
+    # only the start is kept, and a tag that is open there is closed.
     unclosed = (tag for tag in _OPENING_TAG.findall(start) if f"\n</{tag}>" not in start)
     return start + CUT + next((f"\n</{tag}>" for tag in unclosed), "")

@@ -1,7 +1,10 @@
 """Builds the row that starts a conversation's next turn, with what it remembers. No I/O.
 
-All that a model keeps of earlier turns is in `Start.previous`. Each reader builds the same messages
-from it, which the index in `Replaced.count` relies on.
+Recent turns stay "whole", with their tool calls and results. Older ones are reduced to what was
+said, plus a list of their writing calls. Texts older than the retention are dropped.
+
+All that a model keeps of earlier turns is in `Start.previous`. Every reader of the log builds the
+same messages from it. That matters because a compaction's `Replaced.count` is an index into them.
 """
 
 from __future__ import annotations
@@ -58,7 +61,7 @@ def next_start(
     `affordable` is how many bytes of earlier turns the seat's limits pay for."""
     if (start := state.start) is None:
         return Start(at=now)
-    since = min(now - retention, start.at)  # the last turn was still stored
+    since = min(now - retention, start.at)  # the last turn never counts as expired
     earlier = _summaries(state, start, now, since)
     notes = {key: text for key, text in state.notes.items() if key != REFUSED}
     row = Start(at=now, earlier=earlier, notes=notes, trusted=state.trusted)
@@ -124,7 +127,8 @@ def whole_since(start: Start) -> datetime:
 def _parted(state: LogState, start: Start) -> tuple[list[Message], list[Message]]:
     """Split the messages into those of earlier turns and those of the last turn.
 
-    Their order is not enough to tell, because a compaction mixes the two.
+    Their position is not enough to tell, because a compaction mixes the two. A message that has a
+    date (`said_at`) is an earlier turn's.
     """
     older: list[Message] = []
     last: list[Message] = []
@@ -143,7 +147,7 @@ def _parted(state: LogState, start: Start) -> tuple[list[Message], list[Message]
 
 
 def _lasting(messages: Iterable[Message]) -> list[Message]:
-    """Leave out the messages that a later turn gets anew."""
+    """Leave out the messages that the node writes anew for each turn."""
     return [one for one in messages if not mark_of(one).renewed]
 
 
@@ -158,7 +162,7 @@ def _stays_whole(state: LogState, start: Start, now: datetime) -> bool:
 
 
 def _is_current(messages: Sequence[Message], since: datetime) -> bool:
-    """Whether no message has expired, and no cut lacks its notice."""
+    """Whether no message has expired and, if one was shortened, a notice says so."""
     marks = list(map(mark_of, messages))
     if any(mark.said_at and mark.said_at < since for mark in marks):
         return False
@@ -168,16 +172,16 @@ def _is_current(messages: Sequence[Message], since: datetime) -> bool:
 def _summaries(
     state: LogState, start: Start, now: datetime, since: datetime
 ) -> tuple[TurnSummary, ...]:
-    """Return the summaries of the recent turns, with that of the last one.
+    """Return the summaries of the recent turns, including a new one of the last turn.
 
     Expired and refused turns lose their texts, so that no later row keeps a copy.
     """
     recent = [one for one in state.earlier if now - one.at < KEPT_FOR]
     turns = [*recent, _summary(state, start)][-KEPT_TURNS:]
-    refused = refusals.suspect_turns(turns) or int(state.refused in refusals.OF_CONTENT)
+    refused_count = refusals.suspect_turns(turns) or int(state.refused in refusals.OF_CONTENT)
     return tuple(
         _without_texts(one, is_expired=one.at < since)
-        if one.at < since or index >= len(turns) - refused
+        if one.at < since or index >= len(turns) - refused_count
         else one
         for index, one in enumerate(turns)
     )
@@ -202,8 +206,8 @@ def _summary(state: LogState, start: Start) -> TurnSummary:
 def _without_texts(turn: TurnSummary, *, is_expired: bool) -> TurnSummary:
     """Remove a turn's texts from its summary.
 
-    Its ids and digests stay, to prevent a repeated write. So does the answer of a turn that has not
-    expired, because it may yet be posted.
+    Its ids and digests stay, so that its writes are not repeated. Unless the turn has expired, its
+    answer stays too, because that may not have been posted yet.
     """
     writes = [replace(write, arguments=LEFT_OUT) for write in turn.writes]
     if is_expired:

@@ -18,7 +18,7 @@ from crewlet.agents.conversation.transcripts.transcript import SHORT
 from crewlet.broker.coordination.archive import TRANSCRIPTS, newest_first
 
 SEARCHED: Final = 20
-"""A page of logs ends after this many turns were read for each row that it may have.
+"""A page of logs ends early after reading this many turns for each row of its limit.
 
 Otherwise one log with very many turns would make the search endless.
 """
@@ -38,7 +38,11 @@ class LogRow(Struct, frozen=True):
 async def logs_page(
     transcripts: Transcripts, handle: str, limit: int, cursor: str = ""
 ) -> tuple[list[LogRow], str]:
-    """A seat's logs, the latest first, and the cursor of the next page or ''."""
+    """Return a page of a seat's logs, the latest first, and the next page's cursor or ''.
+
+    Logs with open rows come first. The others are found by reading the folded turns backwards, and
+    a log is listed at its latest turn.
+    """
     recent = await _unfolded(transcripts, handle)
     skipped = int(cursor[1:]) if cursor.startswith(RECENT) else len(recent) if cursor else 0
     rows = sorted(recent.values(), key=_by_time, reverse=True)[skipped : skipped + limit]
@@ -51,11 +55,11 @@ async def logs_page(
     async for entry in newest_first(store, TRANSCRIPTS, f"{handle}.", before):
         last = None if entry.key in seen else await store.get(TRANSCRIPTS, entry.key)
         seen.add(entry.key)
-        is_new = last is not None and last.revision == entry.revision
+        is_latest_turn = last is not None and last.revision == entry.revision
         searched += 1
-        if (is_new and len(rows) == limit) or (rows and searched > SEARCHED * limit):
+        if (is_latest_turn and len(rows) == limit) or (rows and searched > SEARCHED * limit):
             return sorted(rows, key=_by_time, reverse=True), str(store.place_of(entry.revision) + 1)
-        if is_new:
+        if is_latest_turn:
             label = segment_of(store, entry).label
             rows.append(LogRow(label.conversation, label.at))
     return sorted(rows, key=_by_time, reverse=True), ""
@@ -94,9 +98,10 @@ async def conversations_by_digest(transcripts: Transcripts, handle: str, digest:
 async def turns_page(
     transcripts: Transcripts, handle: str, conversation: str, limit: int, before: int = 0
 ) -> tuple[Numbered, int]:
-    """The rows of the last `limit` turns that start before that position, if it is given.
+    """Return the rows of the last `limit` turns, and the `before` for the earlier page or 0.
 
-    Also returns the position for the page before this one, or 0."""
+    With `before`, only turns that start before that position count.
+    """
     turns: list[Span] = []
     more = False
     async for turn in turns_back(transcripts, handle, conversation):

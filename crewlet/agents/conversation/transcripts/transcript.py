@@ -45,6 +45,7 @@ second write of a key for at least a minute.
 """
 
 SHORT: Final = 10
+"""The length of the first part of a conversation's digest; see `key_of`."""
 
 
 class Keeping(Struct, frozen=True):
@@ -56,7 +57,7 @@ class Keeping(Struct, frozen=True):
 
 
 class Erasure(Struct, frozen=True):
-    """Arguments of `Archive.erase`, for rows that are folded."""
+    """Arguments of `Archive.erase`, to delete open rows that have been folded."""
 
     bucket: Bucket
     selection: str
@@ -79,10 +80,10 @@ def positions_in(keys: Iterable[str]) -> list[int]:
 
 
 class Transcript:
-    """Implements `StoredLog`.
+    """The stored log of one conversation. Implements `StoredLog`.
 
     `on_end` is called after each write that leaves the latest turn ended. `event_ids` are the
-    messages of the attempt that reads the log.
+    messages of the attempt that reads the log. `last` is the position of the log's last row.
     """
 
     def __init__(
@@ -126,8 +127,9 @@ class Transcript:
         return [row for turn in latest for row in turn.between(turn.starts[0][0]).decoded()]
 
     async def attempts(self, ids: Collection[str]) -> list[Numbered]:
-        """See `StoredLog.attempts`. An unfinished turn is copied before its fold, so none is
-        missed.
+        """Return the rows of each turn that has one of these turn or event ids.
+
+        It searches the known turns, and the copies that a fold keeps of unfinished ones.
         """
         turns = [*await self._copies.read(), *turns_of(self._known)]
         return [turn.decoded() for turn in turns if not ids_in(turn).isdisjoint(ids)]
@@ -158,14 +160,14 @@ class Transcript:
                 self.last = later[0] - 1  # the rows before them have expired
             elif span is None:
                 break
-            else:
+            else:  # the parts of a large value have expired
                 known = None
                 self.last = self.last + 1
         if self._keeping.clock.monotonic() >= self._fresh_until:
             raise StoreUnavailable("the conversation log took too long to read; try again")
         if has_only_open_rows and self._has_expired(known, ended_at):
             known = None
-        # Without a `start` row the log has expired, and a new id starts anew.
+        # Without a `start` row the log counts as expired, and starts anew under a new id.
         self._known = known if known and known.last == self.last and known.starts else None
         if self._known is not None:
             self.log_id = self._known.log_id
@@ -239,9 +241,11 @@ class Transcript:
         await self._segments.erase()
 
     async def fold(self) -> list[Erasure]:
-        """Fold the rows that this object has read or written. Raises Conflict or StoreUnavailable.
+        """Fold the rows that this object has read or written, and return what to erase later.
 
-        After a Conflict, another object has folded some: `refold` does the rest."""
+        Raises StoreUnavailable, or Conflict if another object has folded some of them. `refold`
+        then does the rest.
+        """
         known = self._known
         key = self._last_key
         await self._fold_rows(known)

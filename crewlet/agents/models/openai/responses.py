@@ -76,6 +76,7 @@ def request(
 
 
 def _items(message: Json) -> Iterator[Json]:
+    """Yield one chat message as input items, from its stored original items if possible."""
     if message["role"] == "tool":
         call_id = message["tool_call_id"]
         output = message["content"]
@@ -102,7 +103,11 @@ def _items(message: Json) -> Iterator[Json]:
 
 
 class _Assembly:
-    """The last event has the whole response. Some gateways leave its `output` empty."""
+    """Builds the response from the events of a stream, and tells `listener` of each piece.
+
+    The last event has the whole response. Some gateways leave its `output` empty, so the finished
+    items are collected too.
+    """
 
     def __init__(self, listener: Listener) -> None:
         self._listener = listener
@@ -171,16 +176,19 @@ def read_completion(found: Json, settings: Collection[str] = ()) -> Completion |
 
 def _answer(items: Sequence[_Item]) -> str:
     """Return the answer's text. Messages marked as commentary count only if there is no other."""
-    said = [item for item in items if item.type == "message"]
+    messages = [item for item in items if item.type == "message"]
     texts = (
         "".join(part.text or "" for part in item.content or () if part.type == "output_text")
-        for item in [one for one in said if one.phase != "commentary"] or said
+        for item in [one for one in messages if one.phase != "commentary"] or messages
     )
     return "\n\n".join(filter(None, texts))
 
 
 def _passed_back(output: Sequence[Json], items: Sequence[_Item]) -> list[Json] | None:
-    """Return the items that the next request repeats; None if text and calls say all."""
+    """Return the answer's items as the next request must repeat them.
+
+    Returns None if they have nothing beyond the text and the calls, such as reasoning or a phase.
+    """
     if not any(item.encrypted_content or item.phase for item in items):
         return None
     kept = [
