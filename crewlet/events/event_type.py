@@ -51,6 +51,7 @@ class EventType(Struct, frozen=True):
         return self.failed or event.value("failed", bool, False)
 
     def describe(self, event: Event, seat: str) -> str:
+        """Return the event's summary line, by the rules in the docstring of this class."""
         summary = self.summary
         extends = isinstance(summary, str) and "{summary}" in summary
         if not summary or ("summary" in event.body and not extends):
@@ -62,6 +63,8 @@ class EventType(Struct, frozen=True):
 
 
 class _Fields(Struct):
+    """The values for a summary's template, which `str.format_map` looks up by name."""
+
     event: Event
     seat: str
 
@@ -85,6 +88,7 @@ def event_type[B: type[Body]](*args: Any, **facts: Any) -> Callable[[B], B]:
 
 
 def outcome_in(*outcomes: str) -> Callable[[Event], bool]:
+    """Return a test for `EventType.failed`: whether an event has one of these outcomes."""
     return lambda event: text_of(event, "outcome") in outcomes
 
 

@@ -32,6 +32,12 @@ _CELLS: Final = json.Decoder(list[Cell])
 
 
 class Store(Struct):
+    """One store, without its rows.
+
+    `rows` counts them, `size` is the bytes of their cells, and `last` is the highest `Entry.n` that
+    has been given out or skipped.
+    """
+
     name: str
     columns: Columns
     rows: int = 0
@@ -68,6 +74,7 @@ class Entry(Struct, gc=False):
         tables.execute("REPLACE INTO entry VALUES (?, ?, ?, ?, ?, ?, ?)", structs.astuple(self))
 
     def view(self, columns: Columns, now_us: int) -> DataRow:
+        """Return the row as callers see it, without empty cells or an expired claim."""
         cells = zip(columns, self.cells(), strict=False)
         claimed = self.until > now_us
         return DataRow(
@@ -100,7 +107,7 @@ def find_entry(tables: Tables, store: str, id: str) -> Entry | None:
 
 
 def entries(tables: Tables, store: str) -> Iterator[Entry]:
-    """In the order of their creation. The caller may save those that it has got."""
+    """Yield a store's rows, oldest first. The caller may save each row that it has got."""
     after = 0
     query = "SELECT * FROM entry WHERE store = ? AND n > ? ORDER BY n LIMIT ?"
     while found := tables.all(query, (store, after, _READ_AT_ONCE)):

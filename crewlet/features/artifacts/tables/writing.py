@@ -42,11 +42,13 @@ def as_csv(columns: Columns, rows: Rows) -> bytes:
 
 
 def _heading(name: str, kind: Kind, cells: Sequence[str]) -> str:
+    """Return the column's name, with `:kind` if a reader would otherwise misread it."""
     is_plain = Column(cells).kind() == kind and not TYPED_NAME.fullmatch(name)
     return name if is_plain else f"{name}:{kind}"
 
 
 def _spelled(cell: Cell, kind: Kind) -> str:
+    """Return a cell of this kind as the text to write."""
     if cell is None:
         return ""
     if kind == "text":

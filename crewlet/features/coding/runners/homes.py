@@ -17,7 +17,10 @@ GRACE: Final = timedelta(minutes=10)
 
 
 def delete_unused_homes(data: Path, clock: Clock) -> None:
-    """Blocks, and raises OSError."""
+    """Delete the homes that no checkout needs and that were not used of late.
+
+    It blocks, and may raise OSError.
+    """
     checkouts = Workspaces(data, data, clock).records().values()
     needed = {place_for(record.seat, record.origin.branch) for record in checkouts}
     for place in (data / HOMES).glob("*~*"):
@@ -28,5 +31,5 @@ def delete_unused_homes(data: Path, clock: Clock) -> None:
 
 
 def _used_at(place: Path) -> float:
-    """`clear_home` touches `.done` before each run."""
+    """Return when the home was last used. `clear_home` touches `.done` before each run."""
     return max(path.stat().st_mtime for path in (place, *place.glob("*.aside/.done")))

@@ -41,6 +41,7 @@ async def kept_pointers(shell: Shell, root: Path) -> list[Pointer]:
 
 
 def _both_steps(pointer: Pointer) -> str:
+    """Tell the agent how to keep either commit: the submodule's, or the branch's."""
     name = shlex.quote(pointer.name)
     return (
         f"The submodule {name} is not at the commit that your branch points at, and it is unclear "

@@ -22,7 +22,10 @@ def loss_in(turn: Turn, log: ConversationLog) -> str:
 
 
 async def keep_loss(turn: Turn) -> None:
-    """The workspace has it for one attempt only, which an outage of the model may end."""
+    """Note the workspace's loss in the conversation's log, for later attempts of the turn.
+
+    The workspace knows of it for one attempt only, which an outage of the model may end.
+    """
     from crewlet.agents.calls.session import agent_session  # most handlers never need it
 
     if (workspace := open_workspace(turn)) is not None and workspace.loss:

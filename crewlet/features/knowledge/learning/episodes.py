@@ -38,7 +38,7 @@ RECALL: Final = Tool(
 
 
 class Episode(Struct, frozen=True, kw_only=True):
-    """`calls` are the last ones, each a tool's name with `ok` or `failed`."""
+    """The record of one turn. `calls` are its last, each a tool's name with `ok` or `failed`."""
 
     turn_id: str
     at: datetime
@@ -60,24 +60,28 @@ EPISODES: Final = StoreTable(
 
 
 def learns(host: Host, handle: str) -> bool:
+    """Whether the seat has both learning and a memory."""
     company = host.company()
     return handle in company.learning and handle in company.remembering
 
 
 class Episodes:
-    """A `ToolSource`. Its methods raise StoreUnavailable."""
+    """Stores episodes, and is the `ToolSource` of `recall`. Methods raise StoreUnavailable."""
 
     def __init__(self, host: Host) -> None:
         self._host = host
         self._store = host.store
 
     async def add(self, handle: str, episode: Episode) -> bool:
-        """False if the turn has an episode already. Only one caller in the fleet gets True."""
+        """Store the episode, and return False if its turn has one already.
+
+        Only one caller in the fleet gets True.
+        """
         key = f"{handle}.{digest(episode.turn_id)}"
         return bool(await EPISODES.try_write(self._store, key, episode))
 
     async def of_seat(self, handle: str) -> list[Episode]:
-        """The latest first."""
+        """Return the seat's episodes, the latest first."""
         return [row.value for row in (await self._rows(handle))[:MAX_EPISODES]]
 
     async def prune(self, handle: str) -> None:

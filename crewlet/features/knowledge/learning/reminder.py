@@ -50,5 +50,6 @@ async def _remind(host: Host, lessons: Lessons, notifier: Notifier) -> None:
 
 
 async def _is_first_today(host: Host, handle: str) -> bool:
+    """Store today as the day of the seat's reminder, and return whether that is a change."""
     day = windows_at(host.clock.now(), host.company().timezone)["day"].label
     return (await REMINDED.change(host.store, handle, lambda _: day, None)).written

@@ -204,6 +204,7 @@ class LandingStore:
             await COPIES.erase(self._store, copy)
 
     async def add_merge(self, row: Landing) -> None:
+        """Store the merged row under its day, without its long texts and lists."""
         check = row.check and replace(row.check, output="")
         work = replace(row.work, commits=(), files=(), check=check)
         merge = replace(row, work=work, answer="", description="", effects=())

@@ -17,7 +17,7 @@ WORK: Final = StoreTable(CONVERSATIONS, "=work.{item}", list[Work], erasure="pub
 
 
 async def read_work(store: Store, key: str) -> list[Work]:
-    """Raises StoreUnavailable."""
+    """Return the work that is stored for the item `key`. Raises StoreUnavailable."""
     return await WORK.get(store, digest_of(key.encode())) or []
 
 

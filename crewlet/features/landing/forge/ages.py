@@ -44,6 +44,7 @@ class Ages(Struct, frozen=True):
     vendor: str
 
     def first_look(self) -> datetime:
+        """Return the time from which the first read of a repository starts."""
         return self.now - DAY
 
     def timing_of(self, at: float, item: Detail, *, is_news: bool, read_until: float) -> Timing:
@@ -59,6 +60,7 @@ class Ages(Struct, frozen=True):
         return "late" if was_missed and at < self._on_forge(self.now - DAY) else "timely"
 
     def is_old(self, at: float) -> bool:
+        """Whether the forge's time `at` is at least a MONTH ago."""
         return at <= self._on_forge(self.now - MONTH)
 
     def node_has_closed(self, item: Detail, since: float) -> bool:
@@ -92,11 +94,13 @@ class Ages(Struct, frozen=True):
         return at < self._earliest(next(changes, item.opened_at))
 
     def has_expired(self, item: Detail) -> bool:
+        """Whether the item is closed, and has not changed for a year."""
         changed_at = max((one.at for one in item.history), default=item.opened_at)
         is_closed = item.state not in OPEN_STATES
         return is_closed and datetime.fromisoformat(changed_at) < self.now - YEAR
 
     def filed(self, item: Detail) -> float:
+        """Return when the item was filed, by the forge's clock."""
         return self._earliest(item.opened_at)
 
     def opened(self, item: Detail) -> float:

@@ -32,7 +32,10 @@ from crewlet.storage.statelog.refusals import LogRefusal
 
 
 class Board:
-    """Methods raise LogRefusal, Rejected and StoreUnavailable."""
+    """The tracker, as the forge's code uses it.
+
+    Methods raise LogRefusal, Rejected and StoreUnavailable.
+    """
 
     def __init__(self, host: Host) -> None:
         self._host = host
@@ -87,7 +90,7 @@ class Board:
         return await self.with_reference(new.references[0])
 
     async def with_reference(self, reference: str) -> Detail | None:
-        """Return the newest item that has it."""
+        """Return the newest item that has this reference."""
         return await self.item(await self._newest_with(reference))
 
     async def tell_person(

@@ -102,10 +102,12 @@ def _author(review: Payload) -> str:
 
 
 def _stands(review: Payload) -> bool:
+    """Whether the review was submitted, and has not been dismissed."""
     return review.get("state") not in ("DISMISSED", "PENDING") and not review.get("dismissed")
 
 
 def _text(post: Payload, vendor: str) -> str:
+    """Return a post's text for the agent: after its file and line, redacted and shortened."""
     text = as_shown(fields.text(post, "body"), vendor)
     if path := fields.text(post, "path"):
         line = line_of(post)

@@ -126,7 +126,7 @@ def place_of(address: Address) -> str:
 
 
 class Links:
-    """Methods raise StoreUnavailable."""
+    """Reads and writes the tables above. Methods raise StoreUnavailable."""
 
     def __init__(self, store: Store) -> None:
         self._store = store
@@ -194,7 +194,7 @@ class Links:
         await SHOWN.put(self._store, place_of(address), shown)
 
     async def of_all_items(self) -> dict[str, Link]:
-        """By the id of the item."""
+        """Return every link, by the id of its item."""
         return {row.key: row.value for row in await ITEMS.rows(self._store)}
 
     async def of_all_threads(self) -> dict[tuple[str, int], str]:

@@ -37,7 +37,7 @@ def of_github(pull: Payload, timeline: Sequence[Payload]) -> Iterator[Delivery]:
 def of_gitea(
     pull: Payload, timeline: Sequence[Payload], reviews: Sequence[Payload]
 ) -> Iterator[Delivery]:
-    """Yield the replies that `with_lines` has found, and the reason for each such dismissal."""
+    """Yield the replies that `with_lines` has found, and the reasons for dismissed approvals."""
     approvals = {one.get("id") for one in reviews if one.get("state") == "APPROVED"}
     for entry in timeline:
         yield from (_post(REPLY, one, pull) for one in entry.get("replies", ()))
@@ -48,7 +48,7 @@ def of_gitea(
 
 
 def entries(issue: Payload, pull: Payload, timeline: Sequence[Payload]) -> Iterator[Delivery]:
-    """Yield each entry with its `kind`, also one that the node does not know."""
+    """Yield each entry of the timeline with its `kind`, even a kind unknown to the node."""
     thread = {"pull_request": pull} if pull else {"issue": issue}
     for entry in timeline:
         kind = fields.text(entry, "event") or fields.text(entry, "type")

@@ -21,6 +21,7 @@ class ItemStatuses(Statuses):
         self._host = host
 
     async def of(self, keys: Sequence[str]) -> dict[str, str]:
+        """Return what each open item waits for, by its key, or nothing if the read fails."""
         from crewlet.features.landing.stalls import rules, survey  # they import the tracker
         from crewlet.features.work.tracker.reads.progress import OPEN_AMONG, Among
 

@@ -29,7 +29,10 @@ from crewlet.turns.contract.turn import SeatView
 
 
 async def operator_scope(agents: AgentServices, seat: Seat) -> Scope:
-    """A server that needs a checkout gets the seat's latest, or else a temporary one."""
+    """Return the scope for an operator's call of a tool of this seat.
+
+    A server that needs a checkout gets the seat's latest, or else a temporary one.
+    """
     if agents.workspaces is None or not has_checkout(agents.company(), seat.handle):
         return Scope()
     view = SeatView(handle=seat.handle, name=seat.name, email=seat.email)
@@ -41,6 +44,7 @@ async def operator_scope(agents: AgentServices, seat: Seat) -> Scope:
 
 
 def _latest_checkout(job: Job) -> Path | None:
+    """Return the seat's last used checkout of its repository that is set up, or None."""
     workspaces = workspaces_of(job)
     url = workspaces.url_of(job.spec.repo)
     records = workspaces.records(job.seat.handle)
@@ -60,7 +64,7 @@ async def _opened(job: Job, latest: Path | None) -> AsyncIterator[Scope]:
 
 @asynccontextmanager
 async def _temporary_checkout(job: Job) -> AsyncIterator[Path]:
-    """It has the base after `setup`, which may install the server."""
+    """Check out the base and run `setup`, which may install the server."""
     trials = Trials(job, replace(job.spec, check=""))
     tips = await trials.fetch(branch_of(job.seat.handle, ""))
     async with trials.checkout(tips) as checkout:

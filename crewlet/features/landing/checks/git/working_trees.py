@@ -22,6 +22,7 @@ _roots: dict[Path, tuple[int, set[str]]] = {}
 
 
 def checkouts_around(paths: Iterable[Path]) -> set[Path]:
+    """Return each git checkout that is one of the paths, or contains one."""
     folders = {folder for path in paths for folder in (path, *path.parents)}
     return {folder for folder in folders if os.path.lexists(folder / ".git")}
 
@@ -56,8 +57,8 @@ async def _roots_of(git_dir: Path) -> set[str]:
     """
     changed_ns = os.lstat(git_dir).st_ctime_ns
     if _roots.get(git_dir, (0,))[0] != changed_ns:
-        said = await git(git_dir, "rev-list", "--max-parents=0", "--all")
-        _roots[git_dir] = (changed_ns, set(said.split()))
+        listed = await git(git_dir, "rev-list", "--max-parents=0", "--all")
+        _roots[git_dir] = (changed_ns, set(listed.split()))
     return _roots[git_dir][1]
 
 
@@ -82,6 +83,7 @@ async def hidden_sources(
 
 
 def _named_in(spec: WorkspaceSpec, company: Path) -> list[Path]:
+    """Return the paths in the workspace's `read`, and the absolute ones in its commands."""
     absolute = re.findall(r"(?<![\w.])/[^\s;&|\"']+", f"{spec.setup}\n{spec.check}")
     names = [*(spec.read or ()), *absolute]
     return [company / os.path.expanduser(name) for name in names]  # noqa: PTH111 - never raises

@@ -66,6 +66,7 @@ class _Clone:
         return await self._paths("diff-tree", "-r", *_NAMES, old, new)
 
     async def _touched(self, tip: str, other: str) -> set[str]:
+        """Return the paths changed by the commits that `tip` has and `other` lacks."""
         return await self._paths("log", "--format=", *_NAMES, tip, "--not", other)
 
     async def _merge(self, one: str, other: str) -> tuple[str, set[str]]:

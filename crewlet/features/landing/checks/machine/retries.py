@@ -34,6 +34,10 @@ def is_repeated(found: Finding, earlier: Finding | None) -> bool:
 
 
 def is_new_conflict(found: Finding, note: CheckNote) -> bool:
+    """Whether it conflicts with a commit of the base that is new to the turn.
+
+    After MAX_CONFLICTS, no conflict counts as new.
+    """
     if found.reason != "conflict" or len(note.conflicts) >= MAX_CONFLICTS:
         return False
     return found.base not in note.conflicts

@@ -343,7 +343,10 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def merge(self) -> MergeRecord | None:
-        """None unless the work is merged. Of a squash by hand, only the base after it is known."""
+        """The record of the work's merge, or None if it is not merged.
+
+        After a squash by hand, the record has only the base's commit after the squash.
+        """
         if self.state != "merged":
             return None
         commit = "" if self.check is None else self.check.merge or self.check.base
@@ -351,14 +354,17 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def keys(self) -> tuple[str, ...]:
+        """The keys of its items, sorted."""
         return tuple(sorted(item.key for item in self.items))
 
     @property
     def claims(self) -> dict[str, str]:
+        """The state that the agent has asked for, by the key of each claimed item."""
         return {item.key: item.claim for item in self.items if item.claim}
 
     @property
     def is_claimed(self) -> bool:
+        """Whether the agent has called the current head finished."""
         return bool(self.claim) and self.claim == self.head
 
     @property
@@ -472,6 +478,7 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def is_mergeable(self) -> bool:
+        """Whether the work has passed, and is in a state in which a person's yes counts."""
         if self.pull is not None and self.pull.merge == "off":
             return False
         is_left_to_turn = self.state == "approved" and self.in_turn  # which may have been stopped
@@ -501,6 +508,7 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
         return self.pull is not None and self.pull.is_rebased
 
     def is_for_forge(self, spec: WorkspaceSpec | None) -> bool:
+        """Whether the workspace has a forge, and still names this landing's repository."""
         return bool(spec and spec.forge and plain_url(spec.repo) == plain_url(self.repo))
 
     @property
@@ -533,7 +541,7 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 def plain_url(url: str) -> str:
-    """A server takes a repository's URL with or without these endings."""
+    """Return a repository's URL without a final `/` or `.git`, which servers ignore."""
     return url.rstrip("/").removesuffix(".git")
 
 

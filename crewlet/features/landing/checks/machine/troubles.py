@@ -35,6 +35,7 @@ HIDDEN: Final = Trouble("hidden", "A check that the token cannot read has not pa
 
 
 def named(jobs: Iterable[Job], state: JobState) -> list[str]:
+    """Return the sorted names of the jobs in this state, each once and fit to show."""
     return sorted({one_line(job.name, NAME_CHARS) for job in jobs if job.state == state})
 
 

@@ -87,6 +87,7 @@ class Finding(Struct, frozen=True, kw_only=True):
         return " ".join(self.held_by("").text.replace(self.doubt, "").split())
 
     def merged(self, base_name: str, commit: str) -> Finding:
+        """Return the finding after its merge as `commit`, without the reasons for waiting."""
         text = f"{self.outcome} Merged into {base_name} as {commit[:7]}.".strip()
         return structs.replace(
             self, verdict="merged", merge=commit, text=text, obstacle="", doubt="", quotes=()

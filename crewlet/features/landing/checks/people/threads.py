@@ -121,6 +121,7 @@ def is_words(company: Company, change: Entry) -> bool:
 
 
 def is_persons(company: Company, written: CommentView | Entry) -> bool:
+    """Whether a person wrote it, and neither an agent's turn nor the node."""
     return not (written.turn or is_nodes(company, written))
 
 
@@ -130,6 +131,7 @@ def is_nodes(company: Company, written: CommentView | Entry) -> bool:
 
 
 def _by_position(company: Company, record: Record) -> dict[int, CommentView]:
+    """Return the comments of people, by their position in the tracker's log."""
     comments = record.item.comments
     positions = {one.new: one.position for one in record.changes if one.field == "comment"}
     return {

@@ -104,6 +104,7 @@ def _candidates(visit: Visit, subjects: Sequence[Subject]) -> list[str]:
 
 
 async def _ask(visit: Visit, wanted: Wanted) -> tuple[str, ...]:
+    """Request reviews, and return who was asked. Without `wanted.each`, one is enough."""
     asked = []
     for login in wanted.logins:
         if await unless_refused(visit.forge.request_review(visit.pull.number, login)):
