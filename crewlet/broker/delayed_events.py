@@ -30,18 +30,22 @@ _ISO: Final = Codec[datetime](
 )
 
 LOST_UNTIL: Final = StoreTable(CONFIG, "events.lost", _ISO, until="for good", erasure="no_text")
-"""The time up to which a node has last lost events."""
+"""The latest time at which any node noted that it had lost events."""
 
 log = structlog.get_logger(__name__)
 
 
 async def has_lost_since(store: Store, since: datetime) -> bool:
+    """Whether a node may have lost events since this time."""
     until = await LOST_UNTIL.get(store)
     return until is not None and until >= since
 
 
 class LossRecord:
-    """Remembers that events wait, by an empty file: a full disk still takes that."""
+    """Remembers across a crash that events were waiting in memory, and reports a loss.
+
+    It is "open" while its file exists. The file is empty, so a full disk can still take it.
+    """
 
     def __init__(self, file: Path, store: Callable[[], Store]) -> None:
         self._file = file
@@ -55,7 +59,7 @@ class LossRecord:
             self._file.touch()
 
     async def note_loss(self) -> bool:
-        """False if it must be tried again."""
+        """Store the current time in LOST_UNTIL. Return False if that must be tried again."""
         try:
             await LOST_UNTIL.put(self._store(), "", datetime.now(UTC))
         except (BrokerError, CrewletError) as error:
@@ -68,7 +72,10 @@ class LossRecord:
 
 
 class DelayedEvents:
-    """`publish` is that of the broker. Events beyond `MAX_BYTES` are lost, and counted."""
+    """Holds events in order, and sends them with `publish` once `has_room()` is true.
+
+    Events beyond `MAX_BYTES` are lost, and counted.
+    """
 
     def __init__(
         self,
@@ -104,7 +111,10 @@ class DelayedEvents:
         self._bytes += len(body)
 
     async def flush(self, within_s: float) -> bool:
-        """Wait for the events for which there is room. False if the time was too short."""
+        """Wait until the waiting events are stored. False if that takes longer than `within_s`.
+
+        While the disk has no room, it returns True at once.
+        """
         if self._storing is None or not self._has_room():
             return True
         done, _ = await asyncio.wait([self._storing], timeout=within_s)
@@ -135,7 +145,10 @@ class DelayedEvents:
         self._storing = None
 
     async def _store_first(self) -> bool:
-        """False if it must be tried again: a server whose disk was full is restarted."""
+        """Store the oldest waiting event, or if none waits, note the loss.
+
+        Return False if it must be tried again, as while the server restarts after a full disk.
+        """
         if not self._waiting:
             is_noted = self._record is None or await self._record.note_loss()
             self._has_unnoted_loss = not is_noted

@@ -104,8 +104,11 @@ class EmbeddedBroker(JetStreamBroker):
     async def publish(
         self, topic: str, body: bytes, *, message_id: str, within_s: float = PUBLISH_S
     ) -> Receipt:
-        """Delay events while space is scarce. The history of a turn can be larger than its
-        message, so a long backlog would otherwise use up the reserve."""
+        """Publish a message. While disk space is scarce, an event waits in memory instead.
+
+        The events of a turn can be larger than its message. Working through a long backlog would
+        otherwise use up the space that is reserved for the mailboxes.
+        """
         if topic.startswith(_EVENTS):
             if self._server.recent_space.scarce:
                 self._connection.check_live()
@@ -151,7 +154,10 @@ class EmbeddedBroker(JetStreamBroker):
             await self._server.stop()
 
     def _check_log_space(self, subject: str) -> None:
-        """Keep the rest of the reserve for the mailboxes. Barriers pass, so reads continue."""
+        """Refuse an append to a state log while disk space is scarce: the mailboxes need the rest.
+
+        A barrier, which a read appends, still passes, so that reads continue.
+        """
         if self._server.space.scarce and not topics.is_state_barrier(subject):
             raise LogRefused("the broker's disk is almost full: free space on it")
 
@@ -256,7 +262,10 @@ async def open_broker(
 
 
 async def outlast_election[T](work: Callable[[], Awaitable[T]], settings: StreamSettings) -> T:
-    """Repeat `work` in a cluster, which answers no request about a durable without a leader."""
+    """Await `work`, and in a cluster repeat it for up to ELECTION_S while it is Unavailable.
+
+    A cluster answers no request about a durable consumer while that elects its leader.
+    """
     return await wait_for_cluster(work, ELECTION_S if settings.replicas > 1 else 0.0)
 
 
@@ -284,7 +293,11 @@ async def _embedded(
 
 
 def _mark_default_store(folder: Path, mark: store_mark.Mark | None) -> None:
-    """A start without the node file opens this store, whatever the member's `store_dir` is."""
+    """Mark the default store folder as a cluster member's, even if `store_dir` is elsewhere.
+
+    A start without the node file opens this folder. The mark makes that start fail, instead of
+    beginning an empty company.
+    """
     with suppress(OSError):  # such a start could not write there either
         if mark is not None and not store_mark.has_streams(folder):
             store_mark.write(folder, mark)

@@ -18,13 +18,17 @@ class PeeksFurther(Protocol):
 
 
 def waiting_behind(broker: CompanyBroker, delivery: Delivery, most: int) -> AsyncGenerator[Waiting]:
+    """Yield up to `most` messages that wait after `delivery` in its mailbox."""
     return waiting_in(broker, delivery.mailbox, most, delivery.position)
 
 
 async def waiting_in(
     broker: CompanyBroker, mailbox: Mailbox, most: int, after: int = 0
 ) -> AsyncGenerator[Waiting]:
-    """Yield the oldest first. A broker without `peek_after` shows only what one `peek` has."""
+    """Yield up to `most` waiting messages after the position `after`, oldest first.
+
+    A broker without `peek_after` shows only what one `peek` has.
+    """
     if not isinstance(broker, PeeksFurther):
         for one in await broker.peek(mailbox, most):
             if one.position > after:

@@ -1,10 +1,10 @@
 """Decides the tries of one call: which node to ask next, for how long, and when to give up.
 
 Nothing here does I/O. A call is a generator that yields `Ask` and `Pause`, and `Client` and
-`AsyncClient` carry those out. So each rule stands once for both, and tests need no node.
+`AsyncClient` carry those out. So each rule is written once for both, and tests need no node.
 
-Every verb of a client is safe to repeat, so a try without a reply is simply made again. A call
-ends within its limit and GRACE_S, whatever the nodes do.
+Every verb of a client is safe to repeat, so a try that fails (a `Miss`) is simply made again. A
+call ends within its limit and GRACE_S, whatever the nodes do.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ AVOID_S: Final = 30.0
 """How long calls prefer a rate-limited node to one that has failed."""
 
 _MAY_BE_EMPTY: Final = ("task.ls", "task.delayed")
-"""Other verbs have a row, unless the node has ended them because it stops."""
+"""The verbs that may reply with no rows. For any other, that means that the node is stopping."""
 
 _random: Final = SystemRandom()
 
@@ -112,7 +112,10 @@ class Tries:
                 return None
 
     def _rank(self, target: Target) -> float:
-        """The lowest is asked. Among equals that is the first, so calls stay with a good node."""
+        """Return the node's rank. The lowest is asked next.
+
+        Among equals the first in the list wins, so calls stay with a node that works.
+        """
         return max(target.retry_at, target.avoid_until, self._waited_at[target])
 
     def _ask[T](
@@ -140,7 +143,7 @@ class Tries:
             target.trouble = ""
 
     def _missed(self, target: Target, miss: Miss) -> None:
-        """Let the node rest. Raises if no further try can succeed."""
+        """Note a failed try, and let the node rest. Raises if no further try can succeed."""
         if miss.cause not in (Cause.DOWN, Cause.SILENT, Cause.UNFIT):
             target.has_replied = True
         if miss.cause in (Cause.SILENT, Cause.FAILING):
@@ -167,13 +170,18 @@ class Tries:
         return any(target.has_replied for target in self._targets)
 
     def _allowed_s(self) -> float:
+        """Return the call's time limit: at most FIRST_REPLY_S until some node has replied."""
         return self._limit_s if self._knows_a_node() else min(self._limit_s, FIRST_REPLY_S)
 
     def _left_s(self) -> float:
         return self._began + self._allowed_s() - self._now()
 
     def _try_s(self) -> float:
-        """A silent node leaves time for the others, and a short call still gets its reply."""
+        """Return how long one try may wait.
+
+        It gets only its share of the limit, so that a silent node leaves time for the others. Near
+        the deadline it still gets GRACE_S, so that a short call can get its reply.
+        """
         share_s = max(self._allowed_s(), FIRST_REPLY_S) / len(self._targets)
         return min(TRY_S, share_s, max(self._left_s(), GRACE_S))
 

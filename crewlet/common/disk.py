@@ -50,7 +50,10 @@ def _is_file_or_folder(path: Path) -> bool:
 
 
 def flush_named(*paths: Path, below: Path | None = None) -> None:
-    """Also flush the folders that lead to the paths, from `below` or else from the root."""
+    """Flush the paths and the folders that lead to them, so that their names last too.
+
+    With `below`, only that folder and those inside it are flushed.
+    """
     folders = (folder for path in paths for folder in path.absolute().parents)
     flush([*paths, *(one for one in folders if below is None or one.is_relative_to(below))])
 

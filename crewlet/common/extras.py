@@ -1,4 +1,4 @@
-"""Words the command that adds packages to this installation.
+"""Builds the command, for a message to the user, that adds packages to this installation.
 
 The command never asks an index for crewlet itself, because another project has that name on PyPI.
 """

@@ -1,4 +1,7 @@
-"""The arguments of a data folder's last `crewlet up --node`, for the hints that start its node."""
+"""Remembers the arguments of a data folder's last `crewlet up --node`.
+
+An error that tells the user how to start the node can then give the right command.
+"""
 
 from __future__ import annotations
 

@@ -12,7 +12,7 @@ from crewlet.common.wording import argument
 
 
 class Remedy(Struct, frozen=True):
-    """`command` is what a shell runs, and `verb` with `args` the same for the API."""
+    """`command` is what a shell runs. A button with `label` calls `verb` with `args` instead."""
 
     command: str
     label: str
@@ -55,13 +55,16 @@ def remedy(*words: str) -> Remedy:
 
 
 def set_secret(name: str) -> Remedy:
-    """Unlike `remedy`, this takes any name that a user chose, even NAME."""
+    """Return the remedy `crewlet secret set` for a variable.
+
+    `remedy` would take a variable that is really called NAME for the placeholder.
+    """
     command = f"crewlet secret set {argument(name)}"
     return structs.replace(remedy("secret", "set", "name"), command=command, args={"name": name})
 
 
 def remedies_in(advice: str) -> tuple[Remedy, ...]:
-    """Read the remedies of advice from outside, such as that of a user's handler."""
+    """Return a remedy for each known `crewlet` command in backticks in the text `advice`."""
     found = map(remedy_of, dict.fromkeys(_QUOTED.findall(advice)))
     return tuple(filter(None, found))
 
@@ -78,12 +81,16 @@ def remedy_of(command: str) -> Remedy | None:
 def _fitting(command: str, given: list[str]) -> Remedy | None:
     for pattern, label, verb in COMMANDS:
         if (args := _arguments(pattern.split(), given)) is not None:
-            again = args.get("reason") in _OUTAGES
-            return Remedy(command, "Try now" if again else label, verb, args)
+            is_only_a_retry = args.get("reason") in _OUTAGES
+            return Remedy(command, "Try now" if is_only_a_retry else label, verb, args)
     return None
 
 
 def _arguments(pattern: list[str], given: list[str]) -> dict[str, Any] | None:
+    """Match the `given` words to a pattern of COMMANDS, and return the arguments, or None.
+
+    A placeholder that was not filled in, such as HANDLE itself, does not match.
+    """
     if len(pattern) != len(given):
         return None
     args: dict[str, Any] = {}

@@ -34,14 +34,16 @@ def argument(value: str) -> str:
 
 
 def with_work(answer: str, work: str) -> str:
-    """Put the node's line above an answer, where a model cannot imitate it.
+    """Put `work`, the node's line about what was pushed and checked, above a model's answer.
 
-    It is marked as code, so that a file's name in it is no link and no mention."""
+    The model cannot write above it. It is marked as code, so that a file's name in it is no link
+    and no mention.
+    """
     lines = [f"`{line}`" for line in work.replace("`", "'").split("\n") if line]
     return "\n\n".join([*lines, answer])
 
 
 def code_block(text: str) -> str:
-    """A block of Markdown that the text cannot end. The tracker refuses a NUL."""
+    """Wrap text in a Markdown code block that it cannot end. NULs go: the tracker refuses them."""
     text = text.replace("```", "'''").replace("\x00", "")
     return f"```\n{text}\n```"

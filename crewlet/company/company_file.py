@@ -1,4 +1,8 @@
-"""The company file on disk: whether it still has a text, and its replacement in one step."""
+"""Compares the company file on disk with a text, and replaces it in one step.
+
+A single node starts from this file. So a change made while it runs must be written back, or a
+restart would undo it.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +22,7 @@ def is_writable(path: Path) -> bool:
 
 
 def restart_warning(path: Path) -> str:
-    """For a change that does not reach the file with which a single node starts."""
+    """Return the warning for a change that was not written to the node's company file."""
     return (
         f"A restart will undo this change, because the node starts with {path}, and the change is "
         "not written there. To keep it, make the same change in that file; "
@@ -32,13 +36,16 @@ def has_text(path: Path, text: str) -> bool:
 
 
 def has_lines(path: Path, text: str) -> bool:
-    """Like `has_text`, with any line ends. `crewlet apply` sends a file with Unix's."""
+    """Like `has_text`, but ignore the kind of line ends, which `crewlet apply` may change."""
     stored = read_source(path, Report("")) if path.is_file() else None
     return (stored or b"").removeprefix(codecs.BOM_UTF8).splitlines() == text.encode().splitlines()
 
 
 def replace_text(path: Path, old: str, new: str) -> None:
-    """Keep the file's links, mode, owner and byte order mark. Raises OSError; then it is intact."""
+    """Replace the file's text `old` by `new`, and keep its links, mode, owner and byte order mark.
+
+    Raises OSError, also if it no longer has the text `old`. The file is then unchanged.
+    """
     target = path.resolve()
     status = target.stat()
     with target.open("rb") as file:

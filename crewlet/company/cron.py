@@ -101,6 +101,7 @@ def label(instant: datetime, zone: str) -> str:
 
 
 def _fixed(cron: str, zone: ZoneInfo, after: datetime) -> Iterator[datetime]:
+    """Yield the instants of a fixed-time rule. A skipped time moves to the end of the gap."""
     for wall in CronSim(cron, _wall(after, zone)):
         while not _exists(wall, zone):
             wall += _MINUTE
@@ -148,4 +149,5 @@ def _instant(wall: datetime, zone: ZoneInfo) -> datetime:
 
 
 def _exists(wall: datetime, zone: ZoneInfo) -> bool:
+    """Whether the zone's clocks ever show this time. They skip some as summer time begins."""
     return _wall(_first(wall, zone), zone) == wall

@@ -23,7 +23,7 @@ MIRRORS: Final = "mirrors"
 """The package mirrors of the node's user, which only that node knows."""
 
 LOOPBACK: Final = "loopback"
-"""Lets a command on macOS listen and connect there. Elsewhere it has a loopback of its own."""
+"""Lets a command on macOS use the loopback address. On Linux a sandbox has a private one."""
 
 LOCALHOST: Final = "localhost"
 WEB_PORTS: Final = (80, 443)
@@ -91,6 +91,7 @@ def split_port(text: str) -> tuple[str, int]:
 
 
 def is_host(host: str) -> bool:
+    """Whether the text is a well-formed host name or IP address."""
     return _NAME.fullmatch(host) is not None or ("%" not in host and _address(host) is not None)
 
 
@@ -107,7 +108,7 @@ def entry_for(host: str, port: int) -> str:
 
 
 class Hosts:
-    """A whole list. Raises ValueError."""
+    """The entries of one `workspace.network`. Raises ValueError for a malformed one."""
 
     def __init__(self, entries: Iterable[str]) -> None:
         entries = list(entries)
@@ -115,16 +116,24 @@ class Hosts:
         self._rules = [rule for entry in entries for rule in rules_of(entry)]
 
     def lists(self, host: str, port: int) -> bool:
-        """Ask before a name is resolved, because a lookup can carry data out too."""
+        """Whether an entry allows this host and port.
+
+        Ask before the name is resolved, because a DNS lookup can carry data out too.
+        """
         return any(rule.matches(host, port) for rule in self._rules)
 
     def admits(self, address: str, port: int) -> bool:
-        """Whether a listed host may have this address. One that is not public must be listed."""
+        """Whether a sandbox may connect to the `address` that a listed name has resolved to.
+
+        A private address must be listed itself, so that a public name cannot lead into the local
+        network.
+        """
         networks = (rule for rule in self._rules if not isinstance(rule.hosts, str))
         return is_public(address) or any(rule.matches(address, port) for rule in networks)
 
 
 def is_public(text: str) -> bool:
+    """Whether the text is a public IP address. An IPv4 address inside an IPv6 one decides."""
     address = _address(text)
     if isinstance(address, IPv6Address):
         inner = IPv4Address(address.packed[-4:]) if address in _NAT64 else address.sixtofour

@@ -113,15 +113,18 @@ def _is_node_file(table: Table) -> bool:
 
 
 def _app_names(company: Table) -> list[str]:
-    """They are needed before the file is read, because any part of it may refer to them."""
+    """Return the names under `github_apps`, ahead of reading: any value may refer to them."""
     apps = next((node for key, node in company.entries if key.text == "github_apps"), None)
     return [name.text for name, _ in apps.entries] if isinstance(apps, Table) else []
 
 
 @contextmanager
 def _collector_paused() -> Iterator[None]:
-    """A large file makes a million objects and no garbage. Collections would rescan them again and
-    again, which takes longer than the parsing."""
+    """Turn the garbage collector off during the block.
+
+    A large file makes a million objects and no garbage. Collections would rescan them again and
+    again, which takes longer than the parsing.
+    """
     enabled = gc.isenabled()
     gc.disable()
     try:

@@ -1,4 +1,7 @@
-"""Lists the functions and programs that a company file names, with their positions."""
+"""Lists the functions and programs that a company file names, with their positions.
+
+Whether they exist depends on the machine, so that is checked after the file is read.
+"""
 
 from __future__ import annotations
 
@@ -13,6 +16,7 @@ from crewlet.company.sections.directory import Directory
 from crewlet.company.sections.models import OWN_CLIENT, provider_of
 
 NAMED_SEATS: Final = 3
+"""The most seats that a message names."""
 
 
 class Reference(Struct, frozen=True):

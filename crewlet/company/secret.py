@@ -57,7 +57,7 @@ class Masked(Secret):
 
 
 async def as_written(value: Secret) -> str:
-    """The default where a value may hold a token that is renewed."""
+    """Return a secret's text as it is. It is the default for a function that may renew a token."""
     return value.reveal()
 
 

@@ -54,6 +54,7 @@ def levels(company: SectionValues) -> Iterator[tuple[SectionValues, tuple[str, .
 
 
 def unit_path(level: SectionValues, outer: tuple[str, ...]) -> tuple[str, ...]:
+    """Return the names of the units around `level`, itself included. `outer` has the others."""
     return (*outer, level.line("name")) if level.table == "unit" else outer
 
 

@@ -116,7 +116,7 @@ def sign_in_faults(
 
 
 def is_protected(url: str) -> bool:
-    """Whether a secret may be sent to this URL."""
+    """Whether a secret may be sent to this URL: it is HTTPS, or HTTP to this machine."""
     try:
         parts = urlsplit(url)
     except ValueError:

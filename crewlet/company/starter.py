@@ -92,6 +92,7 @@ class Starter(Struct, frozen=True, kw_only=True):
         return {COMPANY_FILE: company, **code}
 
     def _handler(self) -> tuple[str, dict[str, str]]:
+        """Return the YAML below `handler:`, and the handler's own files by name."""
         if self.handler == "python":
             return "  python: work:answer\n", {"work.py": _FUNCTION}
         if self.handler == "command":

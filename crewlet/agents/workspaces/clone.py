@@ -49,6 +49,7 @@ class BareClone:
 
     @property
     def hash(self) -> str:
+        """The repository's object format: `sha1` or `sha256`."""
         with suppress(FileNotFoundError):
             if re.search(rb"(?i)objectformat = sha256", (self.path / "config").read_bytes()):
                 return "sha256"
@@ -57,9 +58,11 @@ class BareClone:
     async def fetch(
         self, url: str, env: Mapping[str, str], also: str = "", only: Sequence[str] = ()
     ) -> dict[str, str]:
-        """Update the branches, the tags and the ref `also`, and return the commit of each.
+        """Update the branches, the tags and the ref `also`, and return the commit of each by ref.
 
-        With `only`, other branches than those may be as old as the last whole fetch."""
+        A missing or damaged clone is made anew. With `only`, just those branches are fetched, and
+        the others keep their commits from an earlier fetch.
+        """
         known = self._fetched
         self._fetched = {}
         if (mark := self.path / DISTRUSTED).exists():
@@ -90,7 +93,11 @@ class BareClone:
         only: Sequence[str],
         known: Mapping[str, str],
     ) -> dict[str, str]:
-        """`known` is the result of the last fetch, if the clone is still as that has left it."""
+        """Run `git fetch` once, and return the refs.
+
+        `known` is the result of the last fetch, or empty. It spares listing the refs that are
+        unchanged.
+        """
         branches = [HEADS + name for name in only] or [HEADS]
         others = [TAGS, *([also] if also else [])]
         # As a pattern, a ref that does not exist is no error.
@@ -115,9 +122,7 @@ class BareClone:
         return dict(self._fetched)
 
     async def _pack(self) -> None:
-        """Pack loose refs and small packs, if there are many. Unlike `git gc`, it drops
-        no object.
-        """
+        """Pack loose refs and small packs, if there are many. Unlike `git gc`, drop no object."""
         if await asyncio.to_thread(self._count_loose) <= MAX_LOOSE:
             return
         try:
@@ -142,7 +147,7 @@ class BareClone:
 
     async def repair(self, url: str, env: Mapping[str, str]) -> bool:
         """After a failure of git, make the clone anew if it is damaged. Return whether it was."""
-        # First, because reading every object takes too long for each try during an outage.
+        # Raise first if the server is down: `fsck` is too slow to run at each try in an outage.
         await self._ask(url, env, "ls-remote", "--", url, "HEAD")
         try:
             await git(self.path, "fsck", "--no-dangling")
@@ -167,21 +172,21 @@ class BareClone:
 
         So the arguments must name objects by their ids, and not by refs, which move.
         """
-        said = self._answers.pop(args, None)
-        if said is None:
-            said = await git(self.path, *args)
-        self._answers[args] = said
+        output = self._answers.pop(args, None)
+        if output is None:
+            output = await git(self.path, *args)
+        self._answers[args] = output
         while (
             len(self._answers) > MAX_ANSWERS
             or sum(map(len, self._answers.values())) > MAX_ANSWER_CHARS
         ):
             del self._answers[next(iter(self._answers))]
-        return said
+        return output
 
     async def files(self, commit: str) -> list[str]:
         """Return a line for each file: its mode, kind and object, and after a tab its name."""
-        said = await self.remembered("ls-tree", "-r", "-z", commit) if commit else ""
-        return said.split("\0")[:-1]
+        listing = await self.remembered("ls-tree", "-r", "-z", commit) if commit else ""
+        return listing.split("\0")[:-1]
 
     async def attributes(self, commit: str) -> str:
         """Return the text of all of a commit's files `.gitattributes`."""
@@ -196,20 +201,23 @@ class BareClone:
         return self._compared[base, head]
 
     async def default_branch(self, url: str, env: Mapping[str, str], *, ask: bool) -> str:
-        """Return '' if there is none. The last answer is used unless `ask` is set."""
+        """Return the repository's default branch, or '' if it has none.
+
+        The server's last answer is stored, and is used again unless `ask` is set.
+        """
         file = self.path / "default-branch"
         if not ask and file.exists():
             return os.fsdecode(file.read_bytes())
-        said = await self._ask(url, env, "ls-remote", "--symref", "--", url, "HEAD")
-        found = re.match(r"ref: refs/heads/(\S+)", said)
+        listing = await self._ask(url, env, "ls-remote", "--symref", "--", url, "HEAD")
+        found = re.match(r"ref: refs/heads/(\S+)", listing)
         name = found[1] if found else ""
         file.write_bytes(os.fsencode(name))
         return name
 
     async def branch_at(self, ref: str, prefix: str, url: str, env: Mapping[str, str]) -> str:
         """Return the only remote branch below `prefix` that has the commit of `ref`, or ''."""
-        said = await self._ask(url, env, "ls-remote", "--", url, ref, f"{HEADS}{prefix}*")
-        commits = {name: commit for commit, name in map(str.split, said.splitlines())}
+        listing = await self._ask(url, env, "ls-remote", "--", url, ref, f"{HEADS}{prefix}*")
+        commits = {name: commit for commit, name in map(str.split, listing.splitlines())}
         wanted = commits.pop(ref, None)
         found = [name for name, commit in commits.items() if commit == wanted]
         return found[0].removeprefix(HEADS) if len(found) == 1 else ""
@@ -230,9 +238,7 @@ class BareClone:
             return f"{notice}\n{data.decode('utf-8-sig', 'replace').rstrip()}"
 
     async def _create(self, url: str, env: Mapping[str, str]) -> None:
-        """Clone the repository anew, with its hash format. HEAD appears last, once it is
-        complete.
-        """
+        """Clone the repository anew. HEAD appears last, so a clone that has it is complete."""
         new = self.path.with_suffix(".new")
         await asyncio.to_thread(remove_tree, new)
         options = ("--quiet", "--bare", "--no-local", "--template=")
@@ -266,6 +272,7 @@ class BareClone:
         return dict(line.split(" ") for line in listed.split("\n") if line)
 
     async def _ask(self, url: str, env: Mapping[str, str], *args: str) -> str:
+        """Run a git command that reaches the server. Raises SeatBlocked if it fails."""
         try:
             return await git(None, *args, env=env)
         except GitFailed as error:

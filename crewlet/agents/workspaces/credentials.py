@@ -41,7 +41,7 @@ def credentials(url: str, token: str) -> dict[str, str]:
 
 
 def authorization(url: str, token: str, user: str = _USER) -> str:
-    """Return the value of the header, which is registered for redaction."""
+    """Return the value of the header `Authorization`, and register it as a secret."""
     encoded = b64encode(f"{user}:{token}".encode()).decode()
     redaction.register_renewed(f"git {url}", [encoded])
     return f"Basic {encoded}"
@@ -58,6 +58,7 @@ def with_token_advice(text: str, token: str) -> str:
 
 
 def git_settings(settings: Iterable[tuple[str, str]]) -> dict[str, str]:
+    """Return the environment variable that gives git these settings, as `git -c` does."""
     return {"GIT_CONFIG_PARAMETERS": " ".join(f"{_quoted(k)}={_quoted(v)}" for k, v in settings)}
 
 

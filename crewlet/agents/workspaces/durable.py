@@ -1,7 +1,8 @@
-"""Keeps a repository on this machine whole through a power cut.
+"""Keeps a git repository on this machine intact through a power cut.
 
 By default git flushes neither loose objects nor refs. With `flush_settings` it flushes each file
-before it names it, so a cut damages nothing. It never flushes those names: `flush_repository` does.
+before renaming it into place, so a cut leaves no half-written file. It never flushes the folders,
+so the rename itself may be lost: `flush_repository` does that.
 """
 
 from __future__ import annotations
@@ -35,22 +36,26 @@ def flush_settings() -> tuple[str, ...]:
 
     Git before 2.36 can flush only objects, with a setting of which later versions warn.
     """
-    said = b""
+    output = b""
     with suppress(OSError, subprocess.SubprocessError):
         env = git_variables(None, None, personal=False)
-        said = subprocess.check_output(["git", "version"], env=env, timeout=5)
-    version = re.search(rb"(\d+)\.(\d+)", said)
+        output = subprocess.check_output(["git", "version"], env=env, timeout=5)
+    version = re.search(rb"(\d+)\.(\d+)", output)
     if version and (int(version[1]), int(version[2])) < (2, 36):
         return ("core.fsyncObjectFiles=true",)
     return ("core.fsync=all", "core.fsyncMethod=fsync")
 
 
 def receive_pack() -> list[str]:
-    """The receiving side of a push, which inherits no setting from the sending side."""
+    """Return the command for the receiving side of a local push, with `flush_settings`.
+
+    That side inherits no setting from the git that pushes.
+    """
     return ["git", *(word for one in flush_settings() for word in ("-c", one)), "receive-pack"]
 
 
 def push_options(url: str) -> list[str]:
+    """Return the options that make a push to a repository on this machine flush its files."""
     return [f"--receive-pack={' '.join(receive_pack())}"] if folder_of(url) else []
 
 
@@ -63,7 +68,10 @@ async def flush_repository(url: str) -> None:
 
 
 def remove_ref_locks(url: str, before: float) -> None:
-    """Remove the locks of a push that a power cut has ended. `before` is a time after the boot."""
+    """Remove the ref locks that a power cut has left in a repository on this machine.
+
+    Only locks older than `before`, a time after the boot, are removed.
+    """
     if (folder := folder_of(url)) is None:
         return
     git_dir = common_dir(folder)
@@ -91,6 +99,7 @@ def common_dir(folder: Path) -> Path:
 
 
 def _flush(folder: Path) -> None:
+    """Flush what has changed in the repository since the last call, or within WRITTEN_BACK_S."""
     git_dir = common_dir(folder)
     now = time.time()
     since = _flushed_at.get(git_dir, 0.0)

@@ -15,14 +15,17 @@ _MAX_BYTES: Final = 64 * 1024 * 1024
 
 
 class Index:
-    """Give the methods a reclaimed tree. They raise GitFailed."""
+    """Caches the list of a tree's tracked files. Call `Tree.reclaim` before each method.
+
+    The methods raise GitFailed.
+    """
 
     def __init__(self) -> None:
         self._digest = b""
         self._entries: list[str] = []
 
     async def entries(self, tree: Tree) -> list[str]:
-        """Each has a file's mode, object and stage, and after a tab its name."""
+        """Return a line for each file: its mode, object and stage, and after a tab its name."""
         digest = await asyncio.to_thread(_digest_of, tree.git_dir / "index")
         if not digest or digest != self._digest:
             self._entries = (await tree.git("ls-files", "--stage", "-z")).split("\0")
@@ -41,6 +44,7 @@ class Index:
 
 
 def _digest_of(file: Path) -> bytes:
+    """Return the file's SHA-256, or b'' if it is unreadable or too large, so nothing is cached."""
     with suppress(OSError):
         if file.stat().st_size <= _MAX_BYTES:
             return hashlib.sha256(file.read_bytes()).digest()

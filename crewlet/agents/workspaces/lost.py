@@ -1,6 +1,7 @@
 """Tells a branch's own commits from those that its base once had and has lost. No I/O.
 
-After a forced push to the base, a merge of the branch would bring the removed commits back.
+For example, main had A and B, and a branch added C. Then a forced push removed B from main. A merge
+of the branch would bring B back. Here C is the branch's own commit, and B is lost.
 """
 
 from __future__ import annotations
@@ -93,8 +94,8 @@ def split(
         else:
             own[commit] = one
     parents = {parent for one in own.values() for parent in one.parents}
-    gone = {change for one in taken_off.values() for change in one.files.items()}
-    returned = {path for one in own.values() for path, _ in gone & one.files.items()}
+    lost_contents = {change for one in taken_off.values() for change in one.files.items()}
+    returned = {path for one in own.values() for path, _ in lost_contents & one.files.items()}
     has_merge = any(len(one.parents) > 1 for one in own.values())
     return Split(
         own=tuple(own),
@@ -111,6 +112,7 @@ def _paths(log: Mapping[str, Logged], commits: Collection[str]) -> set[str]:
 
 
 def _ancestors(log: Mapping[str, Logged], tips: Collection[str]) -> dict[str, Logged]:
+    """Return the commits of `log` that `tips` contain, themselves included, oldest first."""
     found = set(tips)
     for commit in reversed(list(log)):
         if commit in found:

@@ -28,9 +28,11 @@ class Git(Protocol):
 
 
 class Pointer(Struct, frozen=True):
-    """A submodule's entry in the index. It `is_staged` if HEAD has another.
+    """The `commit` that the parent's index records for the submodule `name`.
 
-    If it `is_unclear`, the submodule may also have been moved away from it."""
+    `is_staged` means that HEAD records another. `is_unclear` means that it is not known whether the
+    pointer or the submodule moved last.
+    """
 
     name: str
     commit: str

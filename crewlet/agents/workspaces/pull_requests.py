@@ -14,6 +14,7 @@ ITEM_NAME: Final = "[a-z][a-z0-9]{0,39}-[0-9]{1,12}"
 
 _LOGINS: Final = {"gitlab": "gitlab_username"}
 _THREAD: Final = re.compile(r"\w+:(?P<repo>.+)(?P<sign>[#!])(?P<number>[0-9]{1,15})")
+"""The conversation of an issue or pull request, as `github:acme/app#7`. GitLab's has `!`."""
 
 
 class OwnPullRequest(Struct, frozen=True):

@@ -32,6 +32,7 @@ MAX_COMMITS: Final = 100
 SUBJECT_CHARS: Final = 200
 
 _NOTHING: Final = ":refs/heads/crewlet/no-such-branch"
+"""A refspec that deletes a branch that does not exist: the trial push of `try_push`."""
 _ADMITTED: Final = re.compile(r"hash algorithm|does not support deleting")
 """These errors of a trial push come after the server has accepted the credentials."""
 
@@ -72,7 +73,10 @@ class Repository(Struct, frozen=True):
             return await self.clone.repair(self.url, self.env)
 
     async def push(self, branch: str, old: str, new: str) -> str:
-        """Move a branch if it is still at `old`, or delete it. Return what the server has said."""
+        """Move a branch to `new` if it is still at `old`. An empty `new` deletes it.
+
+        Return the server's own messages, the `remote:` lines.
+        """
         ref = HEADS + branch
         only = (f"--force-with-lease={ref}:{old}", "--", self.url, f"{new}:{ref}")
         options = ("--quiet", *push_options(self.url))
@@ -83,16 +87,19 @@ class Repository(Struct, frozen=True):
     async def existing(self, branches: Sequence[str]) -> list[str]:
         """Ask the repository which of these it has."""
         try:
-            said = await git(None, "ls-remote", "--heads", "--", self.url, env=self.env)
+            listing = await git(None, "ls-remote", "--heads", "--", self.url, env=self.env)
         except GitFailed as error:
             raise fetch_failed(self.url, error) from None
-        listed = set(said.split())
+        listed = set(listing.split())
         return [name for name in branches if HEADS + name in listed]
 
     async def default_branch(self, *, ask: bool = False, keep: bool = True) -> str:
-        """Return the base of a `workspace` that names none, or ''. `ask` asks a server again.
+        """Return the base branch for a `workspace` that names none, or ''.
 
-        Without `keep`, a person's checkout is treated like a server."""
+        For a server that is its default branch, which is asked for again with `ask`. For a person's
+        checkout it is the branch that the node first found there; without `keep`, that is treated
+        like a server.
+        """
         if keep and is_checkout(self.url):
             return await keep_base(self.url, self.clone)
         return await self.clone.default_branch(self.url, self.env, ask=ask)
@@ -105,6 +112,7 @@ class Repository(Struct, frozen=True):
         return True
 
     async def contains(self, later: str, commit: str) -> bool:
+        """Whether `commit` is `later` or one of its ancestors."""
         return bool(later) and not await self.git("rev-list", "-1", commit, f"^{later}")
 
     async def fork_point(self, base: str, head: str) -> str:
@@ -122,8 +130,10 @@ class Repository(Struct, frozen=True):
 
     async def is_straight_ahead(self, base: str, head: str) -> bool:
         """Whether `head` is `base` with further commits, of which none is a merge."""
-        family = [ids for ids, _ in await self._log(base, head)]
-        return all(len(ids) == 2 for ids in family) and any(ids[1] == base for ids in family)
+        commit_and_parents = [ids for ids, _ in await self._log(base, head)]
+        return all(len(ids) == 2 for ids in commit_and_parents) and any(
+            ids[1] == base for ids in commit_and_parents
+        )
 
     async def _log(self, base: str, head: str) -> list[tuple[list[str], str]]:
         """Return the id and the parents of each commit that `base` lacks, and its subject."""
@@ -136,8 +146,8 @@ class Repository(Struct, frozen=True):
     async def merge_of(self, base: str, head: str) -> str:
         """Return the commit that merged `head` into `base`, or else `head` itself."""
         listing = await self.git("rev-list", "--first-parent", "--parents", base, f"^{head}")
-        family = (line.split() for line in listing.splitlines())
-        return next((ids[0] for ids in family if head in ids[2:]), head)
+        commit_and_parents = (line.split() for line in listing.splitlines())
+        return next((ids[0] for ids in commit_and_parents if head in ids[2:]), head)
 
     async def joined(self, start: str, head: str) -> str:
         """Return a commit with the changes of both, which is equal on all nodes.

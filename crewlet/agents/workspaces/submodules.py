@@ -1,6 +1,7 @@
 """Fills a checkout's submodules, laid out as `git submodule update --init --recursive` does.
 
-That command would run git under each submodule's configuration, which a turn may have written.
+That command would run git under each submodule's configuration, which a turn may have written. Here
+each tree is first reclaimed: `Tree.reclaim` replaces its configuration with the node's own.
 """
 
 from __future__ import annotations
@@ -29,7 +30,10 @@ _UPDATE: Final = "git submodule update --init --recursive"
 
 
 class Submodule(Struct, frozen=True):
-    """`tree` is None for a repository that `.gitmodules` does not declare, or that a turn made."""
+    """A submodule at `path`, and the `commit` that its parent records for it.
+
+    `tree` is None for a repository that `.gitmodules` does not declare, or that a turn made.
+    """
 
     path: Path
     commit: str
@@ -53,10 +57,10 @@ async def registered(parent: Tree) -> list[Submodule]:
 
 
 async def fill(parent: Tree, private: Path, depth: int = 1) -> AsyncIterator[tuple[Path, str]]:
-    """Check out each submodule's commit, and yield those for which that failed, with the reason.
+    """Check out each submodule's commit, and yield the path and reason of each that fails.
 
-    One that its URL does not give comes from the user's checkout.
-    `private` is a folder from which nothing may be fetched.
+    If a submodule's URL fails and the repository is the user's own checkout, it is fetched from
+    there. `private` is a folder from which nothing may be fetched.
     """
     if depth > MAX_DEPTH or not (parent.path / ".gitmodules").exists():
         return
@@ -117,7 +121,7 @@ async def with_work(parent: Tree, depth: int = 1) -> int:
 
 
 async def _left_behind(parent: Tree) -> list[Pointer]:
-    """Return the pointers of a reclaimed tree that have moved on without their submodules."""
+    """Return the submodules whose recorded commit has moved on while their files have not."""
     if not (parent.path / ".gitmodules").exists():
         return []
     found = []
@@ -130,7 +134,7 @@ async def _left_behind(parent: Tree) -> list[Pointer]:
 
 
 async def changed_files(tree: Tree) -> int:
-    """Count the changes of a reclaimed tree, except submodules that only lag their pointer."""
+    """Count the changes of a reclaimed tree. A submodule that is merely outdated is no change."""
     count = await tree.changed_files()
     behind = await _left_behind(tree) if count else []
     unchanged = [one.name for one in behind if not one.is_staged]
@@ -138,7 +142,7 @@ async def changed_files(tree: Tree) -> int:
 
 
 async def filled(parent: Tree, depth: int = 1) -> AsyncIterator[Tree]:
-    """Yield the reclaimed trees of the submodules, each before its own are looked for."""
+    """Yield the reclaimed tree of each checked-out submodule, and after it those nested in it."""
     if depth > MAX_DEPTH or not (parent.path / ".gitmodules").exists():
         return
     for one in await registered(parent):
@@ -150,7 +154,10 @@ async def filled(parent: Tree, depth: int = 1) -> AsyncIterator[Tree]:
 
 
 async def _declared(parent: Tree) -> dict[str, Tree]:
-    """Return the trees by their paths. Git checks the names and resolves relative URLs."""
+    """Return the trees of the submodules in `.gitmodules`, by their paths.
+
+    `git submodule init` checks their names and resolves relative URLs.
+    """
     if not (parent.path / ".gitmodules").is_file():
         return {}
     await parent.succeeds("submodule", "--quiet", "init")  # it stops at an undeclared one
@@ -168,6 +175,8 @@ async def _declared(parent: Tree) -> dict[str, Tree]:
 
 
 async def _settings(tree: Tree, source: str) -> dict[str, str]:
+    """Return the `submodule.*` settings without that prefix. `source` is an option of git
+    config."""
     try:
         listed = await tree.git("config", source, "--no-includes", "--null", "--list")
     except GitFailed:  # a broken `.gitmodules` declares nothing
@@ -178,7 +187,7 @@ async def _settings(tree: Tree, source: str) -> dict[str, str]:
 
 
 async def _update(tree: Tree, commit: str) -> bool:
-    """Return False if a turn has moved the submodule, which then stays as it is."""
+    """Bring the submodule to `commit`. If a turn has moved it, leave it and return False."""
     tree.path.mkdir(parents=True, exist_ok=True)
     if not (tree.git_dir / "HEAD").exists():
         tree.git_dir.mkdir(parents=True, exist_ok=True)

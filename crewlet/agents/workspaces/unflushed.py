@@ -1,7 +1,8 @@
 """Knows which checkouts a power cut may have damaged, so that edits themselves need no flush.
 
-`workspaces/unflushed/BOOT/` exists from a node's start to its clean end, with an empty file for
-each checkout whose edits may be only in memory. The folder of another boot so shows a power cut.
+`workspaces/unflushed/BOOT/` exists from a node's start to its clean end, with an empty file (a
+mark) for each checkout whose edits may be only in memory. If a node finds the folder of another
+boot, the machine went down, and the checkouts marked there cannot be trusted.
 """
 
 from __future__ import annotations
@@ -35,7 +36,10 @@ log = structlog.get_logger(__name__)
 
 
 class Unflushed:
-    """`is_busy` says whether a process may write to a checkout now. Methods raise OSError."""
+    """Keeps the marks below `root`, the folder of the workspaces. Methods raise OSError.
+
+    `is_busy` says whether a process may write to a checkout now.
+    """
 
     def __init__(
         self, root: Path, clock: Clock, caches: Caches, is_busy: Callable[[Path], bool]
@@ -60,7 +64,10 @@ class Unflushed:
         self._has_begun = True
 
     async def mark(self, checkout: Path) -> None:
-        """Record that the checkout has unflushed edits. Call it once busy, before any write."""
+        """Record that the checkout may have unflushed edits.
+
+        Call it when `is_busy` is already true for it, and before any write.
+        """
         self.begin()
         self._idle.discard(checkout)
         self._marks.mkdir(parents=True, exist_ok=True)  # a person may delete `workspaces/`
@@ -132,6 +139,7 @@ def loss_of(checkout: Path) -> str:
 
 
 def set_aside(checkout: Path, clock: Clock, reason: str) -> None:
+    """Rename a damaged checkout, so that a new one is made and a person can still look at it."""
     aside = checkout.with_suffix(f".damaged-{clock.now():%Y%m%dT%H%M%S%f}")
     (checkout if checkout.exists() else checkout.with_suffix(SAVED)).rename(aside)
     log.warning("workspace_damaged", error=reason, moved_to=str(aside))

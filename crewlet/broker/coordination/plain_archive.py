@@ -87,6 +87,7 @@ class PlainArchive:
                 await delete_unchanged(self._store, bucket, entry.key, entry.revision)
 
     async def _copy(self, bucket: Bucket, entry: Entry) -> int:
+        """Keep a copy of the entry if its bucket has history. Return the entry's revision."""
         if bucket.history:
             key = f"{entry.key}.{entry.revision}"
             with suppress(Conflict):

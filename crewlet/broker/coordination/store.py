@@ -206,8 +206,11 @@ class Store(Protocol):
 
 
 class Unwritten(dict[str, bytes]):
-    """Rows for `Store.record` whose keys the caller knows to be free, so that the store need not
-    read them first. A row that is older than two minutes would be overwritten."""
+    """Rows for `Store.record` whose keys the caller knows to be free.
+
+    The store then need not read them first. If the caller is wrong, an existing row that is older
+    than two minutes is overwritten.
+    """
 
 
 @runtime_checkable

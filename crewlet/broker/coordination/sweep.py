@@ -1,4 +1,4 @@
-"""Erases the old rows of a bucket whose rows have no TTL, but for those that are still needed.
+"""Erases the old rows of a bucket whose rows have no TTL, except those that are still needed.
 
 The broker can erase all rows up to a revision with one request. So the few rows that must stay are
 first written again, which gives them a later revision (docs/internals/adr/0041).
@@ -19,7 +19,7 @@ from crewlet.broker.coordination.table import Row, StoreTable
 from crewlet.broker.coordination.unreadable import UnreadableRow
 
 BATCH: Final = 2_000
-"""Rows of one erasure. The leases share their log, and wait for it."""
+"""The most rows of one erasure. The leases share the rows' log, and their writes wait for it."""
 
 MOST: Final = 100_000
 """Ended rows that a sweep collects before it erases them."""
@@ -37,9 +37,11 @@ class Ordered(Protocol):
 
 
 class Rule[T](Struct, frozen=True):
-    """A row lasts for `kept` from its time, and then for as long as it `is_needed`.
+    """Says when a row of `table` has ended. The table must have its bucket to itself.
 
-    One without a time goes with the rows after it. The table has its bucket to itself."""
+    A row lasts for `kept` from its `time_of`, and then for as long as it `is_needed`. One without a
+    time is erased together with the ended rows after it.
+    """
 
     table: StoreTable[T]
     kept: timedelta
@@ -48,7 +50,10 @@ class Rule[T](Struct, frozen=True):
 
 
 async def erase_ended(store: Store, rule: Rule[Any], now: datetime) -> int:
-    """Return how many rows went. Raises StoreUnavailable, and may then be repeated."""
+    """Erase the rows that have ended by `rule`, and return how many.
+
+    Raises StoreUnavailable, and may then be repeated.
+    """
     count = 0
     while True:
         needed, ended = await _old_rows(store, rule, now)
@@ -79,7 +84,7 @@ async def _old_rows(
                     continue
                 if abs(now - at) < rule.kept or len(ended) == MOST:
                     break
-                # A wrong clock must not stop each sweep.
+                # A row from far in the future is kept, but does not end the walk.
                 is_needed = at > now or await rule.is_needed(row)
             except UnreadableRow:
                 is_needed = True
@@ -103,16 +108,20 @@ async def _oldest_first(store: Store, bucket: Bucket) -> AsyncGenerator[Entry]:
 async def _erase(
     store: Store, bucket: Bucket, needed: Sequence[Entry], ended: Sequence[tuple[str, int]]
 ) -> None:
-    """Take the way with fewer writes."""
+    """Erase the `ended` rows and keep the `needed` ones, in the way that takes fewer writes.
+
+    Either each ended row is deleted, or the needed rows among them are written again and everything
+    up to the last ended row is erased.
+    """
     if not ended:
         return
     _, last = ended[-1]
-    among = [entry for entry in needed if entry.revision < last]
-    if len(among) >= len(ended) or not isinstance(store, Archive):
+    needed_among_ended = [entry for entry in needed if entry.revision < last]
+    if len(needed_among_ended) >= len(ended) or not isinstance(store, Archive):
         for key, revision in ended:
             await discard(store, bucket, key, revision)
         return
-    for entry in among:
+    for entry in needed_among_ended:
         with suppress(Conflict):  # it has a later revision already
             await store.update(bucket, entry.key, entry.value, entry.revision)
     for _, revision in (*ended[BATCH - 1 : -1 : BATCH], ended[-1]):

@@ -78,6 +78,7 @@ class JetStreamBlobs:
         await self._logs.purge(STREAM, below=2**63, subject=topics.blob(id))
 
     async def _page(self, pattern: str, offset: int) -> tuple[list[str], int]:
+        """Return a page of the stored subjects that match, and how many match in all."""
         request = {"subjects_filter": pattern, "offset": offset}
         info = await self._requests.run(STREAM, partial(self._info, request), WAIT_S)
         return list(info["state"].get("subjects") or ()), info.get("total", 0)

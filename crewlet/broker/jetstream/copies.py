@@ -108,7 +108,10 @@ class Copies:
             await self._check_source(topics.digest(mailbox))
 
     async def _check_source(self, digest: str) -> dict[str, Any] | None:
-        """The source consumer's info. A reset returns to the ack floor, so it loses nothing."""
+        """Return the source consumer's info, or None if it is gone. Reset it if it has stalled.
+
+        A reset returns to the ack floor, so it loses nothing.
+        """
         source = names.copy_source(digest)
         now = time.monotonic()
         info = await self._durables.info_of(names.AGENT, source)
@@ -125,6 +128,7 @@ class Copies:
         return info
 
     async def _has(self, digest: str, position: int) -> bool:
+        """Whether the copy has stored the message at `position`, or does not need it."""
         info = await self._check_source(digest)
         if info is None:
             return True
@@ -165,6 +169,7 @@ class Copies:
             await self._api.call(f"CONSUMER.RESET.{names.AGENT}.{source}", {"seq": start})
 
     async def _deleted(self, verb: str) -> bool:
+        """Send a request to delete a stream or a consumer. False if it did not exist."""
         try:
             await self._api.call(verb)
         except ApiError as error:

@@ -13,7 +13,7 @@ from typing import Final
 
 BACKLOG_BYTES: Final = 36 * 1024 * 1024
 SLOTS: Final = 3
-"""So many pulls share `BACKLOG_BYTES`. Each share has room for the largest message."""
+"""How many pulls may expect a backlog at once. Each one's share fits the largest message."""
 
 IDLE_BYTES: Final = 12 * 1024 * 1024
 """Shared by the pulls that wait at empty mailboxes."""
@@ -50,7 +50,7 @@ class PullBudget:
 
     @property
     def _has_room(self) -> bool:
-        """One slot always remains, because early pulls may wait for minutes."""
+        """Whether a slot is free. One always exists, because early pulls may wait for minutes."""
         return len(self._holders) < max(1, SLOTS - self.early)
 
     def enter(self, admit: Admit) -> bool:

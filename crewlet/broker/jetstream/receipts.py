@@ -14,7 +14,11 @@ HAND_BACK: Final = b"-NAK"
 
 
 class Receipt(Struct, frozen=True):
-    """`count` is 1 on the first delivery; `sequence` is the stream's, `turn` the consumer's."""
+    """What an ack subject says about its delivery.
+
+    `count` is how often the message was delivered, from 1. `sequence` is its position in the
+    stream. `turn` numbers the consumer's deliveries of all messages.
+    """
 
     count: int
     sequence: int

@@ -1,4 +1,8 @@
-"""Repairs shared mailboxes after a reconnect or a change of their durable's leader."""
+"""Repairs shared mailboxes after a reconnect or a change of their durable's leader.
+
+A broken connection loses deliveries on their way here, and verdicts (acks and naks) on their way to
+the server. Either way the message would stay in flight until its ack window ends.
+"""
 
 from __future__ import annotations
 
@@ -140,10 +144,10 @@ class ReconnectRecovery:
         if pull.abandoned:
             return True
         delivered = self._logs.get(pull.mailbox, DeliveryLog())
-        here = pull.positions
+        arrived = pull.positions
 
         def verdict_for(position: int) -> bytes | None:
-            if pull.abandoned or position in here:
+            if pull.abandoned or position in arrived:
                 return None
             # With competing readers, any other message in flight may be another reader's work.
             alone = self._exclusive or pull.epoch > 0

@@ -22,7 +22,10 @@ UNUSED_S: Final = 30
 
 
 def replication_of(streams: Iterable[Mapping[str, Any]]) -> Replication:
-    """Read a listing of streams. Only a leader knows its followers; raises Unavailable without."""
+    """Return which servers hold current copies and which replicas lag, from a list of streams.
+
+    Only a stream's leader knows its followers, so this raises Unavailable if no stream has one.
+    """
     behind = []
     holders = set()
     for info in streams:
@@ -89,5 +92,5 @@ async def wait_until_applied(api: Api, stream: str, replicas: int) -> None:
 
 
 def _is_current(replica: Mapping[str, Any]) -> bool:
-    """`active` is the time since the replica last answered, and 0 if it never has."""
+    """Whether a replica is up to date. Its `active` is 0 if it has never answered."""
     return bool(replica.get("current") and replica.get("active") and not replica.get("offline"))

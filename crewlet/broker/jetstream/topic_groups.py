@@ -19,7 +19,8 @@ report can be lost."""
 
 
 class TopicGroups:
-    """Answers about the stream of the webhooks are kept. All others are asked for each time."""
+    """Asks the server for a stream's consumers. Only answers for the webhooks' stream are
+    cached."""
 
     def __init__(self, api: Api) -> None:
         self._api = api
@@ -34,6 +35,8 @@ class TopicGroups:
         self._answers = {}  # an answer that is under way goes into the old dict
 
     async def is_only(self, mailbox: Mailbox) -> bool:
+        """Whether the mailbox is the only consumer of its stream. False if the server does not
+        say."""
         if (known := self._known(mailbox)) is None:
             async with self._asking:
                 if (known := self._known(mailbox)) is None:

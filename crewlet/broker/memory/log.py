@@ -69,7 +69,7 @@ class Namespace:
         return self._last
 
     def restarted(self, held: Set[int]) -> None:
-        """Keep only the ids of stored messages, from which JetStream rebuilds its window."""
+        """Forget the ids of messages that are not `held`, as JetStream does at a restart."""
         if self.age_s is None:
             self._seen = {id: seen for id, seen in self._seen.items() if seen[0] in held}
 

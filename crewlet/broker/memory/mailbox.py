@@ -106,11 +106,11 @@ class MemoryMailbox:
         """What the owner of a leased mailbox recorded last."""
         self.claim = 0
         """The epoch of the owner that may record attempts."""
-        self._fresh: deque[Mail] = deque()
-        self._again: deque[int] = deque()
-        self._held: dict[int, Held] = {}
+        self._fresh: deque[Mail] = deque()  # not delivered yet
+        self._again: deque[int] = deque()  # the redelivery queue, as positions
+        self._held: dict[int, Held] = {}  # delivered and not settled, by position
         self._waiters: deque[Waiter] = deque()
-        self._forsaken = False
+        self._forsaken = False  # whether JetStream would still know a fetch that has ended
 
     @property
     def state(self) -> MailboxState:
@@ -303,6 +303,7 @@ class MemoryMailbox:
         self._waiters.clear()
 
     def _next(self) -> Held | None:
+        """Take the next message to deliver: a requeued one, or else a new one."""
         while self._again:
             held = self._held[self._again.popleft()]
             held.queued = False
@@ -341,6 +342,7 @@ class MemoryMailbox:
         return True
 
     def _arm(self, held: Held, after_s: float) -> None:
+        """Have the message redelivered after `after_s`, unless a verdict comes first."""
         self._arm_at(held, asyncio.get_running_loop().time() + after_s)
 
     def _arm_at(self, held: Held, due: float) -> None:

@@ -34,6 +34,7 @@ UNKNOWN_AFTER_S: Final = 60.0
 shorter than the broker's duplicate window (2 minutes)."""
 
 MAX_IN_DOUBT: Final = 10_000
+"""How many ids of publishes without an answer are remembered."""
 
 log = structlog.get_logger(__name__)
 
@@ -75,12 +76,14 @@ class Publisher:
     def record_again(self, event: Event) -> None:
         """Give the recorders an event that an earlier process of this node has published.
 
-        A crash loses the last events that a recorder has taken, and only a mailbox has a task."""
+        A crash loses the last events that a recorder has taken, and a task that was lost so can
+        only be found again in its mailbox.
+        """
         if event.node == self._node_id and event.timestamp < self._made_at:
             self._tell_recorders(event, encode(event), None)
 
     def on_unconfirmed(self, listener: Listener) -> None:
-        """Call the listener if only the broker knows whether it has stored a publish."""
+        """Call the listener for a publish of which this node cannot tell what the broker stored."""
         self._unconfirmed.append(listener)
 
     async def publish(
@@ -118,7 +121,10 @@ class Publisher:
         return Published(stamped, receipt)
 
     def _refills(self, topic: str, event: Event) -> bool:
-        """Whether the broker may hold another event under this id, and is asked for the own one."""
+        """Whether a duplicate should be recorded from the broker's copy, and not from `event`.
+
+        An id that is derived, not random, may belong to another event that was stored first.
+        """
         return bool(self._unconfirmed) and is_derived(event.id) and matches(topics.EVENTS, topic)
 
     async def is_only_mailbox(self, mailbox: Mailbox) -> bool:
@@ -226,9 +232,10 @@ class Publisher:
         return subscription
 
     def reconnects(self) -> int | None:
-        """While this stays the same, subscribers here miss no event that this node publishes.
+        """Return the number of reconnects. None while disconnected, or if the broker cannot tell.
 
-        None while the broker is disconnected, or if it does not tell."""
+        While it stays the same, subscribers here miss no event that this node publishes.
+        """
         if self._broadcasting is None or not self._broker.connected:
             return None
         return self._broadcasting.reconnects

@@ -74,6 +74,7 @@ class StoreLock:
 
 
 def _locked(fd: int) -> bool:
+    """Try to take the lock without waiting, and return whether that worked."""
     with contextlib.suppress(BlockingIOError):
         fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
         return True
@@ -81,6 +82,7 @@ def _locked(fd: int) -> bool:
 
 
 def _holder(fd: int) -> int | None:
+    """Return the pid that the lock's holder has written into the file, if any."""
     text = os.pread(fd, 32, 0)
     return int(text) if text.isdigit() else None
 

@@ -1,7 +1,8 @@
-"""Keeps a store from being opened as something else than it is.
+"""Marks a broker's store with the cluster member that it belongs to, and refuses a mismatch.
 
-nats-server opens any store. A member's store that runs alone is a second company, and a cluster
-silently drops what a store has taken alone. Two members with one history could both vote with it.
+nats-server opens any store. A member's store that runs alone becomes a second company, and when it
+joins again, the cluster silently drops what it has stored meanwhile. Two members that start from
+copies of one store could both vote with the same history.
 """
 
 from __future__ import annotations
@@ -39,7 +40,7 @@ class Mark(Struct, frozen=True):
 
 
 def mark_of(member: ClusterMember | None) -> Mark | None:
-    """None for a server that runs alone, as the only member of a cluster does."""
+    """Return the mark for this member's store. None for a server without peers."""
     return Mark(member.server, member.settings.name) if member and member.routed else None
 
 
@@ -94,7 +95,7 @@ def note_alone(folder: Path) -> None:
 
 
 def write(folder: Path, mark: Mark) -> None:
-    """Raises OSError."""
+    """Store the mark in the folder, unless it is there already. Raises OSError."""
     if _read(folder) != mark:
         folder.mkdir(parents=True, exist_ok=True, mode=0o700)
         with disk.replacing(folder / MARK) as file:
@@ -110,6 +111,7 @@ def _has_cluster_files(folder: Path) -> bool:
 
 
 def _read(folder: Path) -> Mark | None:
+    """Return the store's mark: None without one, and a mark without names if it is damaged."""
     try:
         return msgspec.json.decode((folder / MARK).read_bytes(), type=Mark)
     except FileNotFoundError, NotADirectoryError:

@@ -27,7 +27,10 @@ class ClaimLost(Exception):
 
 
 class Row(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """`holder` is empty unless a process migrates. It then writes the row again within `ttl_s`."""
+    """`done` names the finished steps. `holder` is empty unless a process is migrating.
+
+    That process writes the row again within `ttl_s`, or else another may take over.
+    """
 
     done: tuple[str, ...] = ()
     holder: str = ""
@@ -60,16 +63,16 @@ class Claim:
     async def take(self, steps: Collection[str]) -> bool:
         """Wait until this node may migrate. False if another one has done all `steps` meanwhile."""
         loop = asyncio.get_running_loop()
-        seen = 0
+        seen_revision = 0
         seen_at = log_at = loop.time()
         while True:
             stored = await MIGRATION.read(self._store)
             row = Row() if stored is None else stored.value
-            if seen and not row.holder and set(steps) <= set(row.done):
+            if seen_revision and not row.holder and set(steps) <= set(row.done):
                 return False
             self._revision = 0 if stored is None else stored.revision
-            if self._revision != seen:
-                seen = self._revision
+            if self._revision != seen_revision:
+                seen_revision = self._revision
                 seen_at = loop.time()
             if self._is_free(row) or loop.time() - seen_at >= row.ttl_s:
                 try:
@@ -88,7 +91,7 @@ class Claim:
             raise ClaimLost
 
     async def renew(self, progress: str) -> None:
-        """Raises ClaimLost."""
+        """Extend the claim, and store `progress` for waiting nodes to log. Raises ClaimLost."""
         await self._write(replace(self._row, progress=progress))
 
     async def finish(self, steps: Iterable[str]) -> None:
@@ -96,7 +99,7 @@ class Claim:
         await self._write(replace(self._row, done=(*self._row.done, *steps)))
 
     async def release(self) -> None:
-        """Raises ClaimLost."""
+        """Give up the claim, and keep the steps that are done. Raises ClaimLost."""
         await self._store_row(Row(done=self._row.done))
 
     def _is_free(self, row: Row) -> bool:

@@ -30,7 +30,7 @@ from crewlet.broker.upgrade.step import Step, Upgrade
 from crewlet.errors import StoreUnavailable
 
 OLD_KEY: Final = "protocol"
-"""Each fleet of 0.3.0 to 0.9.1 has this row in FLEET."""
+"""Each fleet of 0.3.0 to 0.9.1 has this row in FLEET. It tells old data from a new fleet."""
 
 RENEWALS: Final = 4
 """The claim is renewed, and the progress logged, this often in a lease's TTL."""
@@ -58,7 +58,11 @@ class Versioned(Protocol):
 
 @dataclass(frozen=True, kw_only=True)
 class Migration:
-    """`ttl_s` is that of a lease, and `seal` that of the node's data folder."""
+    """The migration as one node runs it at its start.
+
+    `ttl_s` is the lifetime of a lease. `seal` identifies the node's data folder on this boot of its
+    host. `alone` says that no other node can reach the broker.
+    """
 
     broker: CompanyBroker
     steps: Sequence[Step]
@@ -87,7 +91,7 @@ class Migration:
         )
 
     async def is_needed(self) -> bool:
-        """Whether the data lacks a step. Of a new fleet, it stores that none is needed."""
+        """Whether the data lacks a step. For a new fleet, it records all steps as done."""
         store = self.broker.store
         if isinstance(self.broker, Versioned) and await self.broker.has_older_format():
             return True

@@ -112,7 +112,7 @@ def _with_texts_last(command: click.Command, words: list[str]) -> list[str]:
 
     A word with the form of an option stays one: a mistyped option must not become a task.
     """
-    valued = {
+    options_with_value = {
         name
         for each in command.params
         if isinstance(each, click.Option) and not each.is_flag
@@ -124,7 +124,7 @@ def _with_texts_last(command: click.Command, words: list[str]) -> list[str]:
     for word in rest:
         if word == "--":
             arguments += rest
-        elif word in valued:
+        elif word in options_with_value:
             if (value := next(rest, None)) is None:
                 return words  # click reports the missing value
             options += (word, value)

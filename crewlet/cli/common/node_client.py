@@ -123,7 +123,10 @@ def _rows(
 
 
 def _wait_for_start(data: Path) -> bool:
-    """Wait while a process holds the folder without serving its socket. True once it serves."""
+    """Wait for a node that is starting. True once it answers, False if there is none.
+
+    Raises Failed if a process holds the folder for START_S without serving its socket.
+    """
     from actors.admin import AdminClient, NotRunning
 
     until = time.monotonic() + START_S
@@ -163,6 +166,7 @@ def _holder(data: Path) -> int | None:
 def _routed(
     verb: str, args: Mapping[str, object], *, follow: bool
 ) -> tuple[str, Mapping[str, object]]:
+    """Return the request to send: with `--on`, one that has the local node forward it."""
     context = click.get_current_context(silent=True)
     node = None if context is None else context.meta.get(ON)
     if not node:

@@ -18,11 +18,11 @@ from crewlet.common.wording import argument
 Request: TypeAlias = Mapping[str, Any]
 
 SHOWN: Final = 3000
-"""Characters of a question, or of a call's arguments."""
+"""The most characters of a question, or of a call's arguments, that are printed."""
 
 
 class OpenRequests:
-    """`of` has the arguments of the verb `seat.requests`."""
+    """The open requests of one chat or task. `of` has the arguments of the verb `seat.requests`."""
 
     def __init__(self, data: Path, **of: str) -> None:
         self._data = data
@@ -31,7 +31,11 @@ class OpenRequests:
         self.rows: list[Request] = []
 
     def read(self) -> None:
-        """Keep the last rows if the node is down or older. The wait for the answer reports that."""
+        """Update `rows` from the node.
+
+        If it is down or too old, the last rows stay. The wait for the task's answer reports an
+        outage.
+        """
         with suppress(Failed):
             self.rows = list(map(json.loads, ask(self._data, "seat.requests", self._of)))
 
@@ -45,12 +49,15 @@ class OpenRequests:
 
 
 def identity(row: Request) -> tuple[str, ...]:
-    """A question that is asked again has the same id."""
+    """Return a key for a request. It has the time, as a question asked again keeps its id."""
     return row["handle"], row["id"], row["since"]
 
 
 def only_question(rows: Sequence[Request]) -> Request | None:
-    """A request to merge does not count, because its turn has ended and no line can answer it."""
+    """Return the request if it is the only one and a question; else None.
+
+    A request to merge is not counted, because its turn has ended and no typed line can answer it.
+    """
     from crewlet.turns.runs.publication import MERGE  # `send` starts without it
 
     rows = [row for row in rows if row.get("tool") != MERGE]

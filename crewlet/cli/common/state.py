@@ -73,7 +73,10 @@ class StateCall:
         return self._send("state.read", verb, args or {})
 
     def _write(self, verb: str, args: Mapping[str, object]) -> Json:
-        """The id is made here, so that it is known also if the node never answers."""
+        """Send a write. If its outcome is unknown, raise Failed with the `--op-id` that repeats it.
+
+        The id is made here, so that it is known even if the node never answers.
+        """
         from crewlet.storage.statelog.operation_id import new_op_id
 
         op_id = args.get("op_id") or new_op_id(datetime.now(UTC), SystemRandom())
@@ -128,6 +131,7 @@ def _write_notes(reply: Json) -> list[str]:
 
 
 def _read_notes(reply: Json) -> list[str]:
+    """Return warnings for a read that may be out of date or incomplete."""
     notes = []
     level = reply["level"]
     lag = reply["lag"]

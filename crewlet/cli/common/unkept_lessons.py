@@ -1,4 +1,8 @@
-"""Tells a person when the `remember:` in a command's text becomes no lesson."""
+"""Tells a person when the `remember:` in a command's text becomes no lesson.
+
+A line that begins with `remember:` in a message to an agent is stored as a lesson for its later
+turns. In the wrong place, or for a seat without memory, it would silently be only text.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +17,7 @@ from crewlet.common.wording import argument
 Ask: TypeAlias = Callable[[str, Mapping[str, object]], Iterator[bytes]]
 
 _MESSAGES: Final = {"send": "text", "work.comment": "text", "work.set": "comment"}
-"""By verb, the argument that can teach."""
+"""By verb, the argument in which `remember:` stores a lesson."""
 
 _OTHER_TEXTS: Final = {
     "work.new": ("title", "body", "question"),
@@ -22,7 +26,7 @@ _OTHER_TEXTS: Final = {
     "workspace.decide": ("text",),
     "seat.tell": ("text",),
 }
-"""By verb, the arguments that a seat reads for one piece of work only."""
+"""By verb, the arguments in which it does not: a seat reads them for one piece of work only."""
 
 _MISPLACED: Final = "it must begin a line, outside code and quotations"
 
@@ -59,12 +63,14 @@ def _no_pupil(args: Mapping[str, Any], message: str, ask: Ask) -> str:
     """Return why no seat learns from the message, or ''."""
     with suppress(Failed):  # the request itself has succeeded
         (chart,) = map(json.loads, ask("company.show", {}))
-        pupils = {seat["handle"] for seat in chart["seats"] if seat["remembers"]}
+        learning_seats = {seat["handle"] for seat in chart["seats"] if seat["remembers"]}
         if handle := args.get("handle"):
-            return "" if handle in pupils else f"{handle} needs `memory: true` in its role"
-        shown = {"verb": "work.show", "args": {"key": args["key"], "comments": 1}}
-        (item,) = map(json.loads, ask("state.read", shown))
-        is_named = any(f"@{one}" in message.lower() for one in pupils) or args.get("answers")
-        if not is_named and pupils.isdisjoint((item["assignee"], args.get("ask"))):
+            return "" if handle in learning_seats else f"{handle} needs `memory: true` in its role"
+        request = {"verb": "work.show", "args": {"key": args["key"], "comments": 1}}
+        (item,) = map(json.loads, ask("state.read", request))
+        is_named = any(f"@{one}" in message.lower() for one in learning_seats) or args.get(
+            "answers"
+        )
+        if not is_named and learning_seats.isdisjoint((item["assignee"], args.get("ask"))):
             return "no agent with lessons is assigned or mentioned"
     return ""

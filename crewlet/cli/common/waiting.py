@@ -27,7 +27,11 @@ def seconds_until(deadline: str) -> float:
 def may_ask_again(
     failure: Failed, data: Path, deadline: str | None, most_s: float = RESTART_S
 ) -> bool:
-    """Wait for the node if its restart may have caused the failure. `deadline` is the run's."""
+    """Return whether to repeat a failed request, after waiting up to `most_s` for the node.
+
+    True only if a restart of the node may have caused `failure`, the node serves again, and a
+    program's run goes on: its `deadline` is given and has not passed.
+    """
     if deadline is None or not seconds_until(deadline):
         return False
     if not _is_serving(data):

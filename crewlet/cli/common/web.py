@@ -22,7 +22,7 @@ web_option: Final = click.option("--web", is_flag=True, help="Open it in the das
 def link_to(data: Path, *path: str) -> str:
     """Return the address of a page, or '' if the node names no dashboard.
 
-    It follows a write that has succeeded, so it never makes the command fail.
+    It never raises Failed, because it is called after a write that has already succeeded.
     """
     try:
         (row,) = ask(data, "status")

@@ -17,7 +17,10 @@ MOST: Final = 100
 
 
 def item_rows(data: Path, person: str | None) -> list[Json]:
-    """Return the questions to the person, the items in review, and the person's own. Each once."""
+    """Return the items with a question to `person`, those in review, and the person's own.
+
+    Each item is listed once. Without `person`, it is the only human, or else the caller.
+    """
     (status,) = map(json.loads, ask(data, "status"))
     if "tracker" not in status.get("domains", ()):
         return []

@@ -91,6 +91,7 @@ def evaluate(
 def _played(
     file: Path, handle: str | None, tasks: Sequence[Task], folder: Path, budget_usd: float
 ) -> Iterator[Result]:
+    """Play each task in a folder of its own and yield its result, while the budget lasts."""
     from crewlet.cli.evaluation.company import Candidate
     from crewlet.cli.evaluation.trial import play
 

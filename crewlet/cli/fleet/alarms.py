@@ -56,7 +56,7 @@ def alarms(check: bool, drop_row: str | None, data: Path, out: Output) -> None:
 
 
 def _paragraph(row: bytes) -> str:
-    """A table would cut the way out, which is the part that people copy."""
+    """Format an alarm as a paragraph. A table would cut off its fix, which people copy."""
     alarm = json.loads(row)
     where = f" on {alarm['node']}" if alarm["node"] else ""
     since = alarm["since"][:19].replace("T", " ")

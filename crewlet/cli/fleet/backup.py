@@ -87,11 +87,16 @@ def _lacks(manifest: Manifest) -> str:
 
 
 def _collect(data: Path, folder: Path, *, events: bool) -> Iterator[bytes]:
+    """Have the node write a backup into a scratch folder. It yields a row for each part."""
     into = str(folder.absolute()).encode(errors="replace").decode()
     return ask(data, "backup.collect", {"events": events, "into": into}, follow=True)
 
 
 def _back_up(data: Path, folder: Path, *, events: bool) -> Manifest:
+    """Make a backup in the empty `folder`, verify it, and tell the fleet of it.
+
+    The fleet may then trim its state logs up to the backup. After a failure the folder is empty.
+    """
     from crewlet.storage.statelog.retention import backup as backups
 
     if folder.exists() and any(folder.iterdir()):
@@ -130,6 +135,7 @@ def _back_up(data: Path, folder: Path, *, events: bool) -> Manifest:
 
 
 def _move(source: Path, target: Path) -> None:
+    """Move a backup's files. The manifest goes last, so only a complete backup has one."""
     from crewlet.storage.statelog.retention import backup as backups
     from crewlet.storage.statelog.retention import files
 
@@ -161,7 +167,9 @@ def restore(folder: Path, only: str | None, replace: bool, data: Path, out: Outp
 
     domains = _domains()
     manifest = backups.verify(folder, domains)
-    if OWNERSHIP in manifest.missing:  # rows of the others name its leases, and would bar new ones
+    # Without the leases' stream, restore no stream: the others' rows name revisions of the lost
+    # leases, and would bar new ones.
+    if OWNERSHIP in manifest.missing:
         manifest = msgspec.structs.replace(manifest, streams=())
     entries = tuple(entry for entry in manifest.logs if only in (None, entry.log))
     if only is not None and not entries:
@@ -173,8 +181,8 @@ def restore(folder: Path, only: str | None, replace: bool, data: Path, out: Outp
         for entry in () if replace else entries:
             backups.check_replaceable(data / FOLDER, domains[entry.log])
         # A restore that was cut off is run again with --replace.
-        whole = only is None and (not replace or not any(data.glob("*/jetstream")))
-        if whole and manifest.streams:
+        restores_streams = only is None and (not replace or not any(data.glob("*/jetstream")))
+        if restores_streams and manifest.streams:
             with _progress("streams", sum(one.bytes for one in manifest.streams)) as progress:
                 backups.stage(folder, manifest, data, progress)
         for entry in entries:
@@ -185,7 +193,7 @@ def restore(folder: Path, only: str | None, replace: bool, data: Path, out: Outp
         disk.flush_named(*data.iterdir())
     finally:
         held.release()
-    streams = manifest.streams if whole else ()
+    streams = manifest.streams if restores_streams else ()
     _print(msgspec.structs.replace(manifest, logs=entries, streams=streams), out)
     if manifest.missing:
         _warn(_lacks(manifest))

@@ -33,6 +33,7 @@ def _with_history(row: Row) -> Row:
 
 
 def _parted(args: Args) -> Args:
+    """Split the lesson's id, `HANDLE/KEY`, into the verb's two arguments."""
     seat, _, key = args["id"].partition("/")
     if not key:
         raise click.BadParameter("the id of a lesson is HANDLE/KEY; `crewlet lesson ls` lists them")

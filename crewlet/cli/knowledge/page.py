@@ -35,6 +35,7 @@ SPACES: Final = columns_of("key:space pages unit lead")
 
 
 def _all(call: StateCall, verb: str, args: Json, key: str, cursor: str) -> Iterator[Json]:
+    """Yield the rows under `key` of all pages of a reply. `cursor` names the paging argument."""
     reply = call(verb, {**args, "limit": BATCH})
     yield from reply[key]
     while reply["next"] is not None:

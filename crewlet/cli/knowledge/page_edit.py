@@ -46,7 +46,7 @@ def _text_of(data: bytes, name: str) -> str:
 
 
 class _Draft:
-    """`again` is the command that saves the text later; `--file` is added to it."""
+    """The text from the editor. `again` is the command that saves it later, given `--file`."""
 
     def __init__(self, text: str, again: str) -> None:
         self.text = text
@@ -92,7 +92,10 @@ def _run_editor(editor: str, path: Path) -> None:
 
 
 def _applied(reply: Json) -> Json:
-    """A pending write can still be rejected, so its draft must stay."""
+    """Return the reply of a write, or raise Failed if it is still pending.
+
+    A pending write can still be rejected, so the user's draft must be kept.
+    """
     if reply["outcome"] == "pending":
         raise Failed("the node has not confirmed the change yet; look at the page first", FAILED)
     return reply
@@ -177,6 +180,10 @@ def edit(
 
 
 def _save(call: StateCall, base: Json, draft: _Draft, note: Json) -> Json:
+    """Save the draft, merged with what others have saved since the version `base`.
+
+    Raises Failed if they changed the same part, or if the page changes more than MERGES times.
+    """
     from crewlet.features.knowledge.pages.edits import merged
 
     id = base["id"]

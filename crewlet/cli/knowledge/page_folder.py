@@ -62,6 +62,7 @@ class Terminal:
 
 @contextmanager
 def _refusals(terminal: Terminal, what: str) -> Iterator[None]:
+    """Print the problems of a folder that cannot be `what` (imported or exported), and fail."""
     from crewlet.features.knowledge.pages.folder.state import FolderRefused
 
     try:
@@ -78,7 +79,10 @@ def _refusals(terminal: Terminal, what: str) -> Iterator[None]:
 def _finish(
     terminal: Terminal, out: Output, rows: list[Json], run: Callable[[], None] | None
 ) -> int:
-    """Run the plan unless this is a dry run, and print each row that is `done`."""
+    """Call `run`, print the plan's `rows` and a summary, and return the exit code.
+
+    `run` is None in a dry run. If it fails halfway, only the rows that are `done` are printed.
+    """
     code = OK
     try:
         if run is not None:

@@ -75,6 +75,7 @@ def invite(
 
 
 def _warn_of_restart(data: Path) -> str:
+    """Print and return the node's warning that a restart would undo a new seat, or return ''."""
     with suppress(Failed):  # the invitation gets the error that matters
         (chart,) = map(json.loads, ask(data, "company.show"))
         if warning := chart.get("restart_warning"):
@@ -84,6 +85,7 @@ def _warn_of_restart(data: Path) -> str:
 
 
 def _print_link(rows: Iterable[bytes], out: Output, told: str = "") -> None:
+    """Print the login link and its warnings, except `told`, which was printed already."""
     for row in rows:
         if out.format == "table":
             link = json.loads(row)

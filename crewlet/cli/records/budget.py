@@ -59,7 +59,7 @@ BUDGETS: Final = (
 
 
 def print_budgets(data: Path, out: Output, handle: str) -> None:
-    """Print the budgets below another table. Their failure leaves that table's exit code alone."""
+    """Print the budgets below another table. If they cannot be read, print only a note."""
     (listing,) = BUDGETS
     try:
         rows = [_shown(json.loads(row)) for row in ask(data, listing.verb, {"handle": handle})]

@@ -43,7 +43,7 @@ def report(since: str | None, person: str | None, data: Path, out: Output) -> No
 
 
 def _lines(row: bytes) -> Iterator[str]:
-    """A command has a line of its own, because people copy it."""
+    """Yield the report's lines for a terminal. A command gets its own line, to be copied."""
     import msgspec
 
     from crewlet.features.supervision.report import (  # too slow for every command's start

@@ -139,7 +139,10 @@ def _summary_of(id: str, data: Path) -> Mapping[str, Any]:
 
 
 def _running_on(key: str, data: Path) -> list[Mapping[str, Any]]:
-    """Only a seat's latest turn counts, because a crash leaves an older one without an end."""
+    """Return the running turns on the item `key`. Raises Failed if there is none.
+
+    Only a seat's latest turn counts, because a crash leaves an older one without an end.
+    """
     _, page = history.read(data, "turns", {"conversation": f"tracker:{key}"})
     latest = {turn["seat"]: turn for turn in reversed(page["rows"])}
     running = [turn for turn in latest.values() if turn["outcome"] == "running"]

@@ -22,6 +22,7 @@ from crewlet.cli.common.output import Output, encode
 from crewlet.cli.common.state import StateCall
 
 PATIENCE_S: Final = 120.0
+"""After this long, a node of the crash demo is killed, so that the demo cannot hang."""
 
 
 @click.command(epilog=examples("demo", "demo --crash"))
@@ -55,6 +56,7 @@ def demo(crash: bool, data: Path, out: Output) -> int:
 
 
 def _crash(folder: Path, out: Output) -> int:
+    """Kill a node in the middle of a turn, start it again, and show that no write was repeated."""
     from crewlet.demo import crash
 
     def say(who: str, text: str) -> None:
@@ -92,7 +94,7 @@ def _crash(folder: Path, out: Output) -> int:
 def _node(
     folder: Path, variables: dict[str, str]
 ) -> Iterator[tuple[subprocess.Popen[str], Callable[[str], str]]]:
-    """Yield a node, and a function that returns its next line with some text in it."""
+    """Yield a node's process, and a function that waits for a line of its output with some text."""
     # The user's own settings could name a real broker or another data folder.
     env = {name: value for name, value in os.environ.items() if not name.startswith("CREWLET_")}
     with subprocess.Popen(

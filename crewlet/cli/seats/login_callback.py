@@ -41,7 +41,7 @@ class Callback:
                     callback._urls.put(url)
 
             def log_message(self, format: str, *args: object) -> None:
-                """The request holds the login's code."""
+                """Log nothing, because the request holds the login's secret code."""
 
         try:
             self._server = ThreadingHTTPServer(("127.0.0.1", port), Handler)
@@ -58,7 +58,10 @@ class Callback:
         self._server.server_close()
 
     def wait(self, state: str, open_url: str) -> str:
-        """Return the address that has this `state`. `open_url` is opened in a desktop's browser."""
+        """Return the callback URL with this OAuth `state`, from the browser or pasted by the user.
+
+        On a desktop, `open_url` is opened in the browser first. Raises Failed after WAIT_S.
+        """
         self._state = state
         threading.Thread(target=self._read_pasted, daemon=True).start()
         # Without a desktop, a text browser would take the terminal over.

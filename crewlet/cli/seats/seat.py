@@ -33,7 +33,7 @@ from crewlet.common.display_names import word
 
 LONG_S: Final = 10
 BACKLOG: Final = 10
-"""From these values on, the table shows a seat's reflections."""
+"""The table mentions a reflection that has run for LONG_S, and BACKLOG turns waiting for one."""
 
 EPILOG: Final = "`crewlet seats` lists all seats; `crewlet why HANDLE` explains an idle one."
 LIST_EPILOG = """\b
@@ -266,9 +266,11 @@ seat.listing = seats
 
 
 def in_words(row: bytes) -> bytes:
-    """Name a seat's only hold as the dashboard does. An operator's hold keeps its key.
+    """Return a seat's row with its state worded for the table.
 
-    The state also shows a reflection that runs long, and a backlog of them."""
+    If the seat's only hold is one of the node's own, it is named as on the dashboard. The state
+    also mentions a reflection that runs long, and a backlog of them.
+    """
     shown = json.loads(row)
     state = _OWN_HOLD.sub(lambda hold: word("state", hold[1]), shown["state"])
     if (for_s := shown.get("reflecting_s") or 0) >= LONG_S:

@@ -192,7 +192,7 @@ def _first_line(text: str) -> str:
 
 
 def _print(text: str) -> None:
-    """Control characters of a server's text must not reach a terminal."""
+    """Print a server's text. On a terminal, its control characters are escaped."""
     if sys.stdout.isatty():
         text = visible_lines(text)
     sink.write_text(text if text.endswith("\n") else f"{text}\n")

@@ -111,6 +111,7 @@ def check(
 
 
 def _notes(company: Company, folder: Path, settings: NodeSettings | None) -> list[str]:
+    """Return advice about a valid file, which is printed after its summary."""
     from crewlet.agents.advice import environment_notes, tool_notes
     from crewlet.features.people.outsiders import settings as outsiders
 

@@ -20,6 +20,7 @@ from crewlet.cli.setup.local_repository import git_output
 GUIDE: Final = "docs/reference/workspaces.md#the-place-of-the-checkouts"
 
 _PLAIN: Final = re.compile(r"(?!node_modules$)\w[\w.-]*", re.ASCII)
+"""A folder name that troubles no tool: ASCII, no space, not hidden and not `node_modules`."""
 
 
 def unusual_names(path: Path) -> list[str]:
@@ -43,7 +44,10 @@ def temporary_data(names: Sequence[str]) -> Iterator[Path]:
 
 
 def how_to_move(data: Path, company: Path) -> str:
-    """With the link, no command or client can miss the data and start an empty company."""
+    """Return advice on how to move the `data` folder of the company in `company` to a plain path.
+
+    It leaves a link at the old place, so that no command or client starts an empty company there.
+    """
     data = data.resolve()
     company = company.resolve()
     places = (one for one in (*data.parents, Path.home()) if _may_hold_data(one, company))
@@ -86,7 +90,10 @@ def about_a_checkout(top: Path, data: Path, repo: str) -> Iterator[str]:
 
 
 def _may_hold_data(folder: Path, company: Path) -> bool:
-    """Git would not ignore the new folder, and a company's folder often becomes a repository."""
+    """Whether `folder` is a good new place: plain, writable, and outside git and `company`.
+
+    Git would not ignore the data there, and a company's folder often becomes a repository.
+    """
     in_git = any((one / ".git").exists() for one in (folder, *folder.parents))
     is_shared = in_git or folder.is_relative_to(company)
     return not is_shared and not unusual_names(folder) and os.access(folder, os.W_OK)

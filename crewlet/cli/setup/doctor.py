@@ -94,6 +94,7 @@ def _has_valid_file(found: list[Finding]) -> bool:
 
 
 def _without_node(file: Path, data: Path, offline: bool) -> list[Finding]:
+    """Try the tool servers from this process, because no node runs or `offline` is set."""
     import asyncio
 
     from crewlet.cli.setup.doctor_turns import try_tool_servers
@@ -104,6 +105,7 @@ def _without_node(file: Path, data: Path, offline: bool) -> list[Finding]:
 
 
 def _tool_servers(file: Path, data: Path) -> Iterator[Finding]:
+    """Try each seat's tool servers through the running node, or without one if none runs."""
     from crewlet.agents.tools.folders import Folders
     from crewlet.company import load_company
     from crewlet.node.doctor.findings import Finding

@@ -25,6 +25,7 @@ _GUIDE: Final = "docs/reference/sandbox.md"
 
 
 async def try_sandbox(shell: Shell, handle: str, spec: WorkspaceSpec) -> AsyncIterator[Finding]:
+    """Yield a warning for each thing that tests often do and the seat's sandbox forbids."""
     if not has_sandbox(spec):
         return
     python = "python3" if spec.wrapper else _PYTHON

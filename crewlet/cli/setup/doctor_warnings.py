@@ -41,7 +41,10 @@ def _people(data: Path) -> Iterator[Person]:
 
 
 def _is_in_a_fleet(folder: Path, data: Path) -> bool:
-    """A node that is stopped, or the only one that runs, is known by its last start."""
+    """Whether the node is part of a fleet.
+
+    If it is stopped, or the only one that runs, the node file of its last start decides.
+    """
     with suppress(Failed):
         if sum(json.loads(row)["state"] != "gone" for row in ask(data, "node.ls")) > 1:
             return True

@@ -48,7 +48,10 @@ def workers_found(variables: Mapping[str, str]) -> dict[str, str]:
 
 
 def key_variable(handler: str, provider: str, base_url: str, variables: Mapping[str, str]) -> str:
-    """An OpenAI-compatible endpoint without TLS is local, as a rule, and needs no key."""
+    """Return the variable that holds the handler's API key, or '' if it needs none.
+
+    An OpenAI-compatible endpoint without TLS is local, as a rule, and needs no key.
+    """
     if handler == "agent":
         is_local = provider == "openai" and base_url.startswith("http:")
         return "" if is_local else PROVIDER_KEYS[provider]
@@ -57,13 +60,14 @@ def key_variable(handler: str, provider: str, base_url: str, variables: Mapping[
 
 
 def person_here(folder: Path) -> str:
+    """Return the user's first name from git's settings, or else their login."""
     if name := git_output(folder if folder.is_dir() else Path(), "config", "user.name"):
         return name.split()[0]
     return _login().capitalize()
 
 
 def handle_of(person: str) -> str:
-    """A name without Latin letters gives no handle, so the system's login stands in."""
+    """Return a handle for the person. If the name gives none, use the login, or `founder`."""
     (no_handle,) = handles_for([""])
     handles = (handles_for([name])[0] for name in (person, _login(), "founder"))
     return next(handle for handle in handles if handle != no_handle)
@@ -90,7 +94,10 @@ def default_repo(folder: Path) -> str:
 
 
 def repo_in_file(answer: str, folder: Path) -> str:
-    """A path is typed from the current folder, and written from the company's."""
+    """Return the user's answer as the value of `workspace.repo`, or '' for none.
+
+    A path is typed relative to the current folder, and written relative to the company's `folder`.
+    """
     if answer in (NONE, ""):
         return ""
     if answer == NEW:
@@ -156,7 +163,10 @@ def finish(folder: Path, team: Team, keys: Mapping[str, str], *, new_repo: bool)
 
 
 def _about_the_place(folder: Path, repo: str) -> Iterator[str]:
-    """A repository that only keeps the company's files is a good place."""
+    """Yield advice if the data folder would lie inside a checkout whose tests may be run.
+
+    A repository that only keeps the company's files is a good place, and gets none.
+    """
     top = Path(git_output(folder, "rev-parse", "--show-toplevel"))
     data = folder / (os.environ.get("CREWLET_DATA") or DEFAULT_DATA)
     is_inside = top in data.resolve().parents

@@ -17,7 +17,10 @@ _USUAL_BASES: Final = ("main", "master", "trunk", "develop")
 
 
 class CommittedFiles(Mapping[str, str]):
-    """The files of a commit, because a fresh checkout has no others. Texts are read on demand."""
+    """The texts of the files of a branch, or of HEAD, by path. Each is read on demand.
+
+    Uncommitted files are left out, because an agent's fresh checkout would not have them.
+    """
 
     def __init__(self, repo: Path, branch: str = "") -> None:
         self._repo = repo
@@ -53,8 +56,8 @@ def base_of(repo: Path) -> str:
     if current in _USUAL_BASES or repo_output(repo, "rev-parse", "--is-bare-repository") == "true":
         candidates = [current, *_USUAL_BASES]
     else:
-        servers = repo_output(repo, "symbolic-ref", "refs/remotes/origin/HEAD")
-        candidates = [servers.removeprefix("refs/remotes/origin/"), *_USUAL_BASES, current]
+        origin_head = repo_output(repo, "symbolic-ref", "refs/remotes/origin/HEAD")
+        candidates = [origin_head.removeprefix("refs/remotes/origin/"), *_USUAL_BASES, current]
     return next((name for name in candidates if name in branches), "")
 
 
@@ -64,7 +67,7 @@ def repo_output(repo: Path, *words: str) -> str:
 
 
 def git_output(folder: Path, *words: str) -> str:
-    """Return '' if git fails or is missing."""
+    """Run git in `folder` and return its output, or '' if git fails or is missing."""
     argv = ["git", "-C", str(folder), *words]
     with suppress(OSError, subprocess.SubprocessError):
         done = subprocess.run(argv, capture_output=True, timeout=30, check=True)

@@ -23,7 +23,7 @@ _QUESTION: Final = "Where should notices go? The URL of an ntfy topic or a Slack
 
 
 def url_for_notices(given: str | None, *, silent: bool) -> str:
-    """Return the value for NOTIFY_URL, or ''."""
+    """Return the value for NOTIFY_URL, or ''. Unless it is `given` or `silent` is set, ask."""
     if given or silent:
         return _checked(given or "none")
     try:
@@ -35,6 +35,7 @@ def url_for_notices(given: str | None, *, silent: bool) -> str:
 
 
 def _checked(answer: str) -> str:
+    """Return the URL to store, or '' for `none`. Raises UsageError for any other answer."""
     url = answer.strip()
     if url == "none":
         return ""
@@ -60,6 +61,7 @@ def local_zone() -> str:
 
 
 def send_test(file: Path) -> Finding:
+    """Send a test notice through the company file's `notify`, and return how that went."""
     from crewlet.company.templates import NOTIFY_LINE, NOTIFY_URL
     from crewlet.features.approvals.notify import NotifyHook
     from crewlet.node.doctor.findings import Finding

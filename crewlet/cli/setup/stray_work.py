@@ -25,6 +25,8 @@ _FIX_COPIES: Final = (
 
 
 class Stray(NamedTuple):
+    """One warning for `crewlet doctor`: what it is about, what happens, and how to avoid it."""
+
     subject: str
     detail: str
     fix: str
@@ -49,7 +51,11 @@ def dropped_files(company: Company) -> Iterator[Stray]:
 
 
 def _shares_checkouts(spec: WorkspaceSpec, of_models: set[str]) -> bool:
-    """A repository that no model works on was meant for commands."""
+    """Whether a command seat gets a checkout for each conversation of a models' repository.
+
+    It has probably inherited that by mistake. A repository on which no model works (one not in
+    `of_models`) was meant for commands.
+    """
     return bool(spec.repo) and spec.repo in of_models and spec.per != "seat"
 
 

@@ -61,7 +61,7 @@ def stoppable() -> Iterator[Stop]:
 
 
 def row(summary: Summary, found: dict[int, Decisions], task: Task) -> dict[str, Any]:
-    """Return the object that `-o json` prints."""
+    """Return the object that `-o json` prints. `found` has the shrunk decisions by seed."""
     whole: dict[str, Any] = msgspec.to_builtins(summary)
     for one in whole["violations"]:
         if one["seed"] in found:
@@ -119,14 +119,14 @@ def totals(summary: Summary) -> str:
 
 def _coverage(summary: Summary) -> str:
     """Report which rare events occurred. A run says nothing about the others."""
-    every = len(summary.sometimes)
+    total = len(summary.sometimes)
     unseen = len(summary.unseen)
-    met = f"{every - unseen} of {every} rare events were met"
+    share = f"{total - unseen} of {total} rare events were met"
     if not unseen:
-        return met if every else "nothing was met"
+        return share if total else "nothing was met"
     if summary.seeds < NAMED_FROM:
-        return f"{met}; for the others this run shows nothing"
-    return f"{met}; this run shows nothing for {', '.join(summary.unseen)}"
+        return f"{share}; for the others this run shows nothing"
+    return f"{share}; this run shows nothing for {', '.join(summary.unseen)}"
 
 
 def counted(count: int, noun: str) -> str:

@@ -114,6 +114,7 @@ def drop(letters: Sequence[str], every: bool, yes: bool, data: Path, out: Output
 
 
 def _chosen(letters: Sequence[str], every: bool, data: Path) -> list[str]:
+    """Return the ids that the user named, or with `every` those of all dead letters."""
     if every == bool(letters):
         raise click.UsageError("name the dead letters by id, or take --all")
     if not every:
@@ -138,7 +139,10 @@ def _report(
     out: Output,
     columns: Sequence[Column],
 ) -> int:
-    """Print the results and return the exit code. A closed pipe does not hide a failure."""
+    """Print the results and return the exit code. A closed pipe does not hide a failure.
+
+    Unless `code` is given, it follows from how many of the `asked` rows have `done_key` set.
+    """
     done = sum(1 for row in _decoded(rows) if row.get(done_key))
     code = of_acts(done, asked) if code is None else code
     try:

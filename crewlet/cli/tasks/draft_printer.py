@@ -1,4 +1,4 @@
-"""Prints a turn's words as they come, and then what they lack of its answer."""
+"""Prints a turn's text as it is written (the draft), and at the end the rest of its answer."""
 
 from __future__ import annotations
 
@@ -10,7 +10,10 @@ from crewlet.cli.common.terminal import visible_lines
 
 
 class DraftPrinter:
-    """It never moves the cursor back, so a text that is replaced stays above its successor."""
+    """Only appends to the terminal: a draft that is replaced stays visible above the new one.
+
+    `cursor` is the place in the task's stream up to which it has printed.
+    """
 
     def __init__(self) -> None:
         self.cursor = ""

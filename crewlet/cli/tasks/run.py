@@ -45,7 +45,7 @@ Examples:
 
 
 def _name_questions(data: Path, args: Args) -> None:
-    """A question on an item is no run, so it is named beside the list."""
+    """Mention the open questions on items. They are no runs, so the list does not have them."""
     with suppress(Failed):
         (report,) = map(json.loads, ask(data, "report", {"history": False}))
         for row in report["needs_you"]:
@@ -86,6 +86,7 @@ def logs(handle: str, run_id: str, follow: bool, data: Path, out: Output) -> Non
 
 
 def _entries(data: Path, run: Args, *, follow: bool) -> Iterator[Mapping[str, Any]]:
+    """Yield the transcript of a run's turn. With `follow`, go on until the run has ended."""
     shown = json.loads(next(ask(data, "run.show", run)))
     request = {"id": shown["turn_id"], "seat": run["handle"], "after": 0}
     while True:

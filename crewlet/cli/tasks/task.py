@@ -53,6 +53,7 @@ STEPS: Final = (
 def seconds_option(
     context: click.Context, option: click.Parameter, text: str | None
 ) -> float | None:
+    """Parse an option's time span, such as `90`, `10m` or `1d`, into seconds."""
     if text is None:
         return None
     span = re.fullmatch(r"([0-9]*\.?[0-9]+)([smhd]?)", text)
@@ -65,7 +66,10 @@ def seconds_option(
 
 
 def checked_id(id: str) -> str:
-    """Unlike a text, an id cannot be repaired: two ids could become one."""
+    """Return a task's id, or raise UsageError if it is empty or not printable.
+
+    Bad characters are not replaced as in a text, because two ids could then become one.
+    """
     if not id or not id.isprintable():
         raise click.UsageError(f"a task's id is printable text, not {id[:64]!a}")
     return id
@@ -106,7 +110,10 @@ def show(handle: str, id: str, follow: bool, data: Path, out: Output) -> None:
 
 
 def _pieces(handle: str, id: str, data: Path) -> Iterator[dict[str, Any]]:
-    """Raises Failed after the end of a task that is not done, and if the node stops."""
+    """Yield the pieces of a task's stream, through its `end`.
+
+    Raises Failed after that if the task is not done, and also if the node stops before.
+    """
     args = {"handle": handle, "id": checked_id(id), "timeout_s": LONGEST_STREAM_S}
     for piece in filter(None, map(json.loads, ask(data, "task.stream", args, follow=True))):
         yield piece
@@ -123,7 +130,7 @@ def _refuse_unless_done(status: Mapping[str, Any]) -> None:
 
 
 def _print_answer(pieces: Iterator[dict[str, Any]]) -> None:
-    """A pipe cannot take a draft back, so it gets none."""
+    """Print only the final answer, for a pipe: a draft could not be taken back there."""
     (answer,) = [piece["text"] for piece in pieces if piece["kind"] == "end"]
     if answer:
         sink.write_text(answer.removesuffix("\n") + "\n")
@@ -210,6 +217,7 @@ def reschedule(handle: str, id: str, delay_s: float, data: Path, out: Output) ->
 def _print_status(
     verb: str, handle: str, id: str, data: Path, out: Output, **more: object
 ) -> dict[str, Any]:
+    """Send `verb` for one task, and print and return its status. Raises Failed if it is unknown."""
     (row,) = ask(data, verb, {"handle": handle, "id": checked_id(id), **more})
     status: dict[str, Any] = json.loads(row)
     if out.format != "table":
@@ -292,7 +300,7 @@ def ls(
 
 
 def _point_to_other_states(handle: str, data: Path) -> None:
-    """Without this, an empty table would read as a seat without tasks."""
+    """Say so if the seat also has tasks that are not delayed, which the table leaves out."""
     first = map(json.loads, ask(data, "task.ls", {"handle": handle, "state": "", "limit": 1}))
     if any(row["state"] != "delayed" for row in list(first)):
         way = f"`crewlet task ls {argument(handle)} --state all` lists them"

@@ -82,6 +82,7 @@ def ls(call: StateCall, out: Output, limit: int, web: bool, **filters: Any) -> N
 
 
 def _items(call: StateCall, args: Json, limit: int) -> Iterator[Json]:
+    """Yield up to `limit` items, or all for 0, page by page. Then note what may be missing."""
     count = 0
     after = ""
     while after is not None and (not limit or count < limit):
@@ -99,6 +100,7 @@ def _items(call: StateCall, args: Json, limit: int) -> Iterator[Json]:
 
 
 def _with_questions(item: Json) -> Json:
+    """Add each seat that owes the item an answer to its `waits_for`, as `@handle`."""
     asked = dict.fromkeys(f"@{question['ask']}" for question in item["questions"])
     return {**item, "waits_for": [*item["waits_for"], *asked]}
 

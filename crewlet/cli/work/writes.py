@@ -44,7 +44,10 @@ def examples(*lines: str) -> str:
 
 
 def given(options: Mapping[str, Any]) -> Json:
-    """Return the options that were given. An empty one usually comes from an unset variable."""
+    """Return the options that were given.
+
+    Raises UsageError for an empty one, which usually comes from an unset shell variable.
+    """
     for name, value in options.items():
         if value == "":
             raise click.UsageError(f"the value for {name.replace('_', '-')} is empty")
@@ -57,6 +60,7 @@ def given(options: Mapping[str, Any]) -> Json:
 
 
 def _with_unit(args: Json) -> Json:
+    """Rename the option `budget` to the verb's argument `budget_usd`."""
     return {"budget_usd" if name == "budget" else name: value for name, value in args.items()}
 
 

@@ -1,8 +1,9 @@
 """Lends an event loop to each call of a plain function, although each call has a new thread.
 
-A framework's `run_sync` uses its thread's loop, leaves it open, and binds kept connections to it.
-With a new loop for each call, those connections fail or leak. The threads are not reused instead,
-because a thread would carry an open transaction into the next turn.
+A user's synchronous handler may call a framework's `run_sync`. That uses its thread's loop, leaves
+it open, and binds the connections that it keeps to it. With a new loop for each call, those
+connections fail or leak. Reusing the threads would solve that too, but a thread would carry an open
+transaction into the next turn.
 """
 
 from __future__ import annotations
@@ -37,10 +38,11 @@ log = structlog.get_logger(__name__)
 
 
 class _Transports(weakref.WeakValueDictionary[int, Any]):
-    """A loop's connections by file descriptor. None of them sends while another loop runs.
+    """A loop's connections by file descriptor. Each refuses to send while another loop runs.
 
-    A client would send its request there, and fail only as it waits for the reply. Its retry
-    would then repeat a request that was already paid."""
+    Otherwise a client would send its request, and fail only as it waits for the reply. Its retry
+    would then repeat a request that was already paid for.
+    """
 
     def __setitem__(self, descriptor: int, transport: Any) -> None:
         super().__setitem__(descriptor, transport)
@@ -77,7 +79,7 @@ class _Loop:
 
     @property
     def keepers(self) -> set[LoopBorrower]:
-        """Those who have opened a connection on this loop that is still open."""
+        """The borrowers that have opened a connection on this loop that is still open."""
         return {
             opener
             for ref, opener in self._openers.items()
@@ -85,7 +87,10 @@ class _Loop:
         }
 
     def _run_when_free(self, future: Any) -> Any:
-        """A function may have stored this loop, and run it while it is lent to another one."""
+        """Replaces `run_until_complete`, and first waits until no other thread runs the loop.
+
+        A function may have stored this loop, and run it while it is lent to another function.
+        """
         if not self._running.acquire(timeout=BUSY_S):
             raise RuntimeError("another handler runs this loop: store one from new_event_loop()")
         try:
@@ -97,7 +102,7 @@ class _Loop:
         self.last_run = next(_runs)
 
     def reset(self, borrower: LoopBorrower) -> bool:
-        """Make the loop idle, and return whether that worked. The call's result counts anyway."""
+        """Cancel what the borrower's call has left on the loop. Return whether it can be reused."""
         if not self._running.acquire(blocking=False):
             return False
         try:
@@ -124,7 +129,11 @@ class _Loop:
         return True
 
     def _is_untouched(self) -> bool:
-        """The common case, which then needs no system call. Only asyncio's own loop can tell."""
+        """Whether the call has neither run the loop nor scheduled anything on it.
+
+        That is the common case, and needs no cleaning. With a loop other than asyncio's, it is
+        False.
+        """
         loop: Any = self.loop
         has_only_marker = list(getattr(loop, "_ready", ())) == [self._marker]
         return has_only_marker and not (loop._scheduled or loop._stopping)
@@ -142,7 +151,10 @@ class _Pool:
         self._lock = threading.Lock()
 
     def take(self, fits: Callable[[_Loop], bool]) -> _Loop | None:
-        """Prefer the loop that ran last, because a shared client has its connections there."""
+        """Remove and return an idle loop that `fits`, or None.
+
+        The one that ran last is preferred, because a shared client has its connections there.
+        """
         with self._lock:
             free = [one for one in self.idle if not (one.loop.is_running() or one.loop.is_closed())]
             if fitting := [one for one in free if fits(one)]:
@@ -164,9 +176,10 @@ _pools: Final[defaultdict[int, _Pool]] = defaultdict(_Pool)
 
 
 class LoopBorrower:
-    """Takes the loops for one function and seat, and learns whether it runs them.
+    """Takes the loops for one function and seat, and learns whether the function runs them.
 
-    One that does not gets a spare loop, so that its long calls keep no connections from others.
+    One that does not gets a loop that has never run. So its long calls do not tie up a loop whose
+    connections another function needs.
     """
 
     def __init__(self) -> None:
@@ -208,7 +221,10 @@ class LoopBorrower:
 
 
 def _warn_of_unfinished(loop: asyncio.AbstractEventLoop) -> None:
-    """The call succeeds, so nothing else shows that the effect of a task or a timer is lost."""
+    """Log the tasks or timers that a call has left, and that are about to be cancelled.
+
+    The call succeeds, so nothing else would show that their effect is lost.
+    """
     tasks = [one.get_coro() for one in asyncio.all_tasks(loop) if not one.cancelling()]
     timers = [one._callback for one in getattr(loop, "_scheduled", ()) if not one.cancelled()]
     # Most timers belong to a task. The loop's own tasks, which close generators, are no loss.

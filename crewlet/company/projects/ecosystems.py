@@ -14,9 +14,11 @@ from crewlet.company.projects.folder import Folder
 from crewlet.company.projects.scripts import MAKEFILES, make_rules, package_scripts
 
 _UNIT_SCRIPT: Final = re.compile(r"(test[:-])?(unit|mocha|jest|vitest)(:unit)?|test[:-](node|ci)")
+"""The name of a script in `package.json` that runs unit tests, such as `test:unit`."""
 _LINT_SCRIPT: Final = re.compile(
     r"type[:-]?check|(check|test|lint)[:-](types?|lint)|(lint|types)[:-](check|ci)|(es)?lint|tsc"
 )
+"""The name of a script that checks types or style, such as `typecheck` or `lint`."""
 _OF_GO: Final = ("storage.googleapis.com",)
 _OF_GRADLE: Final = ("github.com", "release-assets.githubusercontent.com")
 _GRADLEW: Final = "./gradlew --no-daemon"
@@ -24,9 +26,11 @@ _BUNDLE: Final = "bundle config set --local path vendor/bundle && bundle install
 
 
 class Tool(Struct, frozen=True):
-    """It applies if the folder has `file`, and that has the expression `having`.
+    """One build tool. It applies to a folder that has `file`, if that matches the regex `having`.
 
-    A function in `check` gives the commands that may run the tests, the best one first."""
+    `programs` names what must be installed. `setup` and `check` are commands, or functions that
+    derive them from the folder. A `check` function gives the candidates, the best one first.
+    """
 
     file: str
     programs: str
@@ -34,7 +38,7 @@ class Tool(Struct, frozen=True):
     check: str | Callable[[Folder], Iterable[str]]
     having: str = ""
     hosts: tuple[str, ...] = ()
-    """Where its registry redirects. Anyone can store data there, so `registries` lacks them."""
+    """Hosts to which its registry redirects. They are not in `registries`: anyone can upload."""
     linters: Callable[[Folder], Iterable[str]] | None = None
     """Gives the commands that check types and style."""
     optional: Callable[[Folder], Iterable[str]] = lambda folder: ()

@@ -24,7 +24,8 @@ class Folder:
         self._names = sorted(name for name in paths if "/" not in name)
 
     def find(self, *patterns: str) -> list[str]:
-        """Return the matches, pattern by pattern. Only one with `/` looks further down."""
+        """Return the files that match, pattern by pattern. Only one with `/` looks in
+        subfolders."""
         return [
             name
             for pattern in patterns
@@ -33,6 +34,7 @@ class Folder:
         ]
 
     def contains(self, other: Folder) -> bool:
+        """Whether `other` lies below this folder. A folder does not contain itself."""
         return other.path != self.path and (not self.path or other.path.startswith(f"{self.path}/"))
 
     def locate(self, name: str) -> str:

@@ -130,7 +130,10 @@ _KEY: Final = re.compile(r"[!-~]+")
 
 
 def read_endpoint(record: SectionValues, report: Report, key: str = "model") -> ModelEndpoint:
-    """`key` is the key that names the model."""
+    """Read a model and its endpoint, and warn of a retired model. `key` names the model.
+
+    The defaults of `request_timeout_s` and `api` depend on the model.
+    """
     check_access(record, report)
     model = record.line(key)
     if (day := retired_on(model)) and not record.has("base_url"):
@@ -146,7 +149,8 @@ def read_endpoint(record: SectionValues, report: Report, key: str = "model") -> 
 
 
 def _needs_responses(endpoint: ModelEndpoint) -> bool:
-    """From gpt-5.6 on, OpenAI's chat API refuses tools while the model reasons."""
+    """Whether to use the Responses API: from gpt-5.6 on, OpenAI's chat API refuses tools while the
+    model reasons."""
     family, version = family_of(endpoint.model)
     is_new = family == "gpt" and version >= (5, 6) and endpoint.base_url.rstrip("/") == BASE_URL
     return is_new and endpoint.tools and endpoint.reasoning_effort != "none"

@@ -29,6 +29,7 @@ FORGE_KEY: Final = Key(
 _URL: Final = re.compile(
     r"(?P<site>https?://(?P<host>[^/]+)(?:/.+)?)/(?P<name>\w[\w.-]*/(?!\.+$)[\w.-]+)", re.ASCII
 )
+"""A repository's web URL: the site, perhaps with a path, and then `owner/name`."""
 
 
 class Address(Struct, frozen=True):
@@ -40,7 +41,10 @@ class Address(Struct, frozen=True):
 
 
 def address_of(vendor: str, repo: str, api_url: str = "") -> Address:
-    """`api_url` is the vendor's entry in `api_urls`, if any. Raises ValueError."""
+    """Return the forge's API and the repository's name for the URL `repo`. Raises ValueError.
+
+    `api_url` is the vendor's entry in `api_urls`, if any.
+    """
     if vendor == "gitlab":
         raise ValueError(
             "`workspace.forge` does not support GitLab; leave it out, write `merge: off`, and "

@@ -58,6 +58,7 @@ def read_retry(
 
 
 def sets_attempts(record: SectionValues) -> bool:
+    """Whether this level of the file states `retry.attempts`."""
     retry = record.record("retry")
     return retry is not None and retry.has("attempts")
 

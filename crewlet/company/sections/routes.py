@@ -1,4 +1,4 @@
-"""`routes`: rules that send events to further seats, and warnings of those that match none."""
+"""`routes`: rules that send events to further seats, and warnings of rules that match no event."""
 
 from __future__ import annotations
 
@@ -36,6 +36,7 @@ SOURCES: Final = (
 _EVENT: Final = re.compile(
     r"([a-z]+)/(?:([a-z0-9][a-z0-9_-]*)/)?((?:[\w.:\xa1-\U0010ffff-]+\*?|\*))"
 )
+"""`source/type` or `generic/NAME/type`, with a group for each part. The type may end in `*`."""
 
 
 _ROUTE: Final = {
@@ -129,7 +130,8 @@ def warn_of_route(
 ) -> None:
     """Warn if the route's source has no integration, or sends no event of that name.
 
-    `sources` is the `integrations` block. The route's `event` must have a valid form.
+    `sources` is the `integrations` block. `forges` are the vendors that a `workspace.forge` names:
+    their `issues.labeled` needs no integration. The route's `event` must have a valid form.
     """
     report = directory.report
     event = route.line("event")
@@ -169,7 +171,7 @@ def warn_of_domains(
 
 
 def _matches(pattern: str, known: str) -> bool:
-    """Either side may end with a wildcard."""
+    """Whether a route's `pattern` can match the event name `known`. Either may end with `*`."""
     stem = pattern.removesuffix("*")
     if known.endswith("*") and stem.startswith(known[:-1]):
         return True
@@ -178,6 +180,7 @@ def _matches(pattern: str, known: str) -> bool:
 
 @lru_cache(maxsize=256)  # a generated file may repeat one mistake thousands of times
 def _hint(source: str, pattern: str) -> str:
+    """Return the end of a warning: the known event that `pattern` probably means."""
     known = set(event_names(source))
     families = {f"{name.rpartition('.')[0]}.*" for name in known if "." in name}
     if f"{pattern}.*" in families:

@@ -22,7 +22,7 @@ _LOCAL_MODULES: Final = ("numpy", "onnxruntime", "tokenizers", "huggingface_hub"
 
 
 class Embeddings(Struct, frozen=True):
-    """`model` is an endpoint's; None is the local one."""
+    """How search finds by meaning. `model` is an endpoint's, or None for the built-in one."""
 
     model: ModelSpec | None = None
     min_similarity: float = LOCAL_MIN_SIMILARITY
@@ -77,6 +77,7 @@ def missing_extra(embeddings: Embeddings) -> str:
 
 
 def read_embeddings(record: SectionValues, directory: Directory) -> Embeddings | None:
+    """Return the company's embeddings, or None if search uses only words."""
     search = record.block("search")
     report = directory.report
     model = None

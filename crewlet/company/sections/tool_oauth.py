@@ -74,6 +74,7 @@ _NEEDS: Final = {
     "grant: client_credentials": ("client_id",),
     "grant: id_token": ("client_id", "id_token_file", "idp_token_url"),
 }
+"""For a key or a kind of grant, the other keys that it requires."""
 _LOOPBACK: Final = ("localhost", "127.0.0.1", "::1")
 
 

@@ -25,12 +25,13 @@ from crewlet.agents.workspaces.tree import remove_tree
 MAX_BYTES: Final = 5 * 1024**3
 KEPT_FOR: Final = timedelta(days=30)
 DISCARD_EVERY_S: Final = 3600.0
-"""A `setup` that is simply wrong must not download everything each minute."""
+"""The least time between two discards, or a wrong `setup` would download all each minute."""
 
 _NAMES_PACKAGES: Final = re.compile(
     r"requirements|constraints|[.-]lock|shrinkwrap|\.gradle"
     r"|(\.toml|proj|setup\.(py|cfg)|package\.json|go\.(mod|sum)|pom\.xml|Makefile)$"
 )
+"""Matches the name of a file that lists packages, such as a lock file or `pyproject.toml`."""
 _FOLDERS: Final = {
     "PIP_CACHE_DIR": "pip",
     "UV_CACHE_DIR": "uv",
@@ -93,7 +94,7 @@ class Caches:
 
     @contextmanager
     def open(self, handle: str, kind: Literal["seat", "check"]) -> Iterator[Path]:
-        """Nothing is trimmed from the cache during the block."""
+        """Yield the seat's cache of this kind, created if need be. It is not trimmed meanwhile."""
         cache = self.path_of(handle, kind)
         self._drop_excess(cache)
         if not cache.is_dir():
@@ -112,7 +113,8 @@ class Caches:
     async def discard(self, cache: Path) -> bool:
         """Empty an open cache with which a command has failed, because it may be damaged.
 
-        False if it stays, or was empty: a second try would then fail too.
+        Return whether a second try is worthwhile: False if the cache was empty, or stays because
+        another command uses it or it was discarded recently.
         """
         now = self._clock.monotonic()
         parts = await asyncio.to_thread(lambda: list(cache.iterdir()))
@@ -152,6 +154,7 @@ class Caches:
         self._drop(cache, self._excess.pop(cache))
 
     def _drop(self, cache: Path, parts: list[Path]) -> None:
+        """Move parts out of the cache at once. `_delete_dropped` deletes them later."""
         for part in parts:
             with suppress(OSError):
                 part.rename(cache.with_name(f"dropped-{secrets.token_hex(8)}"))

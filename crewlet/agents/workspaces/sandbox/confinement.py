@@ -51,7 +51,10 @@ log = structlog.get_logger(__name__)
 
 
 def require(otherwise: str = "") -> None:
-    """Raise SeatBlocked if this machine has no sandbox. `otherwise` is an edit that needs none."""
+    """Raise SeatBlocked if this machine has no sandbox.
+
+    `otherwise` is added to the advice: the edit of the company file with which none is needed.
+    """
     if not (problem := why_unavailable()):
         return
     fix = _REMEDIES["macos" if syscalls.MACOS else "missing" if problem == _MISSING else "refused"]
@@ -88,16 +91,18 @@ def confined(
     tmpfs_mb: int = 0,
     stand_ins: Mapping[Path, Path] | None = None,
 ) -> list[str]:
-    """Return `argv` in the sandbox. Raises SeatBlocked.
+    """Return the command line that runs `argv` in the sandbox. Raises SeatBlocked.
 
     It sees the system, the installation and the `readable` paths, and writes only `writable` and a
-    private /tmp. `hidden` folders are empty and `hidden` files cannot be opened. `closed` folders
-    are empty unless they are `readable`. The innermost path decides.
-
-    It has only a loopback network of its own; on macOS, only the node's `ports`, or all of loopback
-    but the ports in `loopback_but`. `tmpfs_mb` limits each folder in memory. On Linux, `hosts` is
-    its /etc/hosts, and a hidden path in `stand_ins` shows the other path, which no running process
-    may be able to replace.
+    private /tmp. Its network is a loopback of its own. Of nested paths, the innermost decides.
+    - `hidden`: folders that appear empty, and files that cannot be opened.
+    - `closed`: folders that appear empty unless they are `readable`.
+    - `ports`: on macOS, the node's ports that it may reach.
+    - `loopback_but`: on macOS, it may use all of loopback except these ports.
+    - `tmpfs_mb`: the size of each folder in memory.
+    - `hosts`: on Linux, the file that becomes its /etc/hosts.
+    - `stand_ins`: on Linux, a path to show in place of a hidden one. No running process may be able
+      to replace that path.
     """
     require()
     readable = list(readable)
@@ -165,6 +170,10 @@ def _shown_and_masked(
     masked: set[Path],
     closed: Iterable[Path],
 ) -> tuple[set[Path], set[Path]]:
+    """Return the paths to show read-only, and those inside shown folders to cover.
+
+    `named` are the paths that the caller has made readable, and `private` the temporary folders.
+    """
     installed = existing([*tools, Path(sys.prefix), Path(sys.base_prefix), *_packages()])
     installed -= _within(installed, masked)
     covered = existing(closed) - private
@@ -192,13 +201,16 @@ def _usable(
 
 
 def _within(paths: Iterable[Path], folders: Iterable[Path]) -> set[Path]:
-    """Like `is_relative_to`, which is too slow for each pair before each command."""
+    """Return the `paths` that lie in one of `folders`. `is_relative_to` would be too slow."""
     starts = tuple(f"{folder}/" for folder in folders)
     return {path for path in paths if f"{path}/".startswith(starts)}
 
 
 def _needed(mounts: Mapping[Path, tuple[str, ...]]) -> Iterator[Path]:
-    """Leave out a read-only path that the mount around it shows already, as mounts take time."""
+    """Yield the paths to mount, outer ones first.
+
+    A read-only path inside a read-only mount is left out, because each mount takes time.
+    """
     read_only = dict.fromkeys(map(str, _system_folders()), True)
     for path in sorted(mounts, key=lambda one: one.parts):  # a folder sorts before its contents
         name = str(path)
@@ -209,14 +221,14 @@ def _needed(mounts: Mapping[Path, tuple[str, ...]]) -> Iterator[Path]:
 
 
 def _parents(name: str) -> Iterator[str]:
-    """Like `Path.parents` without the root. Each command waits for hundreds of these."""
+    """Like `Path.parents` without the root, but faster: each command needs hundreds of calls."""
     while name := name.rpartition("/")[0]:
         yield name
 
 
 @functools.lru_cache(maxsize=1024)
 def _path(name: str) -> Path:
-    """Most names come up again for each command, and parsing them takes longer than the disk."""
+    """A cached `Path`. The same names come up for each command, and parsing them is slow."""
     return Path(name)
 
 
@@ -226,6 +238,7 @@ def _system_folders() -> list[Path]:
 
 
 def _system() -> list[str]:
+    """Return the `bwrap` options that show the system's folders read-only."""
     words: list[str] = []
     for path in _system_folders():
         if path.is_symlink():
@@ -261,6 +274,7 @@ def _links_to(paths: Iterable[Path], mounts: Mapping[Path, tuple[str, ...]]) -> 
 
 
 def existing(paths: Iterable[Path]) -> set[Path]:
+    """Return the real paths of those that exist, except the root."""
     found = filter(os.path.exists, set(paths))  # unlike `Path.exists`, it accepts a closed folder
     known = {"": ""}
     return {_path(real) for path in found if (real := _real(str(path.absolute()), known))}
@@ -304,7 +318,7 @@ def _problem(program: str | None) -> str:
 
 @functools.cache
 def _limits_tmpfs(bwrap: str) -> bool:
-    """An older `bwrap` lacks the option."""
+    """Whether this `bwrap` has the option `--size`. Older ones lack it."""
     return not _error_of([bwrap, "--size", "1", "--tmpfs", _TMP, "--version"])
 
 
@@ -314,6 +328,7 @@ def _env_sets_signals() -> bool:
 
 
 def _error_of(argv: Sequence[str]) -> str:
+    """Run a trial command, and return its error text, or '' if it succeeds."""
     try:
         done = subprocess.run(
             argv, stdin=subprocess.DEVNULL, capture_output=True, timeout=5, check=False
@@ -321,5 +336,5 @@ def _error_of(argv: Sequence[str]) -> str:
     except (OSError, subprocess.TimeoutExpired) as error:
         # Not cached as "no sandbox": a busy machine must not switch it off.
         raise SeatBlocked(f"cannot try the sandbox: {type(error).__name__}") from error
-    said = done.stderr.decode("utf-8", "replace").strip()[:200]
-    return (said or f"exit {done.returncode}") if done.returncode else ""
+    stderr = done.stderr.decode("utf-8", "replace").strip()[:200]
+    return (stderr or f"exit {done.returncode}") if done.returncode else ""

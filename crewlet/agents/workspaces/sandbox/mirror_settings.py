@@ -10,7 +10,10 @@ from crewlet.common import disk, network
 
 
 def use_mirrors(home: Path) -> dict[str, str]:
-    """Write the files that belong in the sandbox's home, and return the variables."""
+    """Write the mirrors' settings into the sandbox's `home`, and return its variables.
+
+    If the node's gateway must answer for an HTTPS mirror, the sandbox also trusts its authority.
+    """
     found = UserMirrors()
     variables = dict(found.variables)
     plain = [one for one in found.mirrors if one.url.startswith("http:")]

@@ -11,16 +11,17 @@ from pathlib import Path
 from typing import Final
 
 MAX_ENTRIES: Final = 200
-"""Entries of one folder that are looked at. Each command's start pays for them."""
+"""The most entries of one folder that are looked at. The search delays each command's start."""
 
 _SIGNS: Final = ("node.lock", "jetstream", "manifest.json")
 _SOCKET: Final = re.compile(rb" (/.*)/crewlet\.sock$", re.MULTILINE)
 
 
 def data_near(folders: Sequence[Path]) -> set[Path]:
-    """Return the data folders of running nodes, and what lies up to two levels below `folders`.
+    """Return the folders with a node's data, a broker's store or a backup that can be found.
 
-    One that contains any of `folders` is left out, because a turn needs those.
+    It looks at the folders of running nodes, and up to two levels below `folders`. One that
+    contains any of `folders` is left out, because a turn needs those.
     """
     near = {one for folder in folders for one in _subfolders(str(folder))}
     near |= {one for folder in list(near)[:20] for one in _subfolders(folder)}
@@ -35,6 +36,7 @@ def _subfolders(folder: str) -> Iterator[str]:
 
 
 def _with_socket() -> Iterator[str]:
+    """Yield the data folder of each running node, from Linux's list of Unix sockets."""
     with suppress(OSError):
         for folder in _SOCKET.findall(Path("/proc/net/unix").read_bytes()):
             yield os.fsdecode(folder)

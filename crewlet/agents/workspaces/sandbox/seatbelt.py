@@ -119,10 +119,10 @@ def command(
     mark: str,
     loopback_but: Collection[int] | None = None,
 ) -> list[str]:
-    """Return `argv` in the sandbox, with a private TMPDIR and the variable `mark`.
+    """Return `argv` in the sandbox, with a private TMPDIR and the variable `mark` set.
 
-    The innermost of `paths` decides. `ports` are open on loopback.
-    With `loopback_but`, so are all but those, and the command may listen.
+    Of nested `paths`, the innermost decides. It may connect to the loopback `ports`. With
+    `loopback_but`, it may listen, and connect to all loopback ports except those.
     """
     rules = [_BASE]
     parameters = []

@@ -1,6 +1,7 @@
 """Finds the compilers and version managers of the node's user, so that they work in a sandbox.
 
-There the home is another folder, and the user's own may be hidden.
+In a sandbox, HOME is another folder and the user's own home may be hidden. Tools that are installed
+there need variables that point to them, and their folders must be shown.
 """
 
 from __future__ import annotations
@@ -41,6 +42,7 @@ _ROOTS: Final = {
 """The variable that names a folder of installed tools, and its default below the home."""
 
 _CHOICES: Final = ("RUSTUP_TOOLCHAIN", "PYENV_VERSION", "RBENV_VERSION", "NODENV_VERSION")
+"""The variables that choose a version manager's version."""
 
 VARIABLES: Final = (*_ROOTS, *_CHOICES, *mirrors.VARIABLES, *mirrors.FILE_VARIABLES)
 """The node's variables that choose its tools. `crewlet service` passes them on."""
@@ -59,7 +61,7 @@ _OF_HOMEBREW: Final = (
 """Its programs find their loader and libraries through `lib` and `opt`."""
 
 _USERS_OWN: Final = (".", "conda-meta", "envs", "var")
-"""Such parts of an installation may have the user's settings and data."""
+"""Parts of an installation that begin like this may have the user's data, and stay hidden."""
 
 _ALWAYS_SHOWN: Final = ("/usr/", "/bin/", "/sbin/", "/opt/", "/nix/")
 
@@ -107,7 +109,7 @@ def search_path() -> str:
 
 
 def installed() -> list[Path]:
-    """Return what the programs on the PATH need beside their own folders."""
+    """Return the paths that a sandbox must show for the programs on the PATH to work."""
     found = [*_roots().values(), _home() / ".tool-versions"]
     for entry in os.get_exec_path():
         if entry.startswith("/"):
@@ -120,6 +122,7 @@ def installed() -> list[Path]:
 
 
 def _roots() -> dict[str, Path]:
+    """Return the existing folders of `_ROOTS`, by their variable."""
     home = _home()
     named = {
         name: os.environ.get(name) or (default and f"{home}/{default}")
@@ -131,7 +134,11 @@ def _roots() -> dict[str, Path]:
 
 @functools.lru_cache(maxsize=256)
 def _needed_by(folder: Path, changed_ns: int) -> list[Path]:
-    """Follow links, as pipx and `npm install -g` make them. `changed_ns` is for the cache."""
+    """Return the paths that the programs in one folder of the PATH need.
+
+    Links are followed, as pipx and `npm install -g` make them. `changed_ns`, the folder's time, is
+    only part of the cache key.
+    """
     real = folder.resolve()
     if str(real) in ("/usr/bin", "/usr/sbin", "/bin", "/sbin"):
         return []
@@ -149,6 +156,12 @@ def _needed_by(folder: Path, changed_ns: int) -> list[Path]:
 
 
 def _installation_of(folder: Path) -> Iterator[Path]:
+    """Yield the parts of the installation that a folder of programs belongs to.
+
+    That may be Homebrew, a virtual environment, a known SDK or a plain prefix with `lib`. For
+    `~/bin`, `~/.local/bin` or a repository's `bin` it yields nothing, as the rest is the user's
+    own.
+    """
     prefix = next((one.parent for one in folder.parents if one.name == _CELLAR), folder.parent)
     if (prefix / _CELLAR).is_dir():
         yield from (prefix / name for name in _OF_HOMEBREW)

@@ -118,6 +118,7 @@ class Restore:
             await asyncio.sleep(ASK_S)
 
     async def _is_running(self) -> bool:
+        """Whether another node is restoring: MARKER exists, or a node answers QUESTION."""
         marker, seats = await asyncio.gather(self._info(MARKER), self._info(names.AGENT))
         if marker is not None or seats is not None:
             return marker is not None
@@ -180,9 +181,10 @@ class Restore:
         )
 
     async def _claim(self, last: int) -> bool:
-        """Append this node's address to MARKER, whose last message is `last`. Return if it worked.
+        """Append this node's address to MARKER, and return whether this node has the restore now.
 
-        It does not while the node that is named there still runs.
+        `last` is the sequence of MARKER's last message. If the node named there still runs, it
+        keeps the restore.
         """
         try:
             if last:
@@ -312,6 +314,7 @@ class Restore:
         return {names.WRITTEN_AT: _leases_copied_at(self._plan).isoformat()} | late.headers
 
     async def _forget(self, stream: str, head: Head) -> None:
+        """Purge the subjects that the backup has, but that a restore must leave out."""
         for subject in head.forget:
             await self._api.call(f"STREAM.PURGE.{stream}", {"filter": subject})
 

@@ -22,7 +22,10 @@ PARALLEL: Final = 64
 async def list_seats(
     stream: SeatStream, pattern: str, leave_out: Container[Mailbox]
 ) -> list[MailboxState]:
-    """Two requests, and up to two more for each mailbox of another node that holds messages."""
+    """Return the state of each seat's mailbox that matches `pattern`, except those in `leave_out`.
+
+    It takes two requests, and up to two more for each mailbox of another node that holds messages.
+    """
     digest = "" if pattern.endswith(">") else ".*"
     (_, markers), (_, counts) = await asyncio.gather(
         stream.counts(f"{topics.EXISTS_PREFIX}{pattern}{digest}"), stream.counts(pattern)
@@ -60,6 +63,10 @@ async def peek_seat(
 
 
 async def _state(stream: SeatStream, mailbox: Mailbox, stored: int) -> MailboxState:
+    """Return how many of the `stored` messages wait, and how many are in flight.
+
+    For another node's mailbox, a message counts as in flight if it has a recorded attempt.
+    """
     if (box := stream.leased.get(mailbox)) is not None and box.opened:
         return box.state(stored)
     attempts, _ = await stream.rows.load(mailbox)

@@ -27,8 +27,11 @@ Read = Callable[[], Awaitable[Sequence[Stored]]]
 
 
 class _StallTimer:
-    """Expires a deadline after `wait_s` in which no large message was arriving. A recursive closure
-    would keep the reading task and its messages alive until the next garbage collection."""
+    """Expires `deadline` after a period of `wait_s` in which no large message was arriving.
+
+    It is a class because a closure that reschedules itself would be a reference cycle, and keep the
+    reading task and its messages alive until the next garbage collection.
+    """
 
     def __init__(
         self, connection: NatsConnection, deadline: asyncio.Timeout, wait_s: float

@@ -47,7 +47,7 @@ _SERVER_FULL: Final = 10023
 _SEALED: Final = 10109
 _OTHER_STREAM: Final = 10060
 _REFUSED_APPENDS: Final = (_ACCOUNT_FULL, _SERVER_FULL, _SEALED, _OTHER_STREAM)
-"""The server gives these before it stores or replicates. After any other, a record may land."""
+"""Errors that prove that an append was not stored. After an unknown one, it may yet be."""
 
 _LAST: Final = re.compile(r"wrong last sequence: (\d+)")
 
@@ -61,13 +61,14 @@ class Unanswered(NotYet):
 
 
 def refusal(stream: str, error: ApiError) -> LogError:
-    """The error of a request that is no append."""
+    """Return the port's error for a refused request other than an append."""
     if error.code == STREAM_MISSING:
         return LogMissing(f"the stream {stream} does not exist")
     return LogRefused(f"{stream}: {error}")
 
 
 def append_refusal(stream: str, error: ApiError) -> LogError:
+    """Return the port's error for a refused append. NoQuorum means that it may yet be stored."""
     words = str(error)
     if error.code == WRONG_SEQUENCE and (last := _LAST.search(words)):
         return WrongSequence(int(last[1]))
@@ -97,7 +98,11 @@ class LogRequests:
         within_s: float,
         refused: Callable[[str, ApiError], LogError] = refusal,
     ) -> T:
-        """Call `attempt` with the seconds that are left until it succeeds or fails for good."""
+        """Call `attempt` with the seconds that are left until it succeeds or fails for good.
+
+        `refused` turns the server's refusal into a LogError. Halfway through `within_s` the server
+        is pinged, so that a timeout can be reported as NoQuorum or as LogUnreachable.
+        """
         if not self._connection.connected:
             raise LogUnreachable("the node has no connection to the broker")
         loop = asyncio.get_running_loop()
@@ -128,6 +133,8 @@ class LogRequests:
             ping.cancel()
 
     def _unconfirmed(self, stream: str, began: float, error: Exception) -> LogError:
+        """Return NoQuorum if the server has answered anything since `began`, else
+        LogUnreachable."""
         if self._connection.connected and self._answered_at >= began:
             return NoQuorum(f"the broker answers, but no leader of {stream} confirmed: {error}")
         return LogUnreachable(str(error))

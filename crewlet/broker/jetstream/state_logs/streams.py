@@ -24,7 +24,10 @@ _OFF: Final = ("no_ack", "allow_rollup_hdrs", "allow_msg_ttl")
 
 
 def log_config(base: Config, spec: LogSpec, max_bytes: int, identity: str) -> Config:
-    """`base` is the deployment's configuration of a stream without limits."""
+    """Return the stream's configuration: a full log refuses new records, and drops none.
+
+    `base` is the deployment's configuration of a stream without limits.
+    """
     return base | {
         "discard": "new",
         "max_bytes": max_bytes,
@@ -39,7 +42,9 @@ def log_config(base: Config, spec: LogSpec, max_bytes: int, identity: str) -> Co
 def capacities(spec: LogSpec, limit: int) -> list[int]:
     """The values of `max_bytes` to try for a new log, largest first. A `limit` of 0 is none.
 
-    A server reserves `max_bytes`, and tells a client only that it has no room for them."""
+    A server reserves `max_bytes`. If it lacks the room, it does not say how much it has, so the
+    client tries smaller values.
+    """
     least = min(spec.max_bytes, max(LEAST_BYTES, LEAST_RECORDS * spec.max_record_bytes))
     sizes = [max(least, min(spec.max_bytes, limit or spec.max_bytes))]
     while sizes[-1] > least:

@@ -38,7 +38,8 @@ class StreamUpgrade:
         await check_permissions(self._api, updated=await self._changes(), purged=PURGED)
 
     async def run(self) -> None:
-        """Idempotent. Earlier versions refuse the data from the first update on."""
+        """Update the streams. Idempotent. From the first update on, earlier versions refuse
+        them."""
         await self._topology.ensure_bucket(TRANSCRIPTS)
         for name, config in (await self._changes()).items():
             await self._api.call(f"STREAM.UPDATE.{name}", config)

@@ -45,6 +45,7 @@ _WAY_OUT: Final = {
     10113: "; turn max_bytes_required off for the account",
     SUBJECTS_TAKEN: "; another application's stream has them, so give crewlet its own account",
 }
+"""Advice that is added to an error's text, by its code."""
 
 PAGE_TRIES: Final = 2
 
@@ -149,8 +150,11 @@ class Api:
                 return
 
     async def _page(self, verb: str, body: Mapping[str, Any]) -> dict[str, Any]:
-        """A cluster leaves out the consumers whose leader did not answer. Raises Unavailable if a
-        mailbox stays among them; the unreplicated consumers of a stopped server do not matter."""
+        """Return one page of a listing. Raises Unavailable if it keeps lacking a mailbox.
+
+        A cluster leaves out the consumers whose leader did not answer. That does not matter for the
+        temporary consumers of a stopped server.
+        """
         for _ in range(PAGE_TRIES):
             page = await self.call(verb, body)
             missing = [name for name in page.get("missing") or () if names.is_durable(name)]

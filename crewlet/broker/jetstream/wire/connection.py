@@ -75,7 +75,9 @@ class PendingRequest:
 class PendingRequests:
     """The requests of one connection that wait for replies.
 
-    Nearly all are answered in time, so they share one timer. `withdraw` gets a late one's bytes."""
+    Nearly all are answered in time, so they share one timer. When a request times out, `withdraw`
+    is called with its bytes, so that it is not sent after a reconnect.
+    """
 
     def __init__(self, withdraw: Callable[[bytes], None] = lambda sent: None) -> None:
         self._withdraw = withdraw
@@ -186,12 +188,12 @@ class NatsConnection:
         self._numbers = itertools.count(1)
         self._barriers: set[asyncio.Future[None]] = set()
         self._asked = PendingRequests(self.forget)
-        self._linked = True
+        self._linked = True  # False while a leaf's server is cut off from its cluster
         self._inbox = f"_INBOX.{secrets.token_hex(12)}"
         self._gone: asyncio.Future[None] | None = None
         self._redialing: asyncio.Task[None] | None = None
-        self._next = False
-        self._soon: asyncio.TimerHandle | None = None
+        self._next = False  # whether a write is scheduled for the loop's next iteration
+        self._soon: asyncio.TimerHandle | None = None  # the delayed write of `send_soon`
         self.reconnects = 0
         self.on_up: list[Hear] = []
         self.on_down: list[Hear] = []
@@ -394,8 +396,10 @@ class NatsConnection:
         return self._gone
 
     def _end_barriers(self, _: asyncio.Future[None]) -> None:
-        """One callback ends all barriers: removing one of thousands of callbacks takes linear
-        time."""
+        """End all barriers when the connection is lost.
+
+        They share this callback, because removing one of thousands from a future takes linear time.
+        """
         for over in self._barriers:
             _end(over)
 
@@ -496,6 +500,7 @@ class NatsConnection:
             self._client._subs.pop(route.sid, None)
 
     def _adopt(self, client: NatsClient) -> None:
+        """Use a newly connected client, and subscribe it to all routes."""
         self._client = client
         routes = list(self._routes.values())
         self._routes = {}

@@ -55,7 +55,10 @@ class NatsClient(Client):
         self._take_credentials()
 
     def _take_credentials(self) -> None:
-        """Move the credentials out of each URL. Servers that it announces inherit them."""
+        """Take the credentials out of each server's URL, and percent-decode them if asked to.
+
+        Other servers that such a server announces inherit them.
+        """
         for server in self._server_pool:
             if server.url_credentials is None:
                 continue
@@ -76,8 +79,10 @@ class NatsClient(Client):
         return (read_headers(headers) or None) if headers else None
 
     async def _process_err(self, err_msg: str) -> None:
-        """The server keeps the connection after it refuses a subscription. nats-py would close it,
-        and each reconnect would be refused in the same way."""
+        """Log an error line of the server, and keep the connection after a refused subscription.
+
+        The server keeps it too. nats-py would close it, and each reconnect would be refused alike.
+        """
         if "maximum subscriptions exceeded" in err_msg:
             self.refused_subscriptions += 1
             self._warn("broker_subscription_refused", TOO_MANY_SUBSCRIPTIONS)
