@@ -24,12 +24,18 @@ from crewlet.common.redaction import known_secrets, redacted
 NAME: Final = "crewlet"
 
 _BARE: Final = re.compile(r"[\w.:/@#+-]+")
+"""A value that is printed without quotes."""
 _LEVELS: Final = {**logging.getLevelNamesMapping(), "EXCEPTION": logging.ERROR}
 _printed: Final[list[str]] = []
+"""The warnings that `print_warning` has shown, and whose log events are still to be dropped."""
 
 
 def print_warning(text: str) -> None:
-    """Print a warning. On a terminal it replaces the next log event with the same `problem`."""
+    """Print a warning.
+
+    On a terminal, the next log event whose `problem` is the end of this text is dropped, so that
+    the user does not read it twice.
+    """
     print(f"crewlet: {text}", file=sys.stderr)
     _printed.append(text)
 
@@ -88,6 +94,11 @@ class _LibraryRecords(logging.Handler):
 
 
 def _to_standard_logging(logger: object, method: str, event: EventDict) -> EventDict:
+    """A structlog processor that hands crewlet's own events to `logging`, and drops them here.
+
+    The caller's module tells whose event it is. Events of the embedding program pass unchanged. If
+    that program has configured structlog, crewlet's events stay there, but without secrets.
+    """
     frame = sys._getframe(1)
     while frame.f_back and _module_of(frame).startswith("structlog."):
         frame = frame.f_back
@@ -139,6 +150,7 @@ def _builtin(value: object) -> Any:
 
 
 def _without(secrets: list[str], value: Any) -> Any:
+    """Return the value with these secrets redacted in all its strings, at any depth."""
     match value:
         case str():
             return redacted(value, secrets)
@@ -164,6 +176,7 @@ def _for_terminal(logger: object, method: str, event: EventDict) -> str:
 
 
 def _line(event: EventDict) -> str:
+    """Format an event as `name key=value ...`, without its exception."""
     pairs = (
         f"{key}={_word(value)}" for key, value in event.items() if key not in ("event", "exception")
     )

@@ -22,8 +22,10 @@ AT_ONCE: Final = 16
 answers many concurrent requests as fast as one."""
 
 BEGIN_WITHIN_S: Final = 10.0
-"""The broker redelivers after 20 s (contract 278). A delivery that has waited this long
-behind lookups is requeued without being routed."""
+"""A delivery that has waited this long behind others is requeued without being routed.
+
+The broker would deliver it again after 20 s anyway (tests/contract.md 278).
+"""
 
 LATE: Final = "earlier deliveries in the batch took too long"
 
@@ -64,16 +66,18 @@ def predecessors(keys: Sequence[Collection[str] | None]) -> Sequence[frozenset[i
     A delivery whose keys are None waits for all earlier ones, and all later ones wait for it.
     """
     last: dict[str, int] = {}
-    alone: frozenset[int] = frozenset()
+    last_without_keys: frozenset[int] = frozenset()
     waits: list[frozenset[int]] = []
-    for at, own in enumerate(keys):
-        if own is None:
+    for at, own_keys in enumerate(keys):
+        if own_keys is None:
             waits.append(frozenset(range(at)))
             last = {}
-            alone = frozenset({at})
+            last_without_keys = frozenset({at})
         else:
-            waits.append(frozenset(last[key] for key in own if key in last) or alone)
-            last.update(dict.fromkeys(own, at))
+            waits.append(
+                frozenset(last[key] for key in own_keys if key in last) or last_without_keys
+            )
+            last.update(dict.fromkeys(own_keys, at))
     return waits
 
 

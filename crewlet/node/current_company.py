@@ -74,6 +74,7 @@ class CurrentCompany:
         await self._releases.stop(CLOSE_S)
 
     def _hold(self, handlers: SeatHandlers) -> None:
+        """Make these the current handlers, and release the connections of the previous ones."""
         self._stored = env_file.read(self.folder)
         handlers.hold_connections()
         self._release()

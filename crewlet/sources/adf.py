@@ -25,6 +25,7 @@ _ENDS: Final[Mapping[str, str]] = {
     "tableHeader": _CELL_END,
     "tableRow": _ROW_END,
 }
+"""The text that follows the content of each kind of block."""
 _REPLACES: Final[Mapping[str, str]] = {_CELL_END: "\n", _ROW_END: _CELL_END}
 """A cell's end replaces that of its last paragraph, and a row's end that of its last cell."""
 
@@ -66,6 +67,7 @@ def _nodes(document: object) -> Iterator[object]:
 
 
 def _text_of(node: object) -> str:
+    """Return the text that a node itself contributes, before that of its content."""
     match fields.text(node, "type"):
         case "text":
             links = (fields.short(mark, "attrs", "href") for mark in fields.items(node, "marks"))

@@ -22,11 +22,18 @@ _MAX_FIELDS: Final = 64
 _ESCAPE: Final = re.compile(
     rb"\\\\|\\ud[89ab][0-9a-f]{2}\\ud[c-f][0-9a-f]{2}|(?P<half>\\ud[89a-f][0-9a-f]{2})", re.I
 )
+"""JSON escapes. Only the group `half` is replaced: half of a UTF-16 pair, without the other.
+
+An escaped backslash and a whole pair are matched so that they are skipped.
+"""
 _CUT_CHARACTER: Final = re.compile(
     rb"(?:[\xc2-\xdf]|[\xe0-\xef][\x80-\xbf]?|[\xf0-\xf4][\x80-\xbf]{0,2})"
     rb'(?="|\.\.\.|\xe2\x80\xa6|\Z)'
 )
-"""The first bytes of a character at the end of a text. Elsewhere they mean another encoding."""
+"""An incomplete UTF-8 character where a sender has cut a text: before a quote or an ellipsis.
+
+Such bytes anywhere else mean that the body has another encoding, so they stay an error.
+"""
 
 RECEIVED: Final = ":received"
 """Arrival time in seconds since 1970, for vendors that sign a timestamp."""
@@ -86,7 +93,7 @@ def _json(data: bytes) -> Any:
 
 
 def loads(data: bytes | str) -> Any:
-    """Decode JSON. Half a character, as a sender leaves it that cuts a text, becomes U+FFFD."""
+    """Decode JSON. A character that the sender has cut in half becomes U+FFFD."""
     try:
         return msgspec.json.decode(data)
     except msgspec.DecodeError, UnicodeError:

@@ -15,11 +15,15 @@ from crewlet.features.outbound.thread import Comment, marked, marker_in, moment,
 from crewlet.sources import fields
 
 ITEM: Final = re.compile(r"([\w.-]+/[\w.-]+)(?:#([0-9]+)|@([0-9a-fA-F]+))", re.ASCII)
+"""`OWNER/REPO#7` for an issue or a pull request, or `OWNER/REPO@SHA` for a commit."""
 _NUMBER: Final = re.compile(r"[0-9]*")
 
 
 class GitHubThread:
-    """Implements `VendorThread`."""
+    """The comments of one issue, pull request or commit. Implements `VendorThread`.
+
+    If the place names a review thread, a post is a reply in that thread.
+    """
 
     def __init__(self, api: VendorApi, place: Place) -> None:
         self._api = api
@@ -47,11 +51,13 @@ class GitHubThread:
             try:
                 return comment_of(await self._api.post(self._replies, body))
             except PostFailed as failure:
-                if failure.status != 404:  # else the thread is deleted, and the question is not
+                # After a 404 the thread is gone, so answer on the pull request itself.
+                if failure.status != 404:
                     raise
         return comment_of(await self._api.post(self._comments, body))
 
     async def explain(self, failure: PostFailed) -> PostFailed:
+        """Return a more useful failure if the token is the cause, or else `failure` itself."""
         if failure.status == 403 and failure.kind != "permanent":
             return self._api.refused(str(failure))
         if failure.status == 404:  # also the answer to a token that cannot see the repository

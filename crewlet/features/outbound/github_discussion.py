@@ -27,7 +27,7 @@ _ADD: Final = (
 
 
 class GitHubDiscussion:
-    """Implements `VendorThread`."""
+    """The comments of one discussion. Implements `VendorThread`."""
 
     def __init__(self, api: VendorApi, place: Place) -> None:
         self._api = api
@@ -56,7 +56,9 @@ class GitHubDiscussion:
         return fields.obj(data, "repository", "discussion")
 
     async def _call(self, query: str, variables: Mapping[str, Any], *, writes: bool) -> object:
+        """Send a GraphQL request and return its data. Raises PostFailed for its first error."""
         body = {"query": query, "variables": variables}
+        # GitHub Enterprise has REST at `/api/v3`, and GraphQL at `/api/graphql`.
         base = self._api.url.removesuffix("/v3")
         answer = await self._api.post("/graphql", body, writes=writes, base=base)
         for error in fields.items(answer, "errors"):
@@ -74,6 +76,7 @@ class GitHubDiscussion:
 
 
 def _threads(discussion: object) -> list[list[object]]:
+    """Return each top-level comment of the discussion, in a list with its replies."""
     comments = fields.items(discussion, "comments", "nodes")
     return [[one, *fields.items(one, "replies", "nodes")] for one in comments]
 

@@ -43,21 +43,25 @@ def decoded[A: Struct](given: Mapping[str, Any], kind: type[A]) -> A:
 
 
 def _way_out(error: str, kind: type[Struct]) -> str:
-    """Say what the argument that msgspec's error names takes, if it is a choice or a list."""
-    at = re.search(r" - at `\$\.(\w+)`$", error)
+    """Return a hint to append to msgspec's error: what the wrong argument takes.
+
+    There is one only for an argument that is a choice of words, or the edit of a list.
+    """
+    path = re.search(r" - at `\$\.(\w+)`$", error)
     info = inspect.type_info(kind)
-    if at is None or not isinstance(info, inspect.StructType):
+    if path is None or not isinstance(info, inspect.StructType):
         return ""
-    wanted = next((field.type for field in info.fields if field.encode_name == at[1]), None)
+    wanted = next((field.type for field in info.fields if field.encode_name == path[1]), None)
     for one in _alternatives(wanted):
         if isinstance(one, inspect.LiteralType) and "enum" in error:
-            return f"; {at[1]} is one of: {', '.join(map(str, one.values))}"
+            return f"; {path[1]} is one of: {', '.join(map(str, one.values))}"
         if isinstance(one, inspect.StructType) and "add" in (field.name for field in one.fields):
-            return f'; {at[1]} takes {{"add": [...]}}, {{"remove": [...]}} or {{"set": [...]}}'
+            return f'; {path[1]} takes {{"add": [...]}}, {{"remove": [...]}} or {{"set": [...]}}'
     return ""
 
 
 def _alternatives(wanted: inspect.Type | None) -> list[inspect.Type | None]:
+    """Return the types of a union, without their annotations."""
     if isinstance(wanted, inspect.Metadata):
         return _alternatives(wanted.type)
     if isinstance(wanted, inspect.UnionType):
@@ -80,7 +84,11 @@ def operator(company: Company, name: str) -> Author:
 
 
 def author_of(company: Company, caller: Caller) -> Author:
-    """The author of a caller's writes. With `iam: true`, a name alone gives no seat."""
+    """Return the author under which a caller's writes are stored.
+
+    With `iam: true`, the seat comes from the caller's person, and a matching name gives none. A
+    person who has the name of an agent gets the prefix NAMESAKE, so that the two are not confused.
+    """
     by = operator(company, caller.user)
     if company.iam:
         guest = not (caller.seat or is_admin(caller))
@@ -92,14 +100,18 @@ def author_of(company: Company, caller: Caller) -> Author:
 
 
 def _is_namesake(company: Company, caller: Caller, name: str) -> bool:
-    """A Python or command handler may run as the user of its seat's name: its process tells."""
+    """Whether the caller is somebody else who only has the same name as an agent seat.
+
+    A Python or command handler may itself call under its seat's name, as the user that it runs as.
+    It is recognised by its process, and is no namesake.
+    """
     if not (is_local(caller) or caller.person) or not is_agent(company, name):
         return False
     return is_agent_or_program(company, name) or not (is_local(caller) and _is_ours(caller))
 
 
 def _is_ours(caller: Caller) -> bool:
-    """Whether the call may come from this node's process or a descendant. An unknown one may."""
+    """Whether the call may come from this node's process or a descendant. True if unknown."""
     if caller.via or not caller.pid or turn_of(caller.pid):
         return True
     try:

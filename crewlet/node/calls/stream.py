@@ -1,4 +1,4 @@
-"""The stream of a task: the pieces of its draft, and then its end."""
+"""Streams a task to a reader: the pieces of its *draft*, the text so far, and then its end."""
 
 from __future__ import annotations
 
@@ -31,9 +31,12 @@ class NodeStopped(NodeRefused):
 async def task_stream(
     node: NodeParts, handle: str, id: str, after: str, timeout_s: float
 ) -> AsyncGenerator[Piece | None]:
-    """Yield the pieces, and None at the start and every LOOK_EVERY_S.
+    """Yield the task's pieces after the cursor `after`, up to and including the `end` piece.
 
-    Raises as `Tasks.status`, and TooManyReaders, NodeStopped, and TaskTimeout after `timeout_s`."""
+    None is yielded at the start and every LOOK_EVERY_S, so that the caller can keep its connection
+    alive. Raises the errors of `Tasks.status`, TooManyReaders, NodeStopped, and TaskTimeout after
+    `timeout_s`.
+    """
     after = checked_cursor(after)
     status = await node.tasks.status(handle, id)
     if _is_over(status):
@@ -104,7 +107,8 @@ async def stream_for_host(
     `on_loop` runs a step on the node's event loop, which may differ from the caller's.
     """
     pieces = task_stream(node, handle, id, after, timeout_s)
-    stepping = asyncio.Lock()  # on another loop, a cancelled step ends only after its caller
+    # On another loop, a cancelled step may still be running when `close` begins.
+    stepping = asyncio.Lock()
 
     async def step() -> Piece | None:
         async with stepping:

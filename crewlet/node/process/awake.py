@@ -35,6 +35,7 @@ log = structlog.get_logger(__name__)
 
 
 def has_work(node: Node) -> bool:
+    """Whether a turn or a command runs, or a seat will soon try again by itself."""
     if node.turns.all_running() or has_commands():  # a check may run outside any turn
         return True
     now = node.clock.now()
@@ -80,6 +81,7 @@ async def keep_awake(is_busy: Callable[[], object], commands: Sequence[Sequence[
 
 
 async def _inhibit(is_busy: Callable[[], object], command: Sequence[str]) -> None:
+    """Run `command` until the node has been idle for IDLE_LOOKS. Raises OSError if it fails."""
     child = await asyncio.create_subprocess_exec(
         *command,
         stdin=subprocess.PIPE,

@@ -1,7 +1,8 @@
-"""The stored list of seats that have mailboxes.
+"""The *roster*: the stored list of seats that have mailboxes.
 
-A record is written before the seat's mailboxes are created. It stays after the seat is removed,
-because the company file no longer names the seat.
+A record is written before the seat's mailboxes are created. It stays after the seat is removed. The
+company file no longer names the seat then, so the roster is how its mailboxes are found and, in the
+end, deleted (crewlet.node.retire).
 """
 
 from __future__ import annotations
@@ -54,7 +55,7 @@ class Roster:
         return {key: _known(row) for key, row in (await RECORDS.by_key(self._store)).items()}
 
     async def others(self, handles: Collection[str]) -> dict[str, SeatRecord]:
-        """The readable records of all other seats that are not retired. It reads only those."""
+        """Return the readable records of the seats that are neither in `handles` nor retired."""
         store = self._store
         if isinstance(store, Archive):
             names = await store.names(SEATS, "")
@@ -95,11 +96,16 @@ class Roster:
         return any(row.value.state != "retired" for row in others)
 
     async def _present(self, handle: str, row: Row[SeatRecord] | None) -> None:
-        marked = 0
+        """Write the seat's record as present. `row` is the record as last read.
+
+        If the seat is being retired, first wait for that to finish. Stop waiting if its record has
+        not changed for WAIT_S.
+        """
+        seen_revision = 0
         until = 0.0
         while row is None or row.value.state != "present":
-            if row is not None and row.revision != marked:
-                marked = row.revision
+            if row is not None and row.revision != seen_revision:
+                seen_revision = row.revision
                 until = self._clock.monotonic() + WAIT_S
             record = present(self._clock.now())
             if row and row.value.state == "retiring" and self._clock.monotonic() < until:

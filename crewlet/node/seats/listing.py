@@ -37,6 +37,7 @@ AT_A_TIME: Final = 64
 """Seats that are queried concurrently. Thousands at once would delay each other and the node."""
 
 REFLECTS: Final = topics.INBOXES.removesuffix(INBOX) + REFLECT
+"""The pattern of the topics of all reflect mailboxes."""
 
 TURNS_READ: Final = 1_000
 """Newest recorded turns that are searched for the last turn of a seat."""
@@ -84,15 +85,16 @@ class SeatSources:
 async def with_history(
     core: NodeCore, gone: RemovedSeats, rows: Sequence[SeatRow]
 ) -> list[SeatRow]:
-    """Add what the broker stores: removed seats, dead letters, earlier and unreflected turns.
+    """Add what the broker stores: removed seats, dead letters, and past turns.
 
-    If the broker does not answer, the rows stay as they are."""
+    If the broker does not answer, the rows stay as they are.
+    """
     try:
         removed = await gone.all(core.company)
         dead = (await count_letters(core.broker)).by_seat
         boxes = await core.broker.list(REFLECTS)
-        unknown = any(row.kind == "agent" and row.last_turn is None for row in rows)
-        last = await _last_turns(core.broker) if unknown else {}
+        lacks_last_turn = any(row.kind == "agent" and row.last_turn is None for row in rows)
+        last = await _last_turns(core.broker) if lacks_last_turn else {}
     except BrokerError, StoreUnavailable:
         return list(rows)
     to_reflect = {box.mailbox: box.waiting + box.in_flight for box in boxes}
@@ -205,7 +207,7 @@ async def _row(sources: SeatSources, seat: Seat, states: Mapping[Mailbox, Mailbo
 
 
 async def _state(sources: SeatSources, seat: Seat) -> tuple[str, Condition]:
-    """Describe whether the seat is working and, if not, what blocks it."""
+    """Return the seat's state twice: as text for people, and as a `Condition` for programs."""
     owner = sources.fleet.owner_of(seat.handle)
     if owner is not None and owner != sources.node_id:
         return f"on {owner}", Condition("silent")

@@ -40,6 +40,7 @@ class RemovedSeats:
         return [seat for seat in seats if seat.holds]
 
     async def of(self, handle: str, record: SeatRecord) -> RemovedSeat:
+        """Count what one removed seat holds: messages, delayed tasks, runs and features' data."""
         core = self._core
         # The mailboxes come last, because a timer or a run that ends meanwhile leaves a message.
         delayed = await core.timers.delayed(handle)
@@ -51,11 +52,12 @@ class RemovedSeats:
         for count in self._of_features():
             holds.update(await count(handle))
         inbox = [box for box in boxes if box.mailbox == topics.inbox_of(handle)]
+        # If it holds only questions about items, no person is needed until its retirement is due.
         is_about_items = holds.total() == sum(map(_asks_about_an_item, runs))
         return RemovedSeat(
             handle=handle,
             since=record.absent_since,
-            holds=+holds,
+            holds=+holds,  # without the counts of 0
             waiting=sum(box.waiting for box in inbox),
             in_flight=sum(box.in_flight for box in inbox),
             needs_person=not is_about_items or is_due(record, core.clock.now()),

@@ -1,4 +1,7 @@
-"""Says what each waiting message of a seat waits for."""
+"""Says what each waiting message of a seat waits for.
+
+A *partition* is the group of messages of one conversation that would start one turn together.
+"""
 
 from __future__ import annotations
 
@@ -61,7 +64,10 @@ class SeatHere(Protocol):
 
 
 async def waits_of(node: SeatHere, handle: str) -> dict[str, str]:
-    """What the oldest messages wait for, by their ids. The key '' is for all later ones."""
+    """Return what each of the oldest messages waits for, by its id.
+
+    The key '' has the reason for all later messages.
+    """
     seat = node.company.seat(handle)
     if seat is None or not seat.is_agent:
         return {"": f"{handle} was removed from the company"}
@@ -76,7 +82,7 @@ async def waits_of(node: SeatHere, handle: str) -> dict[str, str]:
 async def waiting_rows(
     node: SeatHere, seat: Seat, holds: Sequence[str]
 ) -> AsyncGenerator[WaitingRow]:
-    """The seat's oldest 100 messages, in the order of their turns."""
+    """Yield the seat's oldest messages that have no turn, in the order of their turns."""
     inbox = node.seat_factory.inbox(seat.handle)
     messages = await _messages(node, inbox)
     turns = node.turns.all_of(seat.handle)
@@ -86,9 +92,9 @@ async def waiting_rows(
     queue = in_order(partitions(left), await _head_starts(inbox, left))
     paced_by = node.seat_factory.pace.waits(seat.handle)
     for place, partition in enumerate(queue):
-        rivals = queue[:place]
+        ahead = queue[:place]
         if seat.max_concurrent > 1 and partition.letters[0].is_chat:
-            rivals = [one for one in rivals if one.letters[0].is_chat]
+            ahead = [one for one in ahead if one.letters[0].is_chat]
         cause = _cause(seat, partition, running, holds, paced_by, is_node_full=node.turns.full)
         for message in partition.letters:
             content = whatever_of(event_of(message))
@@ -98,8 +104,8 @@ async def waiting_rows(
                 at=content.timestamp,
                 sender=content.sender,
                 text=content.body[:TEXT_SHOWN],
-                waits_for=f"{cause}; {len(rivals)} ahead" if cause and rivals else cause,
-                ahead=len(rivals),
+                waits_for=f"{cause}; {len(ahead)} ahead" if cause and ahead else cause,
+                ahead=len(ahead),
                 working_on=[turn.conversation for turn in turns],
             )
 
@@ -113,6 +119,10 @@ def _cause(
     *,
     is_node_full: bool,
 ) -> str:
+    """Say why the partition's turn does not start, or return '' if nothing is in its way.
+
+    `paced_by` has the limits of the seat's pace that apply now. Only `rate` holds a chat up.
+    """
     if holds:
         return _held(seat, holds)
     for code, what in paced_by.items():
@@ -129,6 +139,7 @@ def _held(seat: Seat, holds: Sequence[str]) -> str:
 
 
 def _name_of(running: ReceivedMessage, waiting: ReceivedMessage) -> str:
+    """Name the running turn's conversation, as seen from a waiting message."""
     if not running.conversation:
         return "another task"
     if running.conversation == waiting.conversation:

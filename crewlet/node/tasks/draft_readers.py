@@ -34,6 +34,7 @@ ASK_EVERY_S: Final = 0.05
 """How long a question waits for new text. A reader that comes meanwhile is in the next one."""
 
 ASK_S: Final = 1.0
+"""The time limit for the owner's reply."""
 
 PAUSE_A_READER_S: Final = 0.0006
 """After a reply with text, the next question waits this long for each reader of the node.
@@ -80,7 +81,11 @@ class _Reader:
 
 
 class _Seat:
-    """The readers of one seat. `elsewhere` is its owner, unless that is this node or unknown."""
+    """The readers of one seat.
+
+    `elsewhere` is the seat's owner, or None if that is this node or is unknown. `asking` is the
+    task that follows the owner and asks it for new text.
+    """
 
     def __init__(self, elsewhere: str | None) -> None:
         self.elsewhere = elsewhere
@@ -112,9 +117,11 @@ class DraftReaders:
     async def between[T](
         self, rows: AsyncGenerator[T], handle: str, id: str, after: str
     ) -> AsyncGenerator[Piece | T]:
-        """Yield the rows, and between them the pieces of a draft, until the rows end.
+        """Yield `rows`, and between them each new piece of a draft, until `rows` ends.
 
-        `id` is that of a turn, or of a message that it serves. Raises TooManyReaders."""
+        `id` is that of a turn, or of a message that it serves. `after` is the cursor of the last
+        piece that the reader has. Raises TooManyReaders.
+        """
         reader = _Reader(id, after)
         arrived = asyncio.Queue[T](1)
 
@@ -126,10 +133,10 @@ class DraftReaders:
 
         waking = self._drafts.waking([(handle, id)], reader.woken)
         with self._entered(handle, reader) as seat, waking:
-            passing = asyncio.create_task(pass_on())
-            passing.add_done_callback(lambda _: reader.woken.set())
+            forwarding = asyncio.create_task(pass_on())
+            forwarding.add_done_callback(lambda _: reader.woken.set())
             try:
-                while not (passing.done() and arrived.empty()):
+                while not (forwarding.done() and arrived.empty()):
                     reader.woken.clear()
                     if not arrived.empty():
                         yield arrived.get_nowait()
@@ -137,10 +144,10 @@ class DraftReaders:
                         yield piece
                     else:
                         await reader.woken.wait()
-                passing.result()
+                forwarding.result()
             finally:
-                if not passing.cancel() and not passing.cancelled():
-                    passing.exception()  # a reader that has left does not need it
+                if not forwarding.cancel() and not forwarding.cancelled():
+                    forwarding.exception()  # retrieved, so that asyncio does not log it
 
     def _next_piece(self, handle: str, seat: _Seat, reader: _Reader) -> Piece | None:
         piece = reader.fetched
@@ -154,6 +161,7 @@ class DraftReaders:
 
     @contextmanager
     def _entered(self, handle: str, reader: _Reader) -> Iterator[_Seat]:
+        """Register the reader for the duration of the block. Raises TooManyReaders."""
         if self._count >= MAX_READERS:
             raise TooManyReaders(
                 f"the node {self._core.node_id} has {MAX_READERS} readers of streams; "
@@ -180,6 +188,7 @@ class DraftReaders:
         return None if owner == self._core.node_id else owner
 
     async def _follow_owner(self, handle: str, seat: _Seat) -> None:
+        """Keep asking the seat's owner while that is another node, and notice when it changes."""
         while True:
             if seat.elsewhere is None:
                 await asyncio.sleep(OWNER_EVERY_S)
@@ -204,7 +213,7 @@ class DraftReaders:
         await asyncio.sleep(max(0.0, next_at - clock.monotonic()))
 
     async def _fetch(self, owner: str, handle: str, readers: list[_Reader]) -> bool:
-        """Return whether a reader has got a piece."""
+        """Ask the owner for each reader's next piece. Return whether any has got one."""
         ready = [reader for reader in readers if reader.fetched is None]
         if not ready:
             return False
@@ -233,7 +242,8 @@ class DraftReaders:
         try:
             with suppress(TimeoutError), self._drafts.waking(keys, woken):
                 async with asyncio.timeout(ASK_EVERY_S):
-                    while not any(pieces):  # the mask may hold back all of a write
+                    # A write may give no piece yet, if all of it could be the start of a secret.
+                    while not any(pieces):
                         await woken.wait()
                         woken.clear()
                         pieces = self._read(question)

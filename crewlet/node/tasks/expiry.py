@@ -23,8 +23,8 @@ from crewlet.turns.ledger.store import begun_key
 async def has_begun(host: TaskHost, handle: str, task: str) -> bool:
     """Whether the task's start is recorded, or it has an open run.
 
-    An agent program calls its own tools before the node reads of them, so its run counts as a
-    start.
+    An open run counts because an agent program may already have used its own tools before the node
+    hears of that and records the start.
     """
     return bool(open_runs(host, handle, {task})) or await host.ledger.has(handle, begun_key(task))
 
@@ -38,7 +38,7 @@ async def is_expired(host: TaskHost, handle: str, message: ReceivedMessage) -> b
 
 
 class Expiry:
-    """Implements `TaskStart` for the `messages` of one turn."""
+    """Guards the start of a turn whose `messages` may expire. Implements `TaskStart`."""
 
     def __init__(
         self, host: TaskHost, seat: SeatCancels, messages: Sequence[ReceivedMessage]
@@ -52,6 +52,7 @@ class Expiry:
         return any([await is_expired(self._host, handle, one) for one in self._unrecorded])
 
     async def record(self) -> None:
+        """Record that the tasks have begun, and delete their expiry timers."""
         if not (ids := [message.id for message in self._unrecorded]):
             return
         host, seat = self._host, self._seat
@@ -61,6 +62,6 @@ class Expiry:
             seat.handle, keys, turn_id="", node=host.node_id, at=now, fence=seat.fence
         )
         self._unrecorded = ()
-        with suppress(StoreUnavailable):  # at its time, such a timer finds the record
+        with suppress(StoreUnavailable):  # a timer that stays will find that the task has begun
             for id in ids:
                 await host.timers.delete(key_of("expiry", seat.handle, id))

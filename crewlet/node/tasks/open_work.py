@@ -62,6 +62,7 @@ async def open_work(broker: CompanyBroker, further: Sequence[OpenIds] = ()) -> O
 
 
 async def _outside_inboxes(broker: CompanyBroker, further: Sequence[OpenIds]) -> set[str]:
+    """Return the ids that timers, runs, dead letters and the features' open work need."""
     ids = await TimerRows(broker.store).event_ids()
     for run in await RUNS.values(broker.store):
         if not run.told:
@@ -70,7 +71,8 @@ async def _outside_inboxes(broker: CompanyBroker, further: Sequence[OpenIds]) ->
             ids.update([run.reply.event_id] if run.reply else [])
             ids.update(id for _, event in held_events(run) for id in ids_of(event))
     async for letter, event in dead_events(broker):
-        # Without the ledger's row of a replay that was cut, the next replay would run it again.
+        # `copy_id` is the id under which a replay runs. If a crash has interrupted the replay, its
+        # row in the ledger must stay, or the next replay would run the message again.
         ids.update(ids_of(event), [copy_id(letter)])
     for read in further:
         ids.update(await read())

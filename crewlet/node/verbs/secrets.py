@@ -73,11 +73,13 @@ async def set_(node: NodeParts, args: SetSecret, caller: Caller) -> Rows:
     if not company.source_text:
         raise Refused("conflict", "this company was built in Python, so it reads no .env")
     values = env_file.variables(folder)
-    # Another variable may be part of a command or a URL, which a browser must not choose.
+    # A remote caller may set only variables that are used as secrets. Any other may be part of a
+    # command or a URL, which a browser must not choose.
     if caller.transport or caller.role:
         keys = await asyncio.to_thread(_keys_of, company, values)
         if name not in keys:
             raise Refused("not_found", f"the company has no key {name}; see `GET /secrets`")
+    # This raises if the company file would be invalid with the new value.
     await asyncio.to_thread(parse_company, company.source_text, env=values | {name: value})
     path = await asyncio.to_thread(env_file.write, folder, name, value)
     await node.reconcile.reload()
@@ -88,7 +90,9 @@ async def set_(node: NodeParts, args: SetSecret, caller: Caller) -> Rows:
 def _keys_of(company: Company, values: Mapping[str, str]) -> dict[str, tuple[str, ...]]:
     """Return the variables that are used only as secrets, with the seats that need each.
 
-    It parses the file with a marker as the value of each variable, and sees where those end up.
+    To find out, it parses the file with a random marker as the value of each variable. A secret's
+    `repr` hides its value, so a marker that shows in the company's `repr` is used as something
+    else.
     """
     users: dict[str, list[str]] = {}
     for seat in company.agents():
@@ -97,7 +101,7 @@ def _keys_of(company: Company, values: Mapping[str, str]) -> dict[str, tuple[str
     if not company.source_text:
         return {}
     names = filter(is_secret_name, values.keys() & referenced(company.source_text))
-    # A key in PEM form is checked when the file is read.
+    # A key in PEM form gets no marker, because the parser would refuse it as an invalid key.
     markers = {name: secrets.token_hex(16) for name in names if "-----" not in values[name]}
     marked = parse_company(company.source_text, env={**values, **markers})
     hidden = " ".join(marked.secrets())

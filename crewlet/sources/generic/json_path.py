@@ -39,6 +39,7 @@ def parse_path(text: str) -> tuple[Step, ...]:
     at = 0
     while at < len(text):
         match = _STEP.match(text, at)
+        # A plain key has a dot before it, except at the start of the path.
         if match is None or (match["key"] and bool(match["dot"]) != bool(steps)):
             raise BadPath(
                 f"the path is invalid at character {at + 1}; write it like `event.type`, "
@@ -73,6 +74,7 @@ def values(payload: object, path: str, most: int = MAX_ITEMS) -> list[object]:
 
 
 def _down(value: object, step: Step, most: int) -> Iterator[object]:
+    """Yield what one step finds in `value`: nothing, one value, or the entries of a list."""
     if step is None and isinstance(value, list):
         yield from value[:most]
     elif isinstance(step, int) and isinstance(value, list):

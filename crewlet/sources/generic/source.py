@@ -31,6 +31,7 @@ MAX_JSON_CHARS: Final = 40_000
 
 _MAX_NAME: Final = 200
 _KEPT: Final = 120
+"""How many characters of a name that is too long are kept before its digest."""
 
 
 class Generic(Source):
@@ -78,6 +79,7 @@ class Generic(Source):
             return [self._refused("", f"the rule holds a bad path: {error}")]
 
     def _read(self, rule: Rule, payload: object) -> Parsed:
+        """Build the notification from the values at the rule's paths, or return a skip."""
         event = _event_type(_one(payload, rule.event)) if rule.event else EVENT
         if not event:
             return self._refused("", _unusable("event type", payload, rule.event))
@@ -89,7 +91,7 @@ class Generic(Source):
         names = _names(payload, rule.addressed)
         addressed = distinct(names, sender)
         subject = bounded(_text(payload, rule.subject, _MAX_NAME), fields.MAX_TEXT)
-        happened = f"{event} from {self.name.removeprefix(PREFIX)}"
+        default_body = f"{event} from {self.name.removeprefix(PREFIX)}"
         body = _text(payload, rule.body, MAX_JSON_CHARS)
         found = Notification(
             source=self.name,
@@ -100,7 +102,7 @@ class Generic(Source):
             sender=sender,
             addressed=addressed,
             subject=subject,
-            body=body or happened,
+            body=body or default_body,
             metadata=_metadata(rule, event, conversation, _missing(rule, payload)),
         )
         return found if body else with_left_out(found, _unread(rule, payload))
@@ -110,7 +112,10 @@ class Generic(Source):
 
 
 def _event_type(stated: str) -> str:
-    """Keep the letters and digits of all scripts. A name without any keeps its symbols."""
+    """Turn the sender's name of an event into a type: `Build failed!` gives `Build_failed`.
+
+    Letters and digits of all scripts are kept. A name without any keeps its symbols.
+    """
     kept = (
         char if char in "_.:-" or unicodedata.category(char)[0] in "LMN" else " "
         for char in unicodedata.normalize("NFC", stated)
@@ -119,7 +124,7 @@ def _event_type(stated: str) -> str:
 
 
 def _in_hex(signature: str, algorithm: str) -> str:
-    """Senders write a digest in hex of either case, or in Base64."""
+    """Return the signature in lower-case hex. Senders also use upper case, or Base64."""
     padded = signature + "=" * (-len(signature) % 4)
     with suppress(ValueError):
         digest = b64decode(padded, altchars=b"-_", validate=True)

@@ -18,11 +18,13 @@ _REVIEW_STATES: Final = {
     "pull_request_rejected": "changes_requested",
     "pull_request_comment": "commented",
 }
+"""GitHub's state of a review, for each of Gitea's review events."""
 _ACTIONS: Final = {
     "synchronized": "synchronize",
     "label_updated": "labeled",
     "label_cleared": "unlabeled",
 }
+"""GitHub's names for the actions that Gitea names differently."""
 _ACTIONS_USER: Final = -2
 """The id of the account in whose name workflows act."""
 
@@ -87,13 +89,16 @@ def _header(headers: Mapping[str, str], name: str) -> str:
 
 
 def _assignment(item: Payload) -> dict[str, Any]:
-    """The payload does not say which assignee is new, so all of them are addressed."""
+    """Return GitHub's fields for an assignment.
+
+    Gitea does not say which assignee is new, so all of them are addressed.
+    """
     people = fields.items(item, "assignees")
     return {"assignee": people[0]} if len(people) == 1 else {"assignees": people}
 
 
 def _labelling(payload: Payload) -> dict[str, Any]:
-    """Only some versions say which labels have changed."""
+    """Return GitHub's fields for a change of labels. Only some versions say which changed."""
     added = fields.items(payload, "changes", "added_labels")
     changed = added or fields.items(payload, "changes", "removed_labels")
     return {

@@ -16,6 +16,7 @@ from crewlet.sources.fields import Payload
 from crewlet.sources.mentions import Names, added, mentions
 
 Reader: TypeAlias = Callable[[Payload], Iterable[str]]
+"""Returns the logins that one part of a payload names. A team is `team:SLUG`."""
 
 _REPOSITORY: Final = re.compile(r"[A-Za-z0-9._-]{1,100}/[A-Za-z0-9._-]{1,100}")
 _SHA: Final = re.compile(r"[0-9a-fA-F]{7,64}")
@@ -143,7 +144,10 @@ def repository(payload: Payload, *path: str) -> str:
 
 
 def queued_pull_request(payload: Payload) -> int | None:
-    """Return the pull request number in a merge group's ref. It is inferred, so never a key."""
+    """Return the number of the pull request in a merge queue's branch name, or None.
+
+    It is only inferred from that name, so it is never used as a conversation's key.
+    """
     match = _QUEUE_REF.fullmatch(fields.text(payload, "merge_group", "head_ref"))
     return int(match[1]) if match else None
 
@@ -238,3 +242,4 @@ _ADDRESSES: Final[Mapping[tuple[str, str], tuple[Reader | _Mentions, ...]]] = {
     ("discussion_comment", "created"): (_Mentions("comment"),),
     ("discussion_comment", "edited"): (_Mentions("comment", only_new=True),),
 }
+"""For each event and action, where its payload names the users whom it addresses."""

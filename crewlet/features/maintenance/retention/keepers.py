@@ -1,7 +1,8 @@
 """Starts the upkeep of a node's state logs: a keeper for each copy, and the trim.
 
-Each copy's `LogKeeper` checks it and reports its position. One node of the fleet trims the logs, as
-the singleton `worker:trim`.
+Each copy's `LogKeeper` checks it and reports how far it has come. The *trim* deletes the old
+records that no copy needs any more, and raises the log's *floor*, the position below which records
+are gone. One node of the fleet runs it, as the singleton `worker:trim`.
 """
 
 from __future__ import annotations
@@ -87,6 +88,7 @@ class NodeRetention:
         return ceiling(max_bytes, sizes.get(domain, 0))
 
     async def _cursor(self, domain: str) -> Mark | None:
+        """Return how far the log's changes were announced to seats, for the trim to respect."""
         return await read_cursor(self._broker.store, domain) if domain in native.NAMES else None
 
     def _keep(self, replica: Replica) -> LogKeeper:

@@ -21,10 +21,14 @@ _CODES: Final = {
     "floor_unknown": "log_stalled",
     "broker_refused": "log_stalled",
 }
-"""By refusal. The others end by themselves, or have an alarm of their own."""
+"""The alarm for each code with which a copy refuses reads or writes.
+
+Refusals that are not listed end by themselves, or have an alarm of their own.
+"""
 
 
 def log_alarms(facts: NodeFacts) -> Iterator[Alarm]:
+    """Yield the alarms of each copy: refusals, unapplied records, no backup, a full log."""
     for copy in facts.copies:
         refusal = _refusal(copy)
         if refusal is not None and refusal.code in _CODES:

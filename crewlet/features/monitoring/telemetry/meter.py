@@ -16,17 +16,23 @@ NODE: Final = "crewlet.node"
 """The attribute that tells apart the nodes that share an embedding program's meter."""
 
 Sources: TypeAlias = dict[str, Callable[[], Values]]
+"""For each node id, the function that returns the node's counters and gauges."""
 
 _known: WeakKeyDictionary[Meter, tuple[Sources, dict[Instrument, Histogram]]] = WeakKeyDictionary()
-"""A meter ignores the callbacks of an instrument that it has already, so nodes share the first."""
+"""The instruments that were created on each meter.
+
+A meter ignores the callbacks of an instrument that it already has. So several nodes in one process
+must share the instruments of the first, and add themselves to its `Sources`.
+"""
 
 
 def connect(
     meter: Meter, node: str, read: Callable[[], Values]
 ) -> Callable[[Instrument, Labels, float], None]:
-    """Let the meter `read` a node's counters and gauges, in place of an earlier node of this id.
+    """Have the meter poll a node's counters and gauges. Return a recorder for histograms.
 
-    `read` is called in the exporter's thread. The result records a value of a histogram."""
+    `read` is called in the exporter's thread. It replaces that of an earlier node with the same id.
+    """
     if meter not in _known:
         _known[meter] = _instruments(meter)
     sources, histograms = _known[meter]

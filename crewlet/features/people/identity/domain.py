@@ -30,6 +30,7 @@ from crewlet.storage.statelog.domain import (
 
 NAME: Final = "iam"
 MAX_TRAIL: Final = 100_000
+"""How many entries the audit trail keeps."""
 
 SCOPE: Final = ("people",)
 """The one scope of all records.
@@ -47,6 +48,7 @@ _KINDS: Final[dict[str, tuple[type[Struct], Rule]]] = {
     "adopt": (arguments.Adopt, rules.adopt),
     "sign_in": (arguments.SignIn, rules.sign_in),
 }
+"""For each kind of record, the type of its arguments and the rule that computes its effects."""
 
 
 def _scope(tables: Tables, args: object) -> tuple[str, ...]:
@@ -54,6 +56,7 @@ def _scope(tables: Tables, args: object) -> tuple[str, ...]:
 
 
 def _command(kind: str) -> Command[Any]:
+    """Build the command of one kind. It writes a record only if the rule finds an effect."""
     args_type, rule = _KINDS[kind]
 
     def decide(tables: Tables, args: Any, deciding: Deciding) -> Draft | Unchanged:
@@ -66,6 +69,7 @@ def _command(kind: str) -> Command[Any]:
 
 
 def apply(tables: Tables, stored: Stored) -> Applied:
+    """Apply one record: save or delete the people that it affects, and add to the audit trail."""
     record = stored.record
     args_type, rule = _KINDS[record.kind]
     args = msgspec.json.decode(record.body, type=args_type)
@@ -108,7 +112,7 @@ def _add_to_trail(tables: Tables, effect: Effect, stored: Stored) -> None:
 
 
 def _result(tables: Tables, args: object) -> dict[str, Any]:
-    """The person that an admin's command names, as they are now."""
+    """Return the writer's answer: the person that the command names, as they are now."""
     named = isinstance(args, arguments.OfPerson | arguments.EndAll)
     login = (getattr(args, "login", "") or "") if named else ""
     person = rows.find(tables, "login", login)

@@ -1,7 +1,11 @@
 """Marks each turn that an outsider has caused, so that it gets only the tools that are open.
 
-A turn on an item that was copied from a stranger's message is limited too. If tools are withheld,
-the model is told in that turn, and a person once for each seat.
+An *outsider* is anybody who is not a member of the company, such as the author of a public issue.
+Their text may steer the model, so tools that reach the company's data are withheld unless the
+company file opens them. A turn on an item that was copied from an outsider's message is limited
+too.
+
+If tools are withheld, the model is told in that turn, and a person once for each seat.
 """
 
 from __future__ import annotations
@@ -66,6 +70,7 @@ class _CopyLimit:
 
 
 async def _told(turn: Turn) -> Told:
+    """Tell the model which tools are withheld in this turn, if any."""
     if not (text := withheld_in(state_of(turn))):
         return Told()
     return Told(

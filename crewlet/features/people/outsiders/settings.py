@@ -1,4 +1,7 @@
-"""Says what the company file gives an outsider's turn. No I/O."""
+"""Describes which tools a seat has in a turn that an outsider has caused. No I/O.
+
+An *outsider* is anybody who is not a member of the company, such as the author of a public issue.
+"""
 
 from __future__ import annotations
 
@@ -10,10 +13,14 @@ from crewlet.sources.generic.rule import PREFIX
 from crewlet.sources.registry import contact_kind
 
 _GETS = {"all": "{}", "insiders": "the reading {}", "read": "the reading {}"}
+"""What an outsider's turn gets of a group of tools, for each setting that gives it any."""
 
 
 def settings_of(company: Company, seat: Seat) -> dict[str, tuple[str, str]]:
-    """Return the names and the setting of each group of the seat's built-in tools, by its key."""
+    """Return the seat's groups of built-in tools, by their key in the company file.
+
+    Each value is a pattern of the tools' names, such as `work_*`, and the seat's setting for them.
+    """
     handle = seat.handle
     found = {}
     if company.projects:
@@ -31,6 +38,7 @@ def settings_of(company: Company, seat: Seat) -> dict[str, tuple[str, str]]:
 
 
 def private_keys(company: Company, handle: str) -> list[str]:
+    """Return the keys of those groups of the seat's tools that outsiders do not get."""
     seat = company.seat(handle)
     settings = {} if seat is None else settings_of(company, seat)
     return [key for key, (_, setting) in settings.items() if setting == PRIVATE]
@@ -51,6 +59,7 @@ def notes(company: Company) -> Iterator[str]:
 
 
 def _sources_of(company: Company, seat: Seat) -> Iterator[str]:
+    """Yield the integrations through which an outsider can wake the seat."""
     events = [route.event for route in company.routes if route.to == seat.handle]
     for name in company.integrations.names():
         is_routed = any(event.startswith(f"{name}/") or event == _any_of(name) for event in events)
@@ -59,6 +68,7 @@ def _sources_of(company: Company, seat: Seat) -> Iterator[str]:
 
 
 def _can_address(company: Company, source: str, seat: Seat) -> bool:
+    """Whether an event of this source can name the seat, as a mention does."""
     if source.startswith(PREFIX):
         return bool(company.integrations.generic[source.removeprefix(PREFIX)].rule.addressed)
     return bool(seat.account(contact_kind(source)))
@@ -69,6 +79,7 @@ def _any_of(source: str) -> str:
 
 
 def _opened(company: Company, seat: Seat) -> Iterator[str]:
+    """Yield a phrase for each group of tools that an outsider's turn of the seat gets."""
     for names, setting in settings_of(company, seat).values():
         if setting in _GETS:
             yield _GETS[setting].format(names)

@@ -1,6 +1,7 @@
 """Applies a change from a dashboard form to the text of a company file. No I/O.
 
-rules.py then decides whether the result is allowed.
+The text is parsed, the data is changed, and `rewrite.py` edits the text to match. A *level* is the
+company, a unit or a role. `rules.py` then decides whether the result is allowed.
 """
 
 from __future__ import annotations
@@ -63,6 +64,7 @@ def _steps(change: Change) -> Iterator[Callable[[dict[str, Data], Change, Variab
 
 
 def _find(data: dict[str, Data], env: Variables, seat: str, unit: tuple[str, ...] | None) -> Level:
+    """Return the role of `seat`, or else the unit at this path, or else the company."""
     if seat:
         if (role := (roles := roles_of(data, env)).get(seat)) is None:
             raise Refused("unknown_seat", f"there is no seat {shown(seat)}{nearest(seat, roles)}")
@@ -78,17 +80,20 @@ def _edit(data: dict[str, Data], change: Change, env: Variables) -> None:
     if level.kind == "role" and {"handle", "kind"} & change.set.keys():
         why = "a seat keeps its handle and its kind, because its messages and notes belong to them"
         raise Refused("locked", f"{why}; hire a new seat instead", exit=3)
-    handle = level.handle
-    name = level.name
+    old_handle = level.handle
+    old_name = level.name
     _set_all(level, change)
-    if level.kind == "role" and level.data.get("name") and level.name != name:
-        if level.handle != handle:
-            _put(level.data, "handle", handle, after="name")
-        if name not in roles_of(data, env):
-            _repoint(data, env, {name}, handle)
+    # The role was renamed. A handle that derived from the old name must be written out, so that it
+    # stays. A `lead` or `manages` that used the old name now uses the handle.
+    if level.kind == "role" and level.data.get("name") and level.name != old_name:
+        if level.handle != old_handle:
+            _put(level.data, "handle", old_handle, after="name")
+        if old_name not in roles_of(data, env):
+            _repoint(data, env, {old_name}, old_handle)
 
 
 def _add(data: dict[str, Data], change: Change, env: Variables) -> None:
+    """Add a new role or unit to the unit `change.unit`."""
     if change.seat or not change.set.get("name"):
         raise Refused("bad_args", f"{change.op} needs `name` in `set`, and takes no `seat`", exit=2)
     outer = _find(data, env, "", change.unit)
@@ -121,6 +126,7 @@ def _remove(data: dict[str, Data], change: Change, env: Variables) -> None:
 
 
 def _take_out(level: Level) -> None:
+    """Remove a role or unit from the list that contains it."""
     outer = level.outer[-1].data
     _put(outer, level.key, [one for one in outer[level.key] if one is not level.data])
 
@@ -163,6 +169,7 @@ def _check(level: Level, key: str, value: Data, *, hires: bool) -> None:
     if has_references(value):
         why = f"`{key}` has a ${{NAME}} reference; write $$ for a dollar sign, or {IN_THE_FILE}"
         raise Refused("locked", why, exit=3, details={"field": key})
+    # The form showed a secret as HIDDEN. Saving that text would overwrite the secret.
     if HIDDEN in str(value) and redacted(old := str(values_of(level).get(key))) != old:
         raise Refused(
             "masked", f"`{key}` holds a secret that is shown as {HIDDEN}; {IN_THE_FILE}", exit=3
@@ -183,6 +190,7 @@ def _typed(value: object) -> Data:
 
 
 def _set(table: dict[str, Data], path: list[str], value: Data) -> None:
+    """Set the value at a path of keys. A mapping that becomes empty is removed."""
     if len(path) > 1:
         inner = dict(table.get(path[0]) or {})
         _set(inner, path[1:], value)
@@ -192,7 +200,10 @@ def _set(table: dict[str, Data], path: list[str], value: Data) -> None:
 
 
 def _put(table: dict[str, Data], key: str, value: Data, *, after: str = "") -> None:
-    """Set or remove a key. A new one goes behind `after`, or else before the nested levels."""
+    """Set a key, or remove it if `value` is empty.
+
+    A new key goes behind the key `after`, or else before the lists of roles and units.
+    """
     if not value:
         table.pop(key, None)
     elif key in table:

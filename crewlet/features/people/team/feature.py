@@ -1,4 +1,4 @@
-"""What the team adds to a node: the verbs below `/company`."""
+"""The verbs behind the dashboard's Team page: show the org chart, and edit the company file."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class Service:
         self._drawn: tuple[object, Chart] | None = None
 
     async def chart(self) -> Chart:
-        """Parses the file once for each revision."""
+        """Return the chart. It is cached, so that the file is parsed once for each revision."""
         company = self.company()
         number = self.revisions.number
         key = company.source_text, number, self.editor.file
@@ -45,6 +45,7 @@ class Service:
 
 
 async def _items_left_by(host: Host, handle: str) -> str:
+    """Return a warning that names the seat's open items, or '' if it has none."""
     if not host.company().projects:
         return ""
     from crewlet.features.work.tracker import queries  # only with a `project`
@@ -81,11 +82,11 @@ async def setup(host: Host) -> Parts:
 @VERBS.add("company.show", Nothing, route="GET /company", about="The org chart", row=Chart)
 async def show(service: Service, args: Nothing, caller: Caller) -> Rows:
     chart = await service.chart()
-    may = is_local(caller) or includes(
+    may_edit = is_local(caller) or includes(
         caller.role, "admin" if service.company().iam else "operator"
     )
-    warning = service.editor.restart_warning if may else ""
-    yield replace(chart, editable=may and chart.revision > 0, restart_warning=warning)
+    warning = service.editor.restart_warning if may_edit else ""
+    yield replace(chart, editable=may_edit and chart.revision > 0, restart_warning=warning)
 
 
 @VERBS.add(

@@ -19,7 +19,11 @@ LOST: Final = object()
 
 
 class Span(Struct, kw_only=True):
-    """A value at `text[start:end]`, with its anchor. `style` is a scalar's quote, `|` or `>`."""
+    """A YAML value, and its place `text[start:end]`, which includes its anchor.
+
+    A `table` is a mapping, `items` a list, and `text` a scalar. `style` is a scalar's quotation
+    mark, or `|` or `>`. `flow` says that a collection is written in brackets.
+    """
 
     kind: Literal["text", "table", "items", "alias"]
     start: int
@@ -53,13 +57,17 @@ def _scalar(text: str, *, plain: bool, block: bool) -> str | None:
 
 
 def spans_of(text: str) -> Span:
-    """Raises yaml.YAMLError."""
+    """Return the span of the top value, with all others inside it. Raises yaml.YAMLError."""
     events = iter(parser_events(text))
     first = next(one for one in events if isinstance(one, yaml.NodeEvent))
     return _span(first, events, text, {})
 
 
 def _span(event: Any, events: Iterator[Any], text: str, anchors: dict[str, Data]) -> Span:
+    """Build the span that begins with `event`, taking its inner events from `events`.
+
+    `anchors` collects the data of each anchor, for the aliases that follow.
+    """
     start = event.start_mark.index
     end = event.end_mark.index
     if isinstance(event, yaml.AliasEvent):
@@ -87,6 +95,7 @@ def _span(event: Any, events: Iterator[Any], text: str, anchors: dict[str, Data]
 
 
 def _text(event: yaml.ScalarEvent, text: str, start: int, end: int) -> Span:
+    """Build the span of a scalar. That of a block ends with its last line that is not blank."""
     style = event.style or ""
     value = event.value
     if block := style in ("|", ">"):

@@ -1,4 +1,4 @@
-"""Calendar windows in a time zone."""
+"""The *windows* in which a budget counts: the calendar's days, weeks and months in a time zone."""
 
 from __future__ import annotations
 

@@ -40,10 +40,10 @@ COUNTED: Final = (
 
 MAX_KEY_CHARS: Final = 300
 MAX_COUNTED: Final = 10 * MAX_ENTRIES
-"""Of one list in memory. Beyond it, the smaller half joins `(other)`."""
+"""The most keys of one dimension in memory. Beyond it, the smaller half joins `(other)`."""
 
 Counted: TypeAlias = tuple[Amounts, dict[str, str]]
-"""Amounts, and their key in each dimension that lists them."""
+"""Amounts, and the key under which they count in each *dimension*, such as `model` or `item`."""
 
 
 class _Page(Struct):
@@ -69,6 +69,7 @@ _FIELDS: Final = msgspec.json.Decoder(_Fields)
 
 
 def counted(event: Added) -> Iterator[Counted]:
+    """Yield what one stored event adds to the usage."""
     try:
         body = _FIELDS.decode(event.body)
     except msgspec.MsgspecError, RecursionError:
@@ -109,9 +110,11 @@ class _Sums:
 
 
 class SeatCount:
-    """Counts one seat's day again, without ever giving up what `published` had.
+    """Counts one seat's day from its events. `published` is the record that the log has.
 
-    If the event store has lost events that `published` counts, only later events are added to it.
+    The count must never fall below that record. Events up to the record's last one are summed in
+    `_earlier`, and newer ones in `_later`. If `_earlier` comes out smaller than the record, the
+    event store has lost events, and the record is used in its place.
     """
 
     def __init__(self, day: date, seat: str, published: SeatDay[Entries] | None) -> None:
@@ -132,7 +135,10 @@ class SeatCount:
                     sums.by[dimension] = largest(sums.by[dimension], MAX_COUNTED // 2)
 
     def encoded(self, max_bytes: int) -> bytes:
-        """Return the record, with shorter lists if it is too large; nothing if it is empty."""
+        """Return the record as JSON, or b"" if it is empty.
+
+        If it exceeds `max_bytes`, the number of keys in each dimension is halved until it fits.
+        """
         is_whole = self._earlier.total.covers(self._published.total)
         earlier = self._earlier if is_whole else self._published
         by: dict[str, Entries] = defaultdict(dict)

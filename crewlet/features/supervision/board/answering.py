@@ -1,6 +1,7 @@
-"""Lets `crewlet run answer` answer a question that an agent has asked on an item.
+"""Lets `crewlet run answer` answer a question that an agent has asked on a tracker item.
 
-Such a question is a comment and no run. A script that got its notice need not know that.
+Most questions to people are runs, but one on an item is a comment. With this, a script that got a
+notice of the question can answer both kinds with the same command.
 """
 
 from __future__ import annotations
@@ -25,6 +26,7 @@ class Answering(ItemQuestions):
         self._host = host
 
     async def find(self, handle: str, key: str) -> int | None:
+        """Return the number of the seat's latest open question to a person on the item, if any."""
         try:
             item = await read_item(self._host.state_logs, key)
             people = {*await people_to_ask(self._host, handle, key), *self._host.disabled.known}
@@ -35,6 +37,7 @@ class Answering(ItemQuestions):
         return max(own, default=None)
 
     async def answer(self, key: str, comment: int, text: str, caller: Caller) -> None:
+        """Add the caller's comment as the answer to the question in `comment`. Raises Refused."""
         from crewlet.features.work.tracker.writes.commands import ADD_COMMENT, AddComment
 
         by = author_of(self._host.company(), caller)
@@ -49,6 +52,7 @@ class Answering(ItemQuestions):
             raise Refused("not_so", f"the broker did not confirm the answer; look at {key}")
 
     async def note(self, handle: str, key: str, text: str) -> bool:
+        """Add a comment of the node to the item. Return whether it is certainly stored."""
         from crewlet.features.work.tracker.writes.commands import ADD_COMMENT, AddComment
 
         by = Author(name=NODE, role=SYSTEM, seat=handle)  # so the comment does not wake that seat

@@ -1,6 +1,7 @@
-"""Collects the results of an item's closed parts, for the agent that has the whole item.
+"""Collects the results of an item's closed parts (child items), for the agent of the parent.
 
-It waits for late ones: an agent often closes a part first, and explains in its answer afterwards.
+An agent often closes a part first, and explains the result in its answer afterwards. So the
+parent's turn waits a while for those answers.
 """
 
 from __future__ import annotations
@@ -30,7 +31,10 @@ MAX_RESULTS: Final = 20
 
 
 async def results(host: Host, key: str, closed: Sequence[str]) -> str:
-    """Raises LogRefusal, StoreUnavailable, and Rejected if the parent was purged."""
+    """Return a text with the results of the `closed` parts of the item `key`, and all its parts.
+
+    Raises LogRefusal, StoreUnavailable, and Rejected if the parent was purged.
+    """
     board = Board(host)
     children = (await board.detail(key)).children
     workers = {one.assignee for one in children if one.assignee and one.key in closed}
@@ -47,7 +51,10 @@ async def results(host: Host, key: str, closed: Sequence[str]) -> str:
 
 
 async def wait_for_reasons(host: Host, key: str) -> None:
-    """An agent that drops a blocker without a comment gives its reason in the answer after it."""
+    """Wait for the turns that have dropped a blocker of the item `key` without a comment.
+
+    Such an agent gives its reason in the answer with which its turn ends.
+    """
     with suppress(CrewletError, TimeoutError):  # the turn is then told that there is no reason
         around = await read_surroundings(host.state_logs, key)
         drops = around.drops if around else ()
@@ -58,6 +65,7 @@ async def wait_for_reasons(host: Host, key: str) -> None:
 
 
 async def _until_answered(host: Host, workers: set[str], conversations: set[str]) -> None:
+    """Return when none of these seats has a turn in one of these conversations."""
     while True:
         seats = (await states_of(host, workers)).values()
         if all(conversations.isdisjoint(seat.conversations) for seat in seats):

@@ -1,4 +1,8 @@
-"""Decides what needs a person, for `crewlet todo`, the inbox and the report. No I/O."""
+"""Decides what needs a person, for `crewlet todo`, the inbox and the report. No I/O.
+
+Each `of_*` function makes the rows (`Need`) for one source: requests, items, seats or alarms. To
+*chase* a stalled item is to remind its agent with a comment, before a person is asked.
+"""
 
 from __future__ import annotations
 
@@ -129,6 +133,7 @@ def _is_abandoned(progress: OpenItem, facts: rules.Facts) -> bool:
 
 
 def of_seats(facts: rules.Facts) -> Iterator[Need]:
+    """Yield a row for each seat that is stopped in a way that a person may have to end."""
     for seat in facts.seats.values():
         if seat.state in _HOLDS:
             yield Need(
@@ -147,7 +152,7 @@ def of_seats(facts: rules.Facts) -> Iterator[Need]:
 def is_passing(alarm: Alarm, facts: rules.Facts) -> bool:
     """Whether the alarm is about to end, because all its seats work again.
 
-    The alarm of a hold stays until their turns have ended.
+    The alarm of a hold stays until those turns have ended, but needs no person any more.
     """
     seats = [facts.seats.get(handle) for handle in alarm.seats]
     return bool(seats) and all(seat is not None and seat.state == "working" for seat in seats)

@@ -90,11 +90,12 @@ def _needs(rows: Sequence[Need]) -> Iterator[Line]:
 
 
 def need_line(row: Need) -> Line:
+    """Return the line of one thing that needs a person, with the command that deals with it."""
     what = _what_waits(row)
     if row.item is None:
-        code = publication_of(row.tool, row.arguments)
-        is_merge = code is not None and not code.tree  # only its branch names it
-        branch = f"{short(code.branch)}: " if code and is_merge else ""
+        publication = publication_of(row.tool, row.arguments)
+        is_merge = publication is not None and not publication.tree  # only its branch names it
+        branch = f"{short(publication.branch)}: " if publication and is_merge else ""
         return Line(row.handle, branch + what, row.command)
     title = short(row.item["title"], MAX_TITLE_CHARS)
     options = f" Options: {short(' | '.join(row.options))}" if row.options else ""
@@ -103,9 +104,12 @@ def need_line(row: Need) -> Line:
 
 
 def _what_waits(row: Need) -> str:
-    if code := publication_of(row.tool, row.arguments):
-        verdict = code.check.replace(row.fix, "").rstrip(". ")
-        facts = ". ".join(filter(None, (code.action, verdict, f"Files: {', '.join(code.files)}")))
+    """Say what the row asks of a person. A request to merge or push shows its cause first."""
+    if publication := publication_of(row.tool, row.arguments):
+        verdict = publication.check.replace(row.fix, "").rstrip(". ")
+        facts = ". ".join(
+            filter(None, (publication.action, verdict, f"Files: {', '.join(publication.files)}"))
+        )
         # The cause may quote a long error of git and end with the remedy, so it is cut in the
         # middle.
         cause = fitted(" ".join(row.fix.split()), MAX_REQUEST_CHARS, " […] ")
@@ -158,12 +162,16 @@ def notice(report: CompanyReport) -> str:
 
 
 def short(text: str, most: int = MAX_TEXT_CHARS) -> str:
-    """Return one line, so that a user's text cannot pass for a row of the report."""
+    """Return the text as one line of at most `most` characters.
+
+    With a line break, a user's text could pass for further rows of the report.
+    """
     line = " ".join(text.split())
     return line if len(line) <= most else f"{line[: most - 1]}…"
 
 
 def _block(name: str, lines: Sequence[Line], most: int) -> Iterator[str]:
+    """Yield a section of a notice: its title, and at most `most` of its lines."""
     yield name
     for line in lines[:most]:
         command = line.command and f"(`{line.command}`)"
@@ -190,9 +198,11 @@ def _merge(merge: Merge) -> Line:
 
 
 def _answer(one: LastAnswer) -> Line:
-    """It stays one line, so that it cannot pass for rows of the report, and ¶ marks its own lines.
+    """Return an agent's answer as one line, with ¶ for its line breaks.
 
-    It is cut in its middle, because a warning often comes last."""
+    Otherwise it could pass for further rows of the report. A long one is cut in the middle, because
+    a warning often comes last.
+    """
     lines = (" ".join(line.split()) for line in one.text.splitlines() if line.strip())
     said = f"{one.seat} says: {fitted(' ¶ '.join(lines), MAX_ANSWER_BYTES, ' […] ')}"
     if one.key:

@@ -42,11 +42,13 @@ async def note_ending(host: Host, ending: Ending) -> None:
 
 
 async def _note_on_item(host: Host, ending: Ending, key: str) -> None:
+    """For a turn on an item, store only a give-up of which no chase will tell anybody."""
     if ending.has_given_up and not await _chase_follows(host, ending.turn, key):
         await _add(host, ending, "gave_up")
 
 
 async def _note_without_item(host: Host, ending: Ending) -> None:
+    """Store a bad ending, and clear earlier `unpushed` rows of a branch that is pushed."""
     if how := await _how_badly(host, ending):
         await _add(host, ending, how)
     handle = ending.turn.seat.handle
@@ -102,7 +104,8 @@ async def _start(host: Host, ending: Ending) -> Start:
 def _is_at_limit(ending: Ending) -> bool:
     """Whether the model had to give its last answer because the turn reached a limit.
 
-    A rerun takes the answer from the conversation log and meets no limit, so the log is read too.
+    After a crash, the turn runs again and takes that answer from the conversation log, without
+    meeting the limit. So the log is checked too.
     """
     session = ending.state.session
     if ending.state.guard == "max_iter":

@@ -1,4 +1,7 @@
-"""Moves the claims of fires out of the bucket `fires`, where 0.9.1 kept them for two days."""
+"""Migration: copies the schedules' claims out of the bucket `fires`, where 0.9.1 kept them.
+
+A claim says that the task for one due time was sent. Without it, the task could be sent again.
+"""
 
 from __future__ import annotations
 
@@ -12,12 +15,13 @@ from crewlet.broker.upgrade import Step, Upgrade
 from crewlet.features.work.schedule.claims import CLAIMS, Claim
 
 _NOTICES: Final = "notice."
+"""The prefix of other rows in that bucket, which are no claims."""
 
 log = structlog.get_logger(__name__)
 
 
 async def _copy_claims(upgrade: Upgrade) -> None:
-    """The old rows expire by themselves."""
+    """Copy each claim to its new table. The old rows expire by themselves, after two days."""
 
     async def copy(entry: Entry) -> None:
         try:

@@ -47,8 +47,12 @@ class ItemComments:
         """Post a turn's answer on the item `key`, as the reply to the seat's open question if any.
 
         `turns` are the turns of this task, which began at `since`. Nothing is added if they have
-        already written the same, or have only given a review's verdict. Return whether the answer
-        is on the item as this method posts it. `marker` makes a repeated call harmless.
+        already written the same text, or have only given a review's verdict. The result is then
+        False, unless what they wrote is exactly what this method would post, as after an earlier
+        try. `marker` makes a repeated call harmless.
+
+        If the question has options and the answer names none, the question stays open, and a model
+        is asked again.
         """
         from crewlet.features.work.tracker import colleagues, queries, reviews
         from crewlet.features.work.tracker.reads import questions
@@ -59,19 +63,23 @@ class ItemComments:
             ending = await self.ending(handle, shown.value) if self.ending else ""
         parts = _parts(f"{text}\n\n{ending}" if ending else text)
         comments = shown.value.comments
-        own = _written_in(turns, since, comments)
-        asked = [
+        already_written = _written_in(turns, since, comments)
+        open_questions = [
             one
             for one in comments
             if one.ask == handle and not one.answered_in and datetime.fromisoformat(one.at) <= since
         ]
-        is_posted = all(part in own for part in parts)
-        is_said = is_posted or any(one.split() == text.split() for one in own)
-        is_said = is_said or (not asked and reviews.only_gave_verdict(turns, comments))
-        lacks_choice = asked and asked[-1].options and not option_in(text, asked[-1].options)
+        is_posted = all(part in already_written for part in parts)
+        is_said = is_posted or any(one.split() == text.split() for one in already_written)
+        is_said = is_said or (not open_questions and reviews.only_gave_verdict(turns, comments))
+        lacks_choice = (
+            open_questions
+            and open_questions[-1].options
+            and not option_in(text, open_questions[-1].options)
+        )
         if not is_said:
             by = Author(name=handle, role=SEAT, seat=handle, turn=turns[0])
-            answers = asked[-1].number if asked and not lacks_choice else None
+            answers = open_questions[-1].number if open_questions and not lacks_choice else None
             for index, part in enumerate(parts):
                 await self._add(
                     by,
@@ -82,7 +90,7 @@ class ItemComments:
                     mentions=colleagues.mentioned(self._company(), (part,)),
                 )
         if lacks_choice and is_agent_or_program(self._company(), handle):
-            again = _asking_again(asked[-1])
+            again = _asking_again(open_questions[-1])
             if all(one.text != again for one in comments):
                 op_id = self._op_id(since, marker, "again")
                 await self._add(NODE, op_id, key, again, mentions=(handle,))
@@ -118,6 +126,7 @@ class ItemComments:
         return True
 
     async def notice(self, handle: str, key: str, text: str, marker: str) -> None:
+        """Post a notice for people as the seat. A repeat on the same day adds nothing."""
         # The mentions in the text address no seat: the notifier tells those people itself.
         today = self._service.clock.now().replace(hour=0, minute=0, second=0, microsecond=0)
         by = Author(name=handle, role=SEAT, seat=handle)
@@ -129,8 +138,8 @@ class ItemComments:
     def _op_id(self, since: datetime, marker: str, step: str) -> str:
         """Return the operation id of one comment, which is the same in each attempt.
 
-        Its time is moved on if needed, because an interrupted turn can last longer than the tracker
-        accepts an id.
+        An id contains a time, and the tracker refuses one that is too old. An interrupted turn can
+        last longer than that, so the time is moved on if needed.
         """
         return derived_op_id(renewed(since, self._service.clock.now()), marker, step=step)
 
@@ -143,6 +152,10 @@ class ItemComments:
         answers: int | None = None,
         mentions: tuple[str, ...] = (),
     ) -> None:
+        """Write one comment. Raises PostFailed.
+
+        If it is refused as the answer to the question `answers`, it is written as a plain comment.
+        """
         from crewlet.features.work.tracker.writes import commands
 
         try:
@@ -181,6 +194,7 @@ def _asking_again(question: CommentView) -> str:
 
 @contextmanager
 def _as_post_failure() -> Iterator[None]:
+    """Turn the tracker's errors into PostFailed, which says whether to try again."""
     try:
         yield
     except LogRefusal as refused:

@@ -21,10 +21,13 @@ def name_of(author: Author) -> str:
 
 @dataclass
 class Change:
-    """`fields` maps a field to its old and new text; for a list, to what left and what joined.
+    """What one record of the log did to one item.
 
-    `asker` is the seat whose question the comment answers. `unblocked` has the other items that no
-    longer wait; `freed` says that this item no longer does."""
+    `fields` maps a field to its old and new text. For a list, such as the labels, these are the
+    removed and the added values. `number` is the number of the new `comment`, and `asker` is the
+    seat whose question it answers. `unblocked` has the other items that now wait for nothing, and
+    `freed` says the same of this item.
+    """
 
     item: Item
     stored: Stored
@@ -53,12 +56,16 @@ class Change:
         save(tables, self.item)
 
     def write_history(self, tables: Tables) -> None:
+        """Add a history row for each changed field, and one for the comment.
+
+        A new item gets one `created` row in place of those for its key, title and body.
+        """
         item = self.item
         stored = self.stored
         rows = [(name, old, new) for name, (old, new) in self.fields.items()]
         if self.created:
-            later = (row for row in rows if row[0] not in ("title", "body", "key"))
-            rows = [("created", "", item.title), *later]
+            others = (row for row in rows if row[0] not in ("title", "body", "key"))
+            rows = [("created", "", item.title), *others]
         if self.comment is not None:
             rows.append(("comment", "", str(self.number)))
         about = (item.id, item.key, item.project, name_of(self.by), self.by.turn, stored.at_us)

@@ -31,9 +31,11 @@ def note_id(position: int) -> str:
 
 
 async def read_item(logs: StateLogService, key: str, *, stale: bool = False) -> Detail | None:
-    """The read includes every confirmed write, or with `stale` those that this node knows of.
+    """Return the item, or None if there is no such item or no tracker. Raises LogRefusal.
 
-    Raises LogRefusal."""
+    The read includes every confirmed write. With `stale` it includes only those that this node
+    knows of.
+    """
     from crewlet.features.work.tracker import queries
     from crewlet.features.work.tracker.reads import questions
 
@@ -50,9 +52,10 @@ async def read_item(logs: StateLogService, key: str, *, stale: bool = False) -> 
 
 
 async def strangers_copy(logs: StateLogService, key: str) -> str:
-    """Return the key of the item or of its goal, if that is a copy of a stranger's text; or ''.
+    """Return the key of the item, or of one above it, that is a copy of a stranger's text.
 
-    Raises StoreUnavailable."""
+    Return '' if there is none. Raises StoreUnavailable.
+    """
     from crewlet.features.work.tracker.queries import OneItem
     from crewlet.features.work.tracker.standing import STRANGERS_COPY
 
@@ -71,9 +74,11 @@ async def strangers_copy(logs: StateLogService, key: str) -> str:
 
 
 async def read_surroundings(logs: StateLogService, key: str) -> Surroundings | None:
-    """For a part, the read includes every confirmed write: its merge counts them as told.
+    """Return the item's blockers and what people have added to the items above it, or None.
 
-    Raises StoreUnavailable."""
+    For a child item the read includes every confirmed write, because its merge later assumes that
+    the turn was told of them. Raises StoreUnavailable.
+    """
     from crewlet.features.work.tracker.queries import OneItem
     from crewlet.features.work.tracker.reads.surroundings import SURROUNDINGS
 

@@ -30,6 +30,7 @@ from crewlet.storage.statelog.position import Position
 def delivery_of(
     source: str, position: Position, by: Author, wakes: Sequence[Wake], company: Company
 ) -> Delivery:
+    """Build the delivery for the record at `position`, with one change for each of its wakes."""
     changes = tuple(
         Change(
             conversation=wake.conversation,
@@ -80,10 +81,10 @@ def _metadata(wake: Wake, by: Author, company: Company) -> Mapping[str, str | tu
 
 
 def _without_author(to: Mapping[str, str], by: Author) -> Mapping[str, str]:
-    """Remove the agent from `to` that has written the change itself, with an operator's token.
+    """Return `to` without the agent that has made the change itself, with an operator's token.
 
-    Such a token is named after the agent. The stored wakes of pages know an author only by its
-    seat, and that code cannot change, because all releases must store the same rows.
+    Such a token has the agent's name, but no seat. The stored wakes of pages leave an author out
+    only by its seat. That cannot be corrected there, because all releases must store the same rows.
     """
     if by.role != OPERATOR or to.get(by.name) in (None, UNBLOCKED):
         return to
@@ -110,6 +111,7 @@ def taker_of(company: Company, project: str, disabled: Set[str] = frozenset()) -
     agents = {seat.handle: seat for seat in company.agents()}
     members = [one for one in agents if not area.unit_path or company.project_of(one) == project]
     inside = set(members)
+    # A top agent has no manager in the project. If some of them manage others, only those count.
     tops = [one for one in members if inside.isdisjoint(company.managers_of(one))]
     tops = [one for one in tops if inside.intersection(agents[one].manages)] or tops
     if len(tops) == 1 and is_agent_or_program(company, tops[0]):

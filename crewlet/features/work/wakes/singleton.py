@@ -34,10 +34,12 @@ log = structlog.get_logger(__name__)
 
 
 class WakeSingleton:
-    """Create it before the service runs a domain. `published` is called with each delivery.
+    """Owns the feeds. Create it before the service starts any copy of a log.
 
-    `hand_off` moves the singleton to another data node, if there is one. Features add to `tasks`
-    what runs beside the feeds, under the same lease."""
+    `published` is called with each delivery that a feed has sent. `hand_off` moves the singleton to
+    another data node, if there is one. Features add to `tasks` what should run beside the feeds,
+    under the same lease.
+    """
 
     def __init__(
         self,
@@ -77,7 +79,11 @@ class WakeSingleton:
         return all([await feed.has_published_all() for feed in self._feeds.values()])
 
     async def _check_copies(self) -> None:
-        """Other nodes answer the reads of a broken copy, so only its wakes would show the fault."""
+        """Move the singleton to another node if a copy here is stuck at two checks in a row.
+
+        Reads fall back to other nodes' copies, but the feed cannot. Without the move, no seat would
+        be woken.
+        """
         before = self._stuck
         names = (domain.name for domain in self._service.domains())
         self._stuck = {name for name in names if name in self._feeds and not self._follows(name)}

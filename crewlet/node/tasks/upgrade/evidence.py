@@ -1,6 +1,7 @@
-"""Migration: reads the facts from which `returned` decides whether a timer's task has ended.
+"""Migration: reads the facts from which `returned.py` decides whether a timer's task has ended.
 
-A timer is the stored time at which a delayed task is due, or a task expires.
+A timer is the stored time at which a delayed task is due, or a task expires. Older releases could
+bring a deleted timer back, which would run its task again.
 """
 
 from __future__ import annotations
@@ -114,7 +115,7 @@ class EvidenceReader:
         return False if is_whole else None
 
     async def _oldest_of(self, handle: str) -> tuple[Sequence[Waiting], bool]:
-        """The inbox's first messages, and whether they are all."""
+        """Return the inbox's first messages, and whether it has no others."""
         async with self._peeking:
             if handle not in self._oldest:
                 inbox = topics.inbox_of(handle)

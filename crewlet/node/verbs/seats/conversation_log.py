@@ -51,6 +51,7 @@ async def _logs(node: NodeParts, args: ReadLog) -> tuple[Sequence[Struct], str]:
 
 
 async def _lines(node: NodeParts, args: ReadLog) -> tuple[Sequence[Struct], str]:
+    """Return a page of one conversation's log, and the cursor for older turns or ''."""
     from crewlet.agents.conversation.memory.log_lines import lines_of
 
     logs = logs_of(node.agents)

@@ -103,6 +103,7 @@ async def _facts(node: NodeParts, seat: Seat) -> Facts:
 
 
 def _waking_agent(node: NodeParts, handle: str, now: datetime) -> Waker | None:
+    """Return who has woken the seat most often recently, if that is an agent."""
     waker = node.turns.tally(handle).wakes.most(now)
     seat = None if waker is None else node.company.seat(waker.who)
     return waker if seat is not None and seat.is_agent else None
@@ -149,6 +150,7 @@ async def _with_broker_facts(node: NodeParts, facts: Facts) -> Facts:
 
 
 async def _with_backlog(node: NodeParts, facts: Facts) -> Reflecting:
+    """Add to the facts about reflections how many turns wait, and for how long."""
     box = topics.reflect_of(facts.handle)
     if not (oldest := await node.broker.peek(box, 1)):
         return facts.reflecting

@@ -32,8 +32,9 @@ from crewlet.features.work.tracker.costs.recording import ItemCosts, chargeable
 
 SWEEP_S: Final = 60.0
 GRACE: Final = timedelta(seconds=30)
-"""A turn that ended less than this ago is left to its own node, and its event may still come."""
+"""A turn that ended more recently than this is left to its own node."""
 FIRST_WINDOW: Final = timedelta(days=1)
+"""How far back the first sweep reads, and how far the search for killed attempts does."""
 SWEPT: Final = StoreTable(CONFIG, "wakes.costs", datetime, until="for good", erasure="no_text")
 """The time up to which all turns have been swept. If it is too early, work is only repeated."""
 
@@ -49,6 +50,11 @@ class LostCosts:
             await self._sweep(self._broker)
 
     async def _sweep(self, broker: Retaining) -> None:
+        """Record the costs of the turns that ended since the last sweep, and of killed attempts.
+
+        An attempt that was killed has no end event. Its cost is taken from the events of its
+        phases.
+        """
         until = self._clock.now() - GRACE
         found = False
         since = await SWEPT.get(self._broker.store) or until - FIRST_WINDOW
@@ -72,6 +78,7 @@ class LostCosts:
 
 
 async def _events(broker: Retaining, since: datetime, *kinds: str) -> AsyncIterator[Event]:
+    """Yield the events of these types that the broker still has, one type after the other."""
     # Starts are read before ends, so that an attempt which ends meanwhile does not look killed.
     for kind in reversed(kinds):
         async for page in broker.retained(topics.event(kind), since):

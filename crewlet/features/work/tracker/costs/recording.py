@@ -25,11 +25,15 @@ READ_S: Final = 0.1
 """The longest that a turn waits to learn its item's cost."""
 
 FLUSH_S: Final = 2.0
+"""How long a stop waits for costs that are still being written."""
 
 MAX_WAITING: Final = 10_000
+"""The most costs that are being written at a time."""
 
 _POSTPONED: Final = frozenset({"defer", "unavailable", "misconfigured", "over_budget"})
+"""The outcomes of a turn that will run again. It is recorded only if it used tokens."""
 _FINAL: Final = frozenset({"deleted", "op_reused", "record_too_large"})
+"""The tracker's refusals after which another try cannot succeed."""
 
 log = structlog.get_logger(__name__)
 
@@ -75,9 +79,10 @@ class ItemCosts:
         await self._tasks.stop(FLUSH_S)
 
     async def append(self, event: Event) -> str:
-        """Record the cost of a chargeable turn. Return why that must be tried again, or ''.
+        """Record the cost of a chargeable turn.
 
-        Every try, on any node, uses the same operation id, so the cost counts once.
+        Return '' if that is settled, or else the reason why it must be tried again. Every try, on
+        any node, uses the same operation id, so the cost counts once.
         """
         ended = event.read(AgentTurnCompleted)
         assert ended.work_item

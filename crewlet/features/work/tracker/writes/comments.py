@@ -27,9 +27,9 @@ def add_comment(tables: Tables, change: Change, comment: CommentRecord) -> None:
         tables.execute(sql, (change.number, item.id, comment.answers))
     written = (item.id, change.number, name_of(by), by.seat, by.turn, change.stored.at_us)
     options = msgspec.json.encode(comment.options).decode()
-    said = (comment.ask, options, comment.answers, comment.choice, comment.text)
+    content = (comment.ask, options, comment.answers, comment.choice, comment.text)
     tables.execute(
-        "INSERT INTO comment VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, 0, ?)", (*written, *said)
+        "INSERT INTO comment VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, 0, ?)", (*written, *content)
     )
 
 
@@ -70,9 +70,12 @@ def only_question(tables: Tables, item: Item, seat: str) -> int:
 def with_choice(
     tables: Tables, item: Item, comment: CommentRecord, *, must_choose: bool = True
 ) -> CommentRecord:
-    """Find the option that an answer names. If it `must_choose`, any other text is a comment.
+    """Return the answer with `choice` set, if its question has options and its text is one.
 
-    The writer decides this, because nodes of every release must apply a record alike."""
+    If the text is no option and the author `must_choose`, it becomes a plain comment that mentions
+    the asker, and the question stays open. The writer decides this, and not each node that applies
+    the record, because nodes of every release must apply a record in the same way.
+    """
     asker = check_answer(tables, item, comment)
     sql = "SELECT options FROM comment WHERE item = ? AND number = ?"
     [(encoded,)] = tables.all(sql, (item.id, comment.answers))
