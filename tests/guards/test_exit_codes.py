@@ -19,7 +19,7 @@ def test_work_whose_check_is_killed_is_not_merged():
         key = shop.file("dev", *work("touch a.txt"))
         shop.after(key)
         (checked,) = shop.verdicts(key)
-        assert checked["verdict"] == "failed" and "ended with -9" in checked["text"]
+        assert checked["verdict"] == "failed" and "ended with exit code -9" in checked["text"]
         assert not shop.has("dev", "a.txt")
 
 

@@ -126,10 +126,10 @@ def check(agents, monkeypatch, tmp_path):
     ("codes", "is_trusted", "failure", "has_packages"),
     [
         ((0, 1, 0, 0), True, "", False),
-        ((0, 1, 0, 2), True, "`make test` ended with 2", False),
-        ((1, 1, 1), True, "`npm ci` ended with 1", False),
-        ((0, 0, 2), True, "`make test` ended with 2", True),
-        ((1,), False, "`npm ci` ended with 1", False),
+        ((0, 1, 0, 2), True, "`make test` ended with exit code 2", False),
+        ((1, 1, 1), True, "`npm ci` ended with exit code 1", False),
+        ((0, 0, 2), True, "`make test` ended with exit code 2", True),
+        ((1,), False, "`npm ci` ended with exit code 1", False),
     ],
 )
 @virtual
