@@ -198,7 +198,7 @@ def asked_by_comment(shop, relay, *own):
 def test_done_over_a_colleagues_branch_is_refused_and_a_hand_over_merges_it(relay):
     with embedded(SEATS, answers=None) as shop:
         assert "assign it to dev" in relay.read_in(asked_by_comment(shop, relay))
-        assert "only the branch of the item's assignee" in shop.branch("ENG-1")["check"]["text"]
+        assert "only the work of the item's assignee" in shop.branch("ENG-1")["check"]["text"]
         shop.call("seat.pause", handle="dev")
         shop.write("work.set", key="ENG-1", assignee="dev")
         shop.write("work.comment", key="ENG-1", text=f"Please go on with {relay.job(DONE)}")

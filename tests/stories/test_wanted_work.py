@@ -241,7 +241,7 @@ def test_an_agent_that_is_to_mend_the_base_gets_the_output(shop):
     key = shop.file("dev", *work("echo still BUG > hello.txt"), *work("echo hi > hello.txt"))
     assert shop.after(key)["state"] == "done"
     assert "found a bug" in shop.requests[key][4]
-    assert "main fails without this work" in shop.requests[key][4]
+    assert "The check fails on main without this work too" in shop.requests[key][4]
 
 
 @pytest.mark.certifies(1345)

@@ -436,5 +436,6 @@ async def test_a_note_that_the_model_never_got_expires_and_auto_asks(
         model.steps = [shell(PUSH), finish, with_note(acme, model, Failure(400, "no"))]
         await acme.node.send("dev", "fix it")
         assert (await acme.outcome("ack")).value("answer", str, "") == "first"
-        assert "has not read a note" in json.dumps(await until(acme.questions, 20))
+        request = json.dumps(await until(acme.questions, 20))
+        assert "in a note to a turn" in request and "Leave the schema" in request
         assert await until(lambda: fates(acme), 20) == [("Leave the schema", "expired")]
