@@ -20,8 +20,10 @@ WAIT_S: Final = 2.0
 class NodeRequest(Struct, frozen=True):
     """A call that is forwarded to another node.
 
-    `chosen`: the user named that node, so it may forward the call again. `follow` is the id of a
-    stream whose first piece is requested, or its next if it `continues`; `left` closes it."""
+    `chosen` says that the user named that node, so it may forward the call again. For a verb that
+    streams, `follow` is the stream's id. The first request opens the stream, one with `continues`
+    asks for its next piece, and one with `left` closes it.
+    """
 
     verb: str
     args: Raw

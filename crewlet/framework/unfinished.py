@@ -20,7 +20,9 @@ from crewlet.broker.coordination.table import StoreTable
 from crewlet.events import Trace
 
 MAX_NAMED: Final = 10
+"""The most tasks of a seat that are stored with their details."""
 MAX_COUNTED: Final = 1000
+"""The most further tasks of a seat whose times are stored, so that they can be counted."""
 
 
 How: TypeAlias = Literal["gave_up", "check_failed", "unpushed", "at_limit"]
@@ -66,7 +68,11 @@ STARTS: Final = StoreTable(
 
 
 def with_task(tally: Tally, new: UnfinishedTask) -> Tally:
-    """A turn or a branch counts once. A schedule that keeps failing hides no other failure."""
+    """Return the tally with `new`, which replaces an earlier task of the same turn or branch.
+
+    If that makes too many, one loses its details: the oldest if it is a day old, or else the oldest
+    of the most frequent cause. So a schedule that keeps failing hides no other failure.
+    """
     others = (one for one in tally.named if one.turn_id != new.turn_id)
     named = [*(one for one in others if not new.branch or one.branch != new.branch), new]
     if len(named) <= MAX_NAMED:
@@ -80,6 +86,7 @@ def with_task(tally: Tally, new: UnfinishedTask) -> Tally:
 
 
 def mended(tally: Tally, branch: str, how: How) -> Tally:
+    """Return the tally without the tasks on `branch` that ended in the way `how`."""
     named = tuple(one for one in tally.named if (one.branch, one.how) != (branch, how))
     return Tally(named, tally.counted)
 
@@ -114,7 +121,11 @@ class UnfinishedStore:
         await STARTS.put(self._store, _start_key(handle, trace.trace_id), start)
 
     async def start_of(self, handle: str, trace: Trace, conversation: str) -> Start:
-        """For a later turn or check of a task, which has the trace of its first turn."""
+        """Return what started the task to which a later turn or check belongs.
+
+        It is found by the trace, which all turns of a task share. If nothing is stored, it is
+        guessed from `conversation`.
+        """
         if start := await STARTS.get(self._store, _start_key(handle, trace.trace_id)):
             return start
         if conversation:

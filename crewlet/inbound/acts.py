@@ -1,4 +1,8 @@
-"""Reads who acted in a webhook event, and whether the act is a comment. No I/O."""
+"""Reads who acted in a webhook event, and whether the act is a comment. No I/O.
+
+Other parts use this to tell whether a message is a person's answer, or whether agents only talk to
+each other without making progress.
+"""
 
 from __future__ import annotations
 
@@ -26,6 +30,7 @@ _NEW_MESSAGES: Final = {
     "gitea": ("issue_comment.created",),
     **{chat.name: chat.new_messages for chat in CHATS.values()},
 }
+"""For each source, the event types of a newly written message."""
 
 
 class Act(Struct, frozen=True, kw_only=True):
@@ -97,7 +102,8 @@ def is_agents_comment(found: Notification, company: Company) -> bool:
 def _native_act(found: Notification, seat: SeatLike | None) -> Act:
     """Return an act in the tracker or the pages.
 
-    Any change counts as talk unless it changes an item's state or unblocks it, also a new assignee.
+    Only a change of an item's state, or its unblocking, is progress. Any other change counts as
+    talk, even a new assignee.
     """
     role = found.metadata.get("author_role")
     unblocked = found.metadata.get("reason") == native.UNBLOCKED
@@ -115,6 +121,7 @@ def _native_act(found: Notification, seat: SeatLike | None) -> Act:
 
 
 def _said(found: Notification) -> str:
+    """Return the text of the message that the act has added, or '' if it added none."""
     if native.is_native(found.source):
         return native.comment_of(found)
     return found.body if _is_new_message(found) else ""

@@ -12,7 +12,10 @@ from crewlet.sources import Notification
 
 
 def why_not_woken(notification: Notification, company: Company) -> Iterator[str]:
-    """Yield what ruled out the sender's seat, addressed seats, followers and routes."""
+    """Yield a sentence for each way in which the notification could have woken a seat.
+
+    Each says why it did not: for the sender, the addressed users, the followers and the routes.
+    """
     event = f"{notification.source}/{notification.event_type}"
     if sender := seat_of(notification, company, notification.sender):
         yield f"{sender.handle} is the sender, and a seat is never woken by its own act"

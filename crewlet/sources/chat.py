@@ -30,7 +30,11 @@ class ChatPlace(Struct, frozen=True, kw_only=True):
 
     @property
     def partition(self) -> str:
-        """The channel for an unthreaded direct message, else the channel and the thread's root."""
+        """The key of the messages that are handled together in one turn, or '' if unknown.
+
+        That is the channel for a direct message outside a thread, and otherwise the channel and the
+        thread's first message.
+        """
         root = self.thread or ("" if self.direct else self.message)
         if not self.channel or not (root or self.direct):
             return ""
@@ -52,6 +56,7 @@ def prose(text: str) -> str:
 
 
 def _outside(text: str, mark: str) -> str:
+    """Return the text without what is between each pair of `mark`."""
     pieces = text.split(mark)
     if len(pieces) % 2 == 0:  # the last mark is never closed
         pieces[-2:] = [mark.join(pieces[-2:])]

@@ -59,36 +59,38 @@ class VendorReading(Struct, frozen=True, kw_only=True):
     description: str = ""
 
 
-def compose(source: str, read: VendorReading) -> Notification:
+def compose(source: str, reading: VendorReading) -> Notification:
     """Build the notification for the extracted fields."""
-    own = {name.casefold() for name in read.sender}
-    others = tuple(name for name in each_once(read.addressed) if name.casefold() not in own)
-    key = f"{source}:{read.identity}" if read.identity else ""
-    verdict = _verdict(read, others, key)
-    aliases = {read.sender[0]: read.sender[1:]} if len(read.sender) > 1 else {}
+    own = {name.casefold() for name in reading.sender}
+    others = tuple(name for name in each_once(reading.addressed) if name.casefold() not in own)
+    key = f"{source}:{reading.identity}" if reading.identity else ""
+    verdict = _verdict(reading, others, key)
+    aliases = {reading.sender[0]: reading.sender[1:]} if len(reading.sender) > 1 else {}
     return Notification(
         source=source,
-        event_type=read.event_type,
+        event_type=reading.event_type,
         verdict=verdict,
         partition_key=key,
         conversation_identity=key,
-        sender=next(iter(read.sender), UNKNOWN),
+        sender=next(iter(reading.sender), UNKNOWN),
         addressed=others,
-        subject=read.subject,
-        body=read.body or read.happening,
-        lead=read.happening if read.superseded else "",
-        occurrence=f"{source}:{read.occurrence}" if read.occurrence else "",
-        metadata=read.metadata,
-        involved=each_once(read.involved),
+        subject=reading.subject,
+        body=reading.body or reading.happening,
+        lead=reading.happening if reading.superseded else "",
+        occurrence=f"{source}:{reading.occurrence}" if reading.occurrence else "",
+        metadata=reading.metadata,
+        involved=each_once(reading.involved),
         sender_follows=verdict != "nothing",
-        aliases={**aliases, **read.aliases},
-        previous_identity=f"{source}:{read.previous_identity}" if read.previous_identity else "",
-        description=bounded(read.description),
+        aliases={**aliases, **reading.aliases},
+        previous_identity=f"{source}:{reading.previous_identity}"
+        if reading.previous_identity
+        else "",
+        description=bounded(reading.description),
     )
 
 
 def bounded(description: str, limit: int = MAX_DESCRIPTION) -> str:
-    """Cut a text after `limit` characters, and say so. Its event must fit a message."""
+    """Cut a text after `limit` characters, so that its event fits a message, and say so."""
     if (more := len(description) - limit) > 0:
         return f"{description[:limit]} [{more} more characters]"
     return description
@@ -113,9 +115,9 @@ def refused(source: str, event_type: str, detail: str) -> Skip:
     return Skip(source=source, event_type=event_type, reason=PARSER_REFUSED, detail=detail)
 
 
-def _verdict(read: VendorReading, others: tuple[str, ...], key: str) -> Verdict:
-    if read.lookup and not key:
+def _verdict(reading: VendorReading, others: tuple[str, ...], key: str) -> Verdict:
+    if reading.lookup and not key:
         return "lookup"
     if others:
         return "wake"
-    return "follow" if key and read.notify_followers else "nothing"
+    return "follow" if key and reading.notify_followers else "nothing"

@@ -1,4 +1,4 @@
-"""Reads the thread of a chat, up to the last message of a turn."""
+"""Reads the earlier posts of a chat thread, for an agent that is called into it."""
 
 from __future__ import annotations
 
@@ -21,7 +21,11 @@ _NO_TEXT: Final = "[a post without text]"
 
 
 async def earlier_posts(host: Host, poster: Poster, turn: Turn) -> Thread | None:
-    """Implements `ReadThread`, with the seat's own token."""
+    """Return the thread's posts before the turn's last message, without the turn's own.
+
+    Return None if the turn is not in a chat. It reads with the seat's own token, and raises
+    ThreadUnreadable. Implements `ReadThread`.
+    """
     place = place_of(turn.conversation.conversation_identity, turn.events)
     if place is None or place.vendor not in CHATS:
         return None
@@ -29,6 +33,8 @@ async def earlier_posts(host: Host, poster: Poster, turn: Turn) -> Thread | None
     last = delivered[-1] if delivered else ""
     can_read = poster.can_post(turn.seat.handle, place.vendor)
     may_be_a_reply = CHATS[place.vendor].hides_replies and can_read
+    # No earlier posts exist outside a thread, or if the turn's message is the thread's first. Some
+    # chats do not say that a message is a reply, so there the thread is read anyway.
     if not place.thread or (delivered == [place.thread] and not may_be_a_reply):
         return Thread(last=last)
     try:

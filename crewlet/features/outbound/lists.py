@@ -48,6 +48,7 @@ def is_gitea(api: VendorApi) -> bool:
 
 
 async def whole(api: VendorApi, path: str, key: str = "", **query: str) -> list[Payload]:
+    """Return all entries that `each` yields."""
     return [one async for one in each(api, path, key, **query)]
 
 
@@ -121,6 +122,7 @@ async def _of_gitea(
 
 
 def rows_of(api: VendorApi, answer: Any, key: str = "") -> list[Any]:
+    """Return the list in an answer, or in its field `key`. Raises PostFailed if it is no list."""
     rows = (fields.at(answer, key) or []) if key else answer
     if not isinstance(rows, list):
         raise api.wrong_url("did not answer with a list")

@@ -26,7 +26,7 @@ _ID: Final = re.compile(r"[\w-]*", re.ASCII)
 
 
 class MattermostThread:
-    """Implements `ChatThread`."""
+    """A Mattermost channel, or one thread in it. Implements `ChatThread`."""
 
     def __init__(self, api: VendorApi, place: Place) -> None:
         self._api = api

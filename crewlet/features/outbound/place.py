@@ -48,7 +48,11 @@ def posts_in(events: Sequence[TurnEvent]) -> list[str]:
 
 
 def place_of(conversation: str, events: Sequence[TurnEvent] = ()) -> Place | None:
-    """Return the place that answers these events; None if its vendor takes no posts."""
+    """Return where the answer to these events goes, or None if nothing can be posted there.
+
+    `conversation` is a key such as `github:OWNER/REPO#7`. The events say which thread in it is
+    answered. If they are in several threads, the answer goes to the conversation itself.
+    """
     vendor, _, item = conversation.partition(":")
     events = notifications(events)
     asker = _asker(events)
@@ -85,6 +89,7 @@ def _asker(events: Sequence[TurnEvent]) -> str:
 
 
 def _thread(event: TurnEvent) -> str:
+    """Return the id of the review thread or discussion that the event's comment is in, or ''."""
     if event.metadata.get("event") in ("pull_request_review_comment", "discussion_comment"):
         return _last([event], "in_reply_to") or _last([event], "comment_id")
     return _last([event], "discussion")
@@ -101,6 +106,7 @@ def _is_internal_note(event: TurnEvent) -> bool:
 
 
 def _last(events: Sequence[TurnEvent], key: str) -> str:
+    """Return the metadata `key` of the last event that has it, as text, or ''."""
     values = (event.metadata.get(key) for event in reversed(events))
     return next((str(value) for value in values if value and isinstance(value, str | int)), "")
 

@@ -74,11 +74,13 @@ def marker_of_part(marker: str, index: int) -> str:
 
 
 def marker_in(text: str) -> str:
+    """Return the marker at the end of a post's text, or ''."""
     found = _MARKER.search(text[-200:])
     return found[1] if found else ""
 
 
 def moment(text: str) -> datetime | None:
+    """Parse a vendor's ISO 8601 time. Return None if it is not one."""
     try:
         return datetime.fromisoformat(text).astimezone(UTC)
     except ValueError, OverflowError:

@@ -48,6 +48,7 @@ class Notice(Struct, frozen=True):
 OWED: Final = StoreTable(
     replace(UNFINISHED, age_s=24 * 3600.0), "owed.{id}", Notice, erasure="no_text"
 )
+"""The notices that are stored and not yet posted."""
 
 TOLD: Final = StoreTable(UNFINISHED, "told.{id}", MARK, erasure="no_text")
 """The messages that have had a notice."""
@@ -64,6 +65,7 @@ class Unanswered:
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
+        """At the node's start, resume posting the notices that are still owed."""
         if self._host.company().posting.seats:
             self._retrying.start(self._resume)
         yield

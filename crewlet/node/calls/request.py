@@ -16,7 +16,10 @@ from crewlet.node.tasks.send import store_task
 async def request_answer(
     node: NodeParts, handle: str, task: Event, timeout_s: float, *, check: bool
 ) -> str:
-    """Store the task and return its answer. `Node.request` lists the errors."""
+    """Store the task and return its answer. `Node.request` lists the errors.
+
+    With `check`, an answer whose work has failed its check raises too.
+    """
     answers = node.answers
     async with answers.before_send(task.id) as waiter:
         sent = await store_task(node, handle, task, UNKNOWN_AFTER_S)

@@ -13,7 +13,9 @@ from crewlet.company.model import FIELDS
 _OF_A_SEAT: Final = tuple(
     name for name in Seat.__struct_fields__ if name not in ("handle", "line", "agent_id")
 )
+"""The fields of a seat that are compared."""
 _NOT_SETTINGS: Final = ("seats", "routes", "integrations", "source_text")
+"""The fields of a company that are compared on their own, or not at all."""
 
 
 class SeatChange(Struct, frozen=True):

@@ -1,4 +1,8 @@
-"""Builds a node's `FleetHistory` and answers the history questions of the other nodes."""
+"""Builds a node's `FleetHistory`, and answers the history questions of the other nodes.
+
+Each node stores only its own events. So a read of the history asks every node and joins the
+answers.
+"""
 
 from __future__ import annotations
 
@@ -21,6 +25,7 @@ from crewlet.storage.history.scatter import Scatter
 from crewlet.storage.history.wire import SECOND
 
 DEPARTURES: Final = "departures.json"
+"""The file that remembers when nodes have left, so that a read knows whose events it lacks."""
 
 
 def subject_of(node_id: str) -> str:
@@ -34,12 +39,17 @@ async def start_history(
     folder: DataFolder | None,
     closers: AsyncExitStack,
 ) -> FleetHistory:
-    """Start answering. Call it before the node takes its lease, which makes others ask it."""
+    """Start answering other nodes, and return the reader of the whole fleet's history.
+
+    Call this before the node takes its lease, because from then on the others ask it.
+    """
     local = LocalHistory(record, core.clock.monotonic)
     departures = Departures(None if folder is None else folder.path / DEPARTURES)
 
     def members() -> list[Member]:
+        """Return the nodes that a read must cover: this one, the live ones and departed ones."""
         others = [lease for lease in leases.sessions() if lease.node != core.node_id]
+        # The wall-clock time at which the monotonic clock was 0, to convert `seen_at`.
         started = micros(core.clock.now()) - int(core.clock.monotonic() * SECOND)
         ended = (
             (lease.node, lease.epoch, started + int(leases.seen_at(lease.node) * SECOND))

@@ -25,7 +25,7 @@ from crewlet.storage.event_store.refill import Refill
 from crewlet.storage.event_store.store import EventStore
 
 HANDS_OVER: Final = "hands_over_events"
-"""The fact in a leaf's session row."""
+"""The fact in a leaf's session row that says that other nodes store its events."""
 
 
 def open_record(core: NodeCore, closers: AsyncExitStack) -> EventStore:
@@ -53,7 +53,10 @@ def open_record(core: NodeCore, closers: AsyncExitStack) -> EventStore:
 
 
 def hand_over(core: NodeCore, store: EventStore, closers: AsyncExitStack) -> None:
-    """Send what the node publishes to the members. Its own store keeps only the gaps."""
+    """On a leaf, send what the node publishes to the members.
+
+    Its own store keeps only the gaps: the periods in which events were lost.
+    """
     folder = core.data and core.data / "handed-over"
     handover = Handover(core.broker, store.gaps, core.clock, folder)
     core.current.fixed_facts[HANDS_OVER] = "1"
@@ -63,6 +66,7 @@ def hand_over(core: NodeCore, store: EventStore, closers: AsyncExitStack) -> Non
 
 
 def take_custody(core: NodeCore, store: EventStore, closers: AsyncExitStack) -> None:
+    """On a member of the cluster, store the events that leaves hand over."""
     staging = StagingInMemory() if core.data is None else StagingFolder(core.data / "custody")
     custody = Custody(core.node_id, staging, core.broker.store, store)
     reader = CustodyReader(core.broker, custody, core.clock)

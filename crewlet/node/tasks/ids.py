@@ -30,7 +30,7 @@ class TaskIds:
         self._ledger = Ledger(broker.store)
 
     async def is_forgotten(self, event_id: str, row: TaskRow, now: datetime) -> bool:
-        """Whether the task has ended over seven days ago, and has left no message."""
+        """Whether the id is free: its task ended over seven days ago, and left no message."""
         if row.at is None or now < row.at + KEPT:
             return False
         worked = await self._ledger.with_result(row.handle, event_id)
@@ -38,7 +38,9 @@ class TaskIds:
             return False
         if (worked is None and (row.dead_letter or row.due_at)) or await self._may_wait(row):
             return False
-        if worked is not None:  # only a sweep can tell whether a colleague may still reply
+        if worked is not None:
+            # If a cancelled task had asked a colleague, the reply may still come. That is left to
+            # the sweep, which can tell.
             inquiries = InquiryStore(self._store)
             return not (row.cancelled and await inquiries.of(row.handle, [event_id]))
         # Rare: the task has no result. Either its message has moved in the inbox, or a sweep was

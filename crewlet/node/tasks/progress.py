@@ -24,6 +24,7 @@ WATCHED: Final = (
     types.TURN_GUARD_BREACH,
     types.TASK_ENDED,
 )
+"""The types of the events that can tell of a task's progress."""
 
 FINAL: Final = ("ack", "stopped", "abandon", "dead_letter", "timeout")
 
@@ -58,6 +59,7 @@ class TaskTracker:
         self.asking_seat = ""
         """The task's seat, once it has asked a colleague."""
         self.awaits: tuple[str, ...] = ()
+        # The ids of the colleagues' replies that are expected, and of those that have had a turn.
         self._due: set[str] = set()
         self._arrived: set[str] = set()
         self._seen: set[str] = set()
@@ -121,9 +123,7 @@ class TaskTracker:
         )
 
     def timeout(self) -> Progress:
-        """Return the last update for a caller whose time is up. It names the colleagues who are
-        late.
-        """
+        """Return the last update for a caller whose time is up. It names late colleagues."""
         if self._due <= self._arrived:  # a reply stays due while its turn waits or is retried
             return Progress(outcome="timeout", final=True)
         awaits = self.awaits or UNSET
@@ -133,6 +133,7 @@ class TaskTracker:
         return f"it has asked {', '.join(self.awaits)}" if self.awaits else ""
 
     def _outcome(self, event: Event, ids: tuple[str, ...]) -> str:
+        """Return the outcome that the event reports for this task, or '' if it reports none."""
         if self.messages.isdisjoint(ids) and self._suspended.isdisjoint(ids):
             return ""
         if event.type == types.DEAD_LETTER_STORED:
@@ -159,7 +160,7 @@ def _inquiries_in(event: Event) -> tuple[InquiryState, ...]:
 
 
 def final_row(task: TaskRow, worked: Worked | None) -> Progress | None:
-    """The recorded end of a named task, if it has one."""
+    """Return the end of a task with an id, from its stored rows. None if it has not ended."""
     if worked is not None and (result := worked.result) is not None:
         return Progress(
             outcome=result.outcome,

@@ -67,21 +67,21 @@ def new_task(
     due_at = now + timedelta(seconds=delay_s)
     if id is None and (delay_s or expires_s):
         id = new_id()
-    own: dict[str, object] = {} if id is None else {TASK_ID: id}
+    extras: dict[str, object] = {} if id is None else {TASK_ID: id}
     if delay_s:
-        own[SENT_AT] = now
-        own[DUE_AT] = due_at
+        extras[SENT_AT] = now
+        extras[DUE_AT] = due_at
     if expires_s:
-        own[EXPIRES_AT] = due_at + timedelta(seconds=expires_s)
+        extras[EXPIRES_AT] = due_at + timedelta(seconds=expires_s)
     key = CHAT + conversation.removeprefix(CHAT)
-    place = {PARTITION_KEY: key, CONVERSATION_IDENTITY: key} if conversation else {}
+    conversation_keys = {PARTITION_KEY: key, CONVERSATION_IDENTITY: key} if conversation else {}
     return Event.new(
         types.TASK_ASSIGNED,
         id="" if id is None else named_id(handle, id),
         at=due_at,
         trace=Trace.joined(traceparent) if traceparent else Trace.below_current(),
         source=sender,
-        payload={"recipient_handle": handle, **place, **own},
+        payload={"recipient_handle": handle, **conversation_keys, **extras},
         body=TaskAssigned(
             handle=handle,
             text=task_text(text),
@@ -116,6 +116,7 @@ async def store_task(core: NodeCore, handle: str, task: Event, within_s: float) 
 
 
 async def _publish_once(core: NodeCore, handle: str, task: Event, within_s: float) -> Published:
+    """Store a task with an id. If the id is taken, return a receipt marked as a duplicate."""
     rows = TaskRows(core.broker.store, core.clock)
     ids = TaskIds(core.broker)
     if row := await _until_answered(lambda: ids.take(task.id, core.clock.now())):
@@ -133,6 +134,7 @@ async def _publish_once(core: NodeCore, handle: str, task: Event, within_s: floa
 
 
 async def _delay(core: NodeCore, rows: TaskRows, handle: str, task: Event) -> Published:
+    """Store a delayed task as a timer, and then write its row."""
     check_storage(core.trouble())
     # The node that publishes it records it, so the stored event names no node.
     timer, is_new = await _until_answered(lambda: core.timers.add_task(handle, task))

@@ -30,9 +30,10 @@ def record_act(
     caller: Caller,
     reply: object = None,
 ) -> None:
-    """Record the act. The event includes only valid names, never the user's free text.
+    """Record that the caller used `verb` on `target`, or on this node if that is None.
 
-    `reply` may have the `op_id` and `position` of a write, or the code that it was `refused` with.
+    The target is included only if it consists of handles or item keys, never as free text. `reply`
+    may have the `op_id` and `position` of a write, or the code that it was `refused` with.
     """
     target = node.node_id if target is None else target
     named = target if all(map(_is_name, target.split(","))) else ""

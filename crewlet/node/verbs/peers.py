@@ -38,6 +38,7 @@ async def with_remote_states(
 
 
 def _merged(row: SeatRow, remote: SeatRow | None) -> SeatRow:
+    """Return the row with its owner's details, unless the owner was silent or has changed."""
     if remote is None or remote.owner != row.owner:
         return row
     return msgspec.structs.replace(

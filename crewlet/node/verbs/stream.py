@@ -82,6 +82,7 @@ def of_answer(node: NodeParts, args: ReadAnswer, caller: Caller) -> Rows:
 
 
 async def _refusing(rows: Rows) -> Rows:
+    """Pass the rows on, and turn the stream's errors into its end or into Refused."""
     try:
         async with aclosing(rows):
             async for row in rows:

@@ -19,6 +19,7 @@ from crewlet.web.api.tokens import UNBOUND, Grant, Holder, Role, Tokens
 from crewlet.web.server import Application
 
 LINK_S: Final = 60.0
+"""How long a login link is valid by default."""
 PORT_FILE: Final = "dashboard-port.txt"
 
 
@@ -93,8 +94,9 @@ class DashboardPort:
     async def open(self, app: Application, data: Path | None = None) -> None:
         """Open the port. Raises NodeRefused if a port that the settings name is taken.
 
-        A port that the node chose is saved in its `data` folder for the next start, because open
-        tabs, bookmarks and a browser's drafts depend on the address.
+        Without such a setting, it tries the port of the last start, then the usual one, and then
+        any free one. The choice is saved in the `data` folder, because open tabs, bookmarks and a
+        browser's drafts depend on the address.
         """
         host = self.settings.host
         if self.settings.port:

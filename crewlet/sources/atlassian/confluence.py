@@ -44,23 +44,23 @@ class Confluence(Source):
         if not event:
             return [refused(self.name, "", "neither the body nor the URL names an event")]
         identity = rules.identity(payload)
-        bare = event == "comment_created" and bool(rules.identifier(rules.comment(payload)))
+        can_look_up = event == "comment_created" and bool(rules.identifier(rules.comment(payload)))
         if not identity and not rules.comment(payload) and rules.noun(event) in _NOUNS:
             return [refused(self.name, event, "the payload does not name its page")]
         facts = _metadata(rules.vendors_name(headers, payload), payload)
-        read = VendorReading(
+        reading = VendorReading(
             event_type=event,
             identity=identity,
             sender=rules.sender(payload),
             addressed=tuple(rules.addressed(event, payload)) if identity else (),
             notify_followers=rules.followed(event, payload),
-            lookup=bare,
+            lookup=can_look_up,
             subject=fields.short(rules.page(payload), "title"),
             happening=_happening(event, facts),
             metadata=facts,
             involved=(facts.get("author", ""), *facts.get("participants", ())),
         )
-        found = compose(self.name, read)
+        found = compose(self.name, reading)
         is_described = rules.noun(event) in _NOUNS or rules.comment(payload)
         return [found if is_described else with_facts(found, payload, ("timestamp",))]
 
@@ -69,7 +69,7 @@ def _metadata(stated: str, payload: Payload) -> dict[str, Any]:
     """Return the metadata as JSON values, omitting what the payload lacks."""
     page = rules.page(payload)
     comment = rules.comment(payload)
-    above = fields.items(comment, "ancestors")
+    ancestors = fields.items(comment, "ancestors")
     return fields.stated(
         {
             "event": stated,
@@ -80,8 +80,8 @@ def _metadata(stated: str, payload: Payload) -> dict[str, Any]:
             "author": fields.name(page, "creatorAccountId")
             or fields.name(page, "history", "createdBy", "accountId"),
             "comment_id": rules.identifier(comment),
-            "in_reply_to": rules.identifier(above[-1]) if above else "",
-            "participants": _authors(above),
+            "in_reply_to": rules.identifier(ancestors[-1]) if ancestors else "",
+            "participants": _authors(ancestors),
             "task_status": fields.short(payload, "task", "status"),
             "task_due": fields.moment(payload, "task", "dueDate"),
             "assignee": fields.name(payload, "task", "assignee"),
@@ -135,6 +135,6 @@ def _happening(event: str, metadata: Mapping[str, Any]) -> str:
 
 
 def _task(metadata: Mapping[str, Any]) -> str:
-    """`task: incomplete; assignee: 5b10a2844c20165700ede21a; due: 2026-03-01T10:00:00Z`."""
+    """Describe a task as `task: incomplete; assignee: ID; due: TIME`, or return ''."""
     named = (("task", "task_status"), ("assignee", "assignee"), ("due", "task_due"))
     return "; ".join(f"{name}: {metadata[key]}" for name, key in named if metadata.get(key))

@@ -47,7 +47,7 @@ class Jira(Source):
             return [refused(self.name, event, "the payload does not name its issue")]
         facts = jira_text.metadata(payload)
         people = rules.involved(payload)
-        read = VendorReading(
+        reading = VendorReading(
             event_type=event,
             identity=identity,
             sender=rules.sender(payload),
@@ -67,6 +67,6 @@ class Jira(Source):
             aliases={names[0]: names[1:] for names in people if names[1:]},
             previous_identity=rules.previous_identity(payload),
         )
-        found = compose(self.name, read)
+        found = compose(self.name, reading)
         is_described = event in rules.ISSUE_EVENTS or "comment" in payload
         return [found if is_described else with_facts(found, payload, _CONTEXT)]

@@ -27,6 +27,7 @@ _SENDERS: Final = (
     ("comment", "author"),
     ("worklog", "author"),
 )
+"""Where a payload may describe the acting user, the preferred place first."""
 
 
 def body(payload: Payload, metadata: Mapping[str, Any]) -> str:
@@ -53,7 +54,10 @@ def description(payload: Payload) -> str:
 
 
 def lead(payload: Payload, metadata: Mapping[str, Any]) -> str:
-    """Summarise changes, naming long texts only: `issue updated in POC-7 (description)`."""
+    """Return a one-line summary of the changes, for use once a later event supersedes the body.
+
+    A long text is only named, as in `issue updated in POC-7 (description)`.
+    """
     details = [lasting_change(_field(one), *_sides(one)) for one in rules.changes(payload)]
     return happening(metadata, "; ".join(details))
 
@@ -65,7 +69,10 @@ def superseded(payload: Payload) -> bool:
 
 
 def occurrence(payload: Payload) -> str:
-    """Identify a comment, or one edit of it, across both of its deliveries."""
+    """Return an id of the comment, or of one edit of it, or ''.
+
+    Jira delivers each comment twice, under different event names. Both get the same id.
+    """
     key = rules.identity(payload)
     action = rules.comment_deed(payload)
     comment = fields.name(payload, "comment", "id")

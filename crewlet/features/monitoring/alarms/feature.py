@@ -46,7 +46,10 @@ class Report(Struct, frozen=True, omit_defaults=True):
 
 
 class NodeAlarms:
-    """Apart from `look_at_replicas`, a node that is not asked spends nothing on alarms."""
+    """Computes this node's alarms and the fleet's, and keeps the time at which each began.
+
+    They are computed only when somebody asks. Only `look_at_replicas` runs in the background.
+    """
 
     def __init__(self, host: Host) -> None:
         self.host = host
@@ -64,12 +67,13 @@ class NodeAlarms:
         return Survey(self.host)
 
     async def look_at_replicas(self, broker: Replicated) -> None:
+        """Note which servers of the broker's cluster are missing or behind."""
         with suppress(BrokerError, StoreUnavailable, TimeoutError):  # usual during an election
             found = await broker.replication()
             self.absences.see(found, await self.host.fleet.states(), self.host.clock.now())
 
     def lasting(self, code: str, what: str, fix: str) -> Lasting:
-        """Return an alarm that a later feature raises by reporting its failures."""
+        """Register and return an alarm that another feature raises by reporting failures."""
         self._lasting.append(Lasting(code, what, fix, self.host.clock))
         return self._lasting[-1]
 
@@ -133,13 +137,13 @@ async def of_fleet(alarms: NodeAlarms, _: Nothing, caller: Caller) -> Rows:
 async def alarms_of_fleet(alarms: NodeAlarms, caller: Caller) -> tuple[list[Alarm], list[str]]:
     """Return the alarms, and the nodes that did not answer."""
     host = alarms.host
-    asked = [id for id in await host.fleet.alive() if id != host.node_id]
-    replies = asyncio.gather(*(_ask(host, peer, caller) for peer in asked))
+    peers = [id for id in await host.fleet.alive() if id != host.node_id]
+    replies = asyncio.gather(*(_ask(host, peer, caller) for peer in peers))
     (found, fleet), reports = await asyncio.gather(_known_here(alarms), replies)
     if fleet is not None:
         absent = tuple(server for report in reports for one in report for server in one.absent)
         found += alarms.of_fleet(replace(fleet, absent=absent))
-    missing = [peer for peer, report in zip(asked, reports, strict=True) if not report]
+    missing = [peer for peer, report in zip(peers, reports, strict=True) if not report]
     found += [alarm for report in reports for one in report for alarm in one.alarms]
     named = {alarm.node for alarm in found if alarm.code in ("node_silent", "node_gone")}
     found += alarms.of_unanswered(peer for peer in missing if peer not in named)
@@ -153,7 +157,10 @@ async def _ask(host: Host, peer: str, caller: Caller) -> list[Report]:
 
 
 async def _known_here(alarms: NodeAlarms) -> tuple[list[Alarm], FleetFacts | None]:
-    """Without its broker, a node's view of the fleet is stale and raises nothing."""
+    """Return this node's alarms, and the facts about the fleet.
+
+    Those are None while the broker does not answer, because this node's view is then stale.
+    """
     mail = await alarms.survey.mail()
     own = alarms.of_node(await alarms.survey.of_node(mail))
     return own, None if mail is None else await alarms.survey.of_fleet(mail)

@@ -50,6 +50,10 @@ def _person(row: Row) -> Person:
 
 
 def find(tables: Tables, by: Lookup, value: str) -> Person | None:
+    """Return the person whose field `by` has this value, or None.
+
+    With `by="only"`, return the active person if there is exactly one.
+    """
     if by == "only":
         found = tables.all(f"{_PEOPLE} WHERE state = 'active' LIMIT 2")
     else:
@@ -72,6 +76,7 @@ def has_other_admin(tables: Tables, login: str) -> bool:
 
 
 def is_adopted(tables: Tables) -> bool:
+    """Whether people were already created for the human seats of the company file."""
     return tables.one("SELECT 1 FROM adopted") is not None
 
 
@@ -80,6 +85,7 @@ def look_up(tables: Tables, args: Find) -> Found:
 
 
 def get(tables: Tables, args: OfPerson) -> Person:
+    """Return the person with this login. Raises Rejected if there is none."""
     if (person := find(tables, "login", args.login)) is None:
         why = f"there is no person {args.login[:64]!r}; `crewlet iam ls` lists them"
         raise Rejected("not_found", why)
@@ -94,7 +100,11 @@ def list_people(tables: Tables, args: ListPeople) -> PeoplePage:
 
 
 def held_seats(tables: Tables, args: Nothing) -> HeldSeats:
-    """The trail keeps an entry for each seat that a person was given."""
+    """Return the seats that any person has ever had, and those of active people now.
+
+    Viewers do not count for the second list. The first relies on the trail, which never drops the
+    first entry that gives a seat.
+    """
     given = f"SELECT {_SEAT} FROM trail WHERE instr(changes, '\"seat\"')"  # noqa: S608
     ever = tables.all(f"SELECT seat FROM person UNION {given}")  # noqa: S608
     active = tables.all("SELECT seat FROM person WHERE state = 'active' AND role != 'viewer'")
@@ -122,7 +132,10 @@ def left_disabled(tables: Tables, email: str, subject: str) -> bool:
 
 
 def trim_trail(tables: Tables, number: int) -> None:
-    """Delete this entry, unless it is the first that gives a person its seat."""
+    """Delete the trail's entry `number`, unless it is the first to give its seat to a person.
+
+    `held_seats` needs that entry.
+    """
     found = tables.one(f"SELECT {_SEAT} FROM trail WHERE number = ?", (number,))  # noqa: S608
     earlier = f"SELECT 1 FROM trail WHERE number < ? AND {_SEAT} = ?"  # noqa: S608
     if found and (not found[0] or tables.one(earlier, (number, found[0]))):
@@ -130,7 +143,7 @@ def trim_trail(tables: Tables, number: int) -> None:
 
 
 def list_trail(tables: Tables, args: ListTrail) -> TrailPage:
-    """The newest entry comes first."""
+    """Return a page of the trail, newest first, for one login or for all."""
     of_login = "login = ?2" if args.login else "?2 = ''"
     found = tables.all(
         f"{_TRAIL} WHERE number < ?1 AND {of_login} ORDER BY number DESC LIMIT ?3",

@@ -22,7 +22,11 @@ NOT_IN_THE_FILE = (
 
 
 async def add(host: Host, new: Teammate, caller: Caller) -> list[str]:
-    """Return warnings. The two writes are not atomic, so a repeat makes the one that is missing."""
+    """Add the person, and their seat to the company file. Return warnings for the caller.
+
+    The two writes are not atomic. If only the first has succeeded, a repeat of the call makes the
+    second. Raises Refused if the login is taken.
+    """
     company = host.company()
     # A viewer gets no seat, because agents would ask it questions that a viewer cannot answer.
     handle = "" if new.role == "viewer" else new.login.replace(".", "-").replace("_", "-")
@@ -41,7 +45,8 @@ async def add(host: Host, new: Teammate, caller: Caller) -> list[str]:
         person = AddPerson(login=new.login, role=new.role, seat=handle, email=new.email)
         await access.write(domain.ADD, person)
     elif hire is None or (known.seat, known.role) != (handle, new.role):
-        # Otherwise a namesake would get a link to this person's account.
+        # This is not the repeat of an interrupted call. Going on would give somebody else with the
+        # same name a login link to this person's account.
         fix = f"choose another login; `crewlet invite {argument(new.login)}` makes a link for them"
         raise Refused("taken", f"the person {new.login} exists; {fix}")
 

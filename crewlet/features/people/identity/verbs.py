@@ -66,6 +66,7 @@ async def held_seats(access: Access) -> HeldSeats:
 
 
 def _check_seat(access: Access, handle: object) -> None:
+    """Raise Rejected if `handle` is given and is not a human seat of the company."""
     humans = [seat.handle for seat in access.company.seats if not seat.is_agent]
     if isinstance(handle, str) and handle and handle not in humans:
         known = ", ".join(humans[:KNOWN]) or "none; add a role with `kind: human`"

@@ -112,6 +112,11 @@ class Account(Struct):
     def usages(
         self, budget: Budget, windows: Mapping[Period, Window], now: datetime
     ) -> Iterator[Usage]:
+        """Yield the state of each of the budget's limits in its current window.
+
+        A claim that has expired without an estimate counts as spent in full. One with an estimate
+        stays reserved until `lapse` has charged that.
+        """
         for limit in budget.limits:
             window = windows[limit.period]
             measure = limit.measure
@@ -181,6 +186,7 @@ class Account(Struct):
 
 
 def fits(usage: Usage, amount: Amount) -> bool:
+    """Whether the amount fits beside what is spent and what is reserved."""
     return amount.of(usage.limit.measure) <= usage.free
 
 

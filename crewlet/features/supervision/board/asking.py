@@ -1,4 +1,7 @@
-"""Writes the question of `ask_person` as a comment, so that an item has one kind of question."""
+"""Turns a call of the tool `ask_person` into a comment on the turn's item.
+
+All questions about an item are then comments, however the agent has asked them.
+"""
 
 from __future__ import annotations
 

@@ -22,7 +22,9 @@ PURGED: Final = "purged"
 ROUTE: Final = "route"
 
 _BEGINS_WORK: Final = ("assigned", UNBLOCKED, UNCLAIMED)
+"""The reasons for a wake that ask the seat to start work on the item."""
 _ASKS_FOR_WORK: Final = ("created", "comment", "state", "assignee", "parent")
+"""The fields whose change by a person shows that they still want a dropped goal's part."""
 
 
 class Cause(Struct, frozen=True, kw_only=True):
@@ -83,7 +85,11 @@ class Rules:
 
     @property
     def goal_to_ask_about(self) -> str:
-        """The key of the dropped goal because of which the work may not start yet, or ''."""
+        """The key of a dropped item above this one, if a person must confirm the work first.
+
+        Otherwise it is ''. No question is needed once the seat has worked on the item, or a person
+        has acted on it after the drop.
+        """
         item = self.item
         goal = item.dropped_goal
         is_to_start = item.state in OPEN_STATES and item.assignee in ("", item.seat)
@@ -194,6 +200,7 @@ class Rules:
         return [act for act in self.acts_of_people if act.field != STOPPED]
 
     def _is_written_to_assignee(self, cause: Cause) -> bool:
+        """Whether `cause` is a person's comment on the seat's own item, and not to others."""
         is_assignee = self.item.assignee == self.item.seat
         return is_assignee and not cause.to_others and "comment" in self._fields_by_person(cause)
 

@@ -1,6 +1,7 @@
 """Writes the texts that tell a model what has changed on its item, and how its parts ended.
 
-No I/O.
+A *part* is a child item. Text that others may have written is *fenced* or quoted, so that the model
+reads it as data and not as an instruction. No I/O.
 """
 
 from __future__ import annotations
@@ -47,6 +48,7 @@ def attachment_hint(text: str, key: str) -> str:
 
 
 def _lines(act: Act, item: Detail, seat: str) -> Iterator[str]:
+    """Describe one change in the first person, as its author would say it to the seat."""
     if act.field == "body":
         yield f"I have changed the description of {item.key}. It now reads:"
         yield fenced(_cut(item.body))  # others may have written most of it
@@ -104,25 +106,30 @@ def result_of(part: Detail, landings: Sequence[Landing] = ()) -> str:
     """Return the result of a closed part, for the seat that has its parent.
 
     That is what the assignee wrote in its last turn, and the comments since, such as the node's. If
-    that turn's answer was not posted, it is taken from the part's landing, with the check's result.
+    that turn's answer was not posted, it is taken from the part's *landing*, the record of its
+    branch on the way to a merge, together with the check's result.
     """
-    own = next((row for row in landings if row.seat == part.assignee), None)
-    unasked = own if own is not None and not own.source.posts else None
-    first = _start_of_result(part, unasked.source.origin.turn_id if unasked else "")
+    own_landing = next((row for row in landings if row.seat == part.assignee), None)
+    unposted_landing = (
+        own_landing if own_landing is not None and not own_landing.source.posts else None
+    )
+    first = _start_of_result(
+        part, unposted_landing.source.origin.turn_id if unposted_landing else ""
+    )
     last = [one for one in part.comments if one.number >= first]
     # The node posts an agent's notices under its name, without a turn.
-    said = [one for one in last if one.turn or one.by != part.assignee or not first]
+    comments = [one for one in last if one.turn or one.by != part.assignee or not first]
     # Drop the node's hints on how to merge the part. They are out of date now that it is closed.
-    said = [replace(one, text=without_hint(one.text)) for one in said if not _is_hint(one)]
+    comments = [replace(one, text=without_hint(one.text)) for one in comments if not _is_hint(one)]
     unposted = []
-    if unasked is not None and unasked.check is not None:
-        said = [one for one in said if not _is_about_older_commit(one, unasked)]
-        answer = _quoted(with_work(unasked.answer, unasked.check.text))
-        if not any(_has_answer(one, unasked) for one in said):
-            seat = unasked.seat
+    if unposted_landing is not None and unposted_landing.check is not None:
+        comments = [one for one in comments if not _is_about_older_commit(one, unposted_landing)]
+        answer = _quoted(with_work(unposted_landing.answer, unposted_landing.check.text))
+        if not any(_has_answer(one, unposted_landing) for one in comments):
+            seat = unposted_landing.seat
             unposted = [f"The last answer of {seat} on {part.key} was not posted:\n{answer}"]
-    its_own = [one for one in said if one.by == part.assignee]
-    others = [one for one in said if one.by != part.assignee]
+    its_own = [one for one in comments if one.by == part.assignee]
+    others = [one for one in comments if one.by != part.assignee]
     kept = sorted(its_own[-MAX_RESULT:] + others[-MAX_RESULT:], key=lambda one: one.number)
     texts = [f"On {part.key}, {one.by} wrote:\n{_quotation(one)}" for one in kept]
     return "\n\n".join(texts + unposted) or f"{part.key} has no comment with a result."
@@ -192,6 +199,7 @@ def _is_about_older_commit(comment: CommentView, row: Landing) -> bool:
 
 
 def _is_hint(comment: CommentView) -> bool:
+    """Whether the comment is the node's hint on why the part was not merged yet."""
     return not comment.turn and comment.text.startswith(NOT_YET)
 
 

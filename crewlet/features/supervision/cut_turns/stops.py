@@ -1,4 +1,8 @@
-"""Ends a turn that a person has stopped, if its node died before the turn had ended."""
+"""Ends a turn that a person has stopped, if its node died before the turn had ended.
+
+The turn's messages are then delivered again, and would start the stopped work anew. Each stop is
+stored, so the seat's next node finds it and stops the new turn at once.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +18,10 @@ from crewlet.turns.stops import STOPS, Stop
 
 
 class EarlierStops:
-    """Reads a seat's stops once for each lease, so that a turn costs no request."""
+    """The hooks that apply stored stops to turns.
+
+    A seat's stops are read once each time that this node acquires it, so a turn needs no request.
+    """
 
     def __init__(self, host: Host) -> None:
         self._host = host
@@ -22,7 +29,10 @@ class EarlierStops:
         self._due: dict[tuple[str, str], Stop] = {}
 
     async def guard(self, work: PendingTurn) -> Defer | None:
-        """Messages that have arrived since the stop get a turn of their own."""
+        """Before a turn, note which of its messages were stopped, and postpone the others.
+
+        Those have arrived since the stop, and get a turn of their own.
+        """
         handle = work.seat.handle
         try:
             stops = await self._stops_of(handle, work.partition.fence)
@@ -36,7 +46,11 @@ class EarlierStops:
         return None
 
     async def wrap(self, call: Call, turn: Turn) -> Outcome | Stopped:
-        """A model's handler still closes its log and ends its program, and stops before a step."""
+        """Stop the turn if `guard` has found a stop for it.
+
+        The handler of a model or a program is still called. It closes its log and ends its program,
+        and stops before its first step. Any other handler is not called.
+        """
         handle = turn.seat.handle
         found = [self._due.pop((handle, event.id), None) for event in turn.events]
         running = self._host.turns.running(handle, turn.turn_id)

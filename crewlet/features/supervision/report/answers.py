@@ -1,4 +1,7 @@
-"""Finds the agents' last words that a report quotes: those of schedules and of closed goals."""
+"""Finds the agents' answers that the report quotes: to scheduled tasks, and on closed goals.
+
+A *goal* is an item that has child items.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +16,10 @@ from crewlet.framework.feature import Host
 
 
 async def of_schedules(host: Host, since: datetime) -> list[LastAnswer]:
-    """Return those of the period. Raises StoreUnavailable."""
+    """Return each seat's last answer to each schedule, if it came after `since`.
+
+    Raises StoreUnavailable.
+    """
     if not (entries := host.company().schedules):
         return []
     state = await ScheduleStateStore(host.store).read()

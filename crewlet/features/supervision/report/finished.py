@@ -27,6 +27,7 @@ _VERDICTS: Final = {
     "not checked": "not checked, not merged",
 }
 _SKIPPED: Final = {**_VERDICTS, "merged": "merged {}, not checked"}
+"""The same wordings, for work whose check was skipped."""
 
 
 class Checked(Struct, frozen=True):
@@ -51,7 +52,8 @@ class Checked(Struct, frozen=True):
 def last_checks(events: Sequence[WorkChecked], rows: Mapping[str, Landing]) -> dict[str, Checked]:
     """Return each item's last check by its key, from the events and the landings' `rows`.
 
-    Both are needed. An event is stored a moment after its row, and older work has no row.
+    A *landing* is the stored state of a branch on its way to a merge. Both sources are needed: an
+    event is stored a moment after its row, and older work has no row.
     """
     last = {}
     by_turn: dict[str, Counter[str]] = defaultdict(Counter)
@@ -153,6 +155,7 @@ def _outcome(item: Closed, checks: Mapping[str, Checked], unchecked: str) -> Ite
 
 
 def _fate(state: str, check: Checked | None) -> str:
+    """Return one word for how a part has ended, or '' if it is done without a check."""
     if state != "done":
         return "open" if state in OPEN_STATES else state
     return "" if check is None or check.skipped else check.verdict

@@ -1,4 +1,4 @@
-"""Reminds people of the questions on items."""
+"""Reminds people of the agents' questions on tracker items that they have not answered."""
 
 from __future__ import annotations
 
@@ -14,14 +14,18 @@ from crewlet.framework.feature import Host
 from crewlet.framework.todo import command_of
 
 MAX_AT_ONCE: Final = 5
-"""The others follow with the next sweep, so that a slow `notify` delays no alarm for long."""
+"""The most reminders in one round, so that a slow `notify` delays no alarm for long."""
 
 Reminded: TypeAlias = dict[str, tuple[int, datetime]]
 """For each open question with a reminder: the count of its notices, and the time of the last."""
 
 
 async def remind(host: Host, before: Reminded) -> Reminded:
-    """Send the reminders that are due. Raises one of `survey.UNREADABLE` before it sends any."""
+    """Send the reminders that are due, and return the new state in place of `before`.
+
+    A reminder counts as sent if it has reached anybody. Raises one of `survey.UNREADABLE`, but only
+    before it sends any.
+    """
     if not (remind_s := host.company().approvals.remind_s):
         return before
     now = host.clock.now()

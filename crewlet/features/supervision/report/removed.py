@@ -17,7 +17,10 @@ from crewlet.framework.removed_seat import RUN, RemovedSeat, way_out
 
 
 def of_seats(seats: Sequence[RemovedSeat], now: datetime) -> Iterator[Need]:
-    """Yield one row for each seat. Its command only shows, because the other way out deletes."""
+    """Yield a row for each removed seat that needs a person.
+
+    The suggested command only shows what the seat holds. To retire it would delete that.
+    """
     for seat in seats:
         if seat.needs_person:
             yield Need(
@@ -34,9 +37,11 @@ def of_seats(seats: Sequence[RemovedSeat], now: datetime) -> Iterator[Need]:
 
 
 def to_reassign(row: Need, company: Company, unmerged: Collection[str]) -> Need:
-    """Return an item's row, with that advice if it needs its assignee, who has left.
+    """Return an item's row, changed to ask for a new assignee if its own has left.
 
-    `unmerged` has the keys of the items whose work waits for a merge."""
+    That applies to a stalled item, and to one in review whose key is in `unmerged`, the items whose
+    work waits for a merge.
+    """
     needs_assignee = row.kind == "stalled" or (row.kind == "review" and row.id in unmerged)
     if not (needs_assignee and has_left(company, row.handle)):
         return row

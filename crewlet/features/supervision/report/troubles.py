@@ -44,9 +44,9 @@ def of_alarm(alarm: Alarm) -> Trouble:
 
 
 def of_need(row: Need) -> Trouble | None:
-    """Turn a row of "Needs you" into a trouble.
+    """Turn a row of "Needs you" into a trouble, if it is about unfinished tasks or an item.
 
-    Return None if it gets an alarm or notice anyway.
+    Return None for any other row, because it gets an alarm or a notice of its own.
     """
     if row.tasks:
         lines = (f"{one.key}: {one.text} (`{one.command}`)" for one in text.need_lines(row))

@@ -27,8 +27,10 @@ _NOT_IN_KEYS: Final = re.compile(r"[^A-Za-z0-9_-]")
 class Claim(Struct, frozen=True, kw_only=True):
     """The claim on one fire for one seat.
 
-    `at` is the claim time, which every publish for it uses. `kept` says, once the claim is done,
-    whether the seat had an inbox. `due` is the time of the fire, with its jitter.
+    `at` is when it was claimed, and is the time of every event that is published for it. `due` is
+    the time of the fire, with its jitter. Once the claim is `done`, `kept` says whether the seat
+    had an inbox. `passed` says that the scheduler's saved state is beyond this fire, so the claim
+    may expire.
     """
 
     key: str
@@ -50,10 +52,13 @@ CLAIMS: Final = StoreTable(
     until="the saved state has passed it",
     erasure="no_text",
 )
-"""A claim has no age before that, because its fire may be any time late."""
+"""The claims. One has no TTL until it is `passed`, because its fire may be any time late."""
 
 _PASSED: Final = CLAIMS.aged(2 * 24 * 3600.0)
-"""A passed claim still stops a scheduler whose clock is behind or was set back."""
+"""The same table with a TTL of two days.
+
+Until then, a passed claim still stops a scheduler whose clock is behind or was set back.
+"""
 
 
 class Claims:
@@ -62,10 +67,11 @@ class Claims:
     def __init__(self, store: Store, node_id: str) -> None:
         self._store = store
         self._node_id = node_id
+        # The claims that have no TTL yet.
         self._ageless: dict[str, Claim] = {}
 
     async def load(self) -> None:
-        """Find the claims that an earlier scheduler has left without an age."""
+        """Find the claims that an earlier scheduler has left without a TTL."""
         claims = map(_claim_in, await CLAIMS.readable(self._store))
         self._ageless = {claim.key: claim for claim in claims if not claim.passed}
 
@@ -87,7 +93,7 @@ class Claims:
             self._ageless[claim.key] = structs.replace(done, revision=revision)
 
     async def let_expire(self, looked: datetime) -> None:
-        """Give an age to the claims up to `looked`, which no later check covers again."""
+        """Give a TTL to the claims that were due by `looked`. No later check covers those."""
         for claim in [one for one in self._ageless.values() if one.due <= looked]:
             passed = structs.replace(claim, passed=True)
             await _PASSED.try_write(self._store, claim.key, passed, claim.revision)

@@ -104,6 +104,7 @@ class LastResults:
                 await self._read(entry, seat)
 
     async def _read(self, entry: Schedule, seat: str) -> None:
+        """Find the newest of the seat's tasks of this schedule that has an ended turn."""
         is_certain = True
         for task in await self._tasks(entry, seat):
             ends = EventsArgs(
@@ -140,6 +141,7 @@ def result_in(event: Event, task: SentTask) -> ScheduleResult | None:
     filed.
     """
     turn = event.read(AgentTurnCompleted)
+    # If the seat asked colleagues, the task's result is that of the whole inquiry.
     inquiry = next((one for one in turn.inquiries or () if task.id in one.callers), None)
     if inquiry is None and task.id not in (*turn.triggers, *(turn.continues or ())):
         return None

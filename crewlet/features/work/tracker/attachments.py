@@ -13,10 +13,12 @@ from crewlet.framework.domains.parts import Access
 from crewlet.storage.statelog.domain import Question, Tables
 
 _LINK: Final = re.compile(r"\]\(#/artifacts/([0-9a-f]{16})\)")
+"""A Markdown link to a stored file, such as `[log](#/artifacts/0123456789abcdef)`."""
 _LINKING: Final = """SELECT item, text FROM (
     SELECT item, text FROM body UNION ALL SELECT item, text FROM comment
     UNION ALL SELECT item, old FROM history WHERE field = 'body'
 ) WHERE instr(text, '](#/artifacts/')"""
+"""Finds each text that has such a link: bodies, comments and earlier versions of bodies."""
 
 
 @runtime_checkable
@@ -41,6 +43,8 @@ def linked_in(texts: Iterable[str]) -> list[str]:
 
 
 class Purging(Purge, kw_only=True):
+    """The purge of an item. `uploaded` has the ids of the files that were uploaded for it."""
+
     uploaded: tuple[str, ...] = ()
 
 

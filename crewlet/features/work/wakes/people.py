@@ -1,4 +1,8 @@
-"""Tells people of the changes that address their human seats, which run no turns."""
+"""Notifies people of changes in the tracker or the pages that address their human seats.
+
+A human seat has no inbox and runs no turns. The person is told by the ways that the company file
+sets up, such as a chat or a URL.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +30,7 @@ MAX_WAITING: Final = 1000
 
 RESEND_S: Final = 60.0
 RESENDS: Final = 600
-"""A notice that no way has taken is tried for a night."""
+"""How often a notice that has reached nobody is tried again: for ten hours, one night."""
 
 NOTICES: Final = StoreTable[tuple[Delivery, Change, str] | None](
     FIRES,
@@ -42,7 +46,10 @@ log = structlog.get_logger(__name__)
 
 
 class PeopleNotices:
-    """Sends one notice at a time, apart from the feed, so that a slow command delays no wake."""
+    """Sends the notices, one at a time.
+
+    It runs apart from the feed of wakes, so that a slow way of notifying delays no agent.
+    """
 
     def __init__(
         self, company: Callable[[], Company], notifier: Notifier, store: Store | None = None
@@ -56,7 +63,10 @@ class PeopleNotices:
         self._resending = Tasks()
 
     async def keep(self, delivery: Delivery) -> None:
-        """Like `add`, but the notices outlast this node. Raises StoreUnavailable."""
+        """Store the delivery's notices, so that they outlast this node, and queue them.
+
+        Raises StoreUnavailable.
+        """
         assert self._store is not None
         for change, handle in self._addressed(delivery):
             key = _key(delivery, change, handle)
@@ -65,7 +75,10 @@ class PeopleNotices:
         self.add(delivery)
 
     async def run(self, lease: SeatLease) -> None:
-        """Send what earlier holders of the singleton have left, and leave the rest to the next."""
+        """Queue the stored notices that are not sent yet, and run until cancelled.
+
+        What is unsent then stays stored for the next node that runs the singleton.
+        """
         assert self._store is not None
         try:
             for row in await _retried(partial(NOTICES.readable, self._store)):
@@ -76,10 +89,12 @@ class PeopleNotices:
             await self.stop()
 
     def add(self, delivery: Delivery) -> None:
+        """Queue the delivery's notices, without storing them."""
         for change, handle in self._addressed(delivery):
             self._queue(delivery, change, handle)
 
     def _addressed(self, delivery: Delivery) -> Iterator[tuple[Change, str]]:
+        """Yield each change with each human seat that it addresses, except followers."""
         for change in delivery.changes:
             for handle, reason in change.to.items():
                 seat = self._company().seat(handle)
@@ -116,12 +131,17 @@ class PeopleNotices:
     async def _resend(self, delivery: Delivery, change: Change, handle: str) -> None:
         for _ in range(RESENDS):
             await asyncio.sleep(RESEND_S)
-            if not all(await self._send(delivery, change, handle) or [""]):
+            errors = await self._send(delivery, change, handle)
+            if not (errors and all(errors)):
                 return
         self._unsent.discard(_key(delivery, change, handle))
 
     async def _send(self, delivery: Delivery, change: Change, handle: str) -> list[str]:
-        """Send first and record afterwards: after a crash between them a person is told twice."""
+        """Send one notice, unless it is recorded as sent. Return an error or '' for each way.
+
+        If any way has worked, the notice is then recorded as sent. After a crash between the two
+        steps, the person is told twice.
+        """
         key = _key(delivery, change, handle)
         try:
             row = None if self._store is None else await NOTICES.read(self._store, key)

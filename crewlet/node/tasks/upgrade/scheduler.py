@@ -19,7 +19,7 @@ from crewlet.broker.coordination.store import LEASES, lease_key
 from crewlet.node.tasks.upgrade.returned import LONGEST_BACKLOG
 
 LONG_ABSENCE: Final = timedelta(days=1)
-"""After a shorter time without a scheduler, each overdue task still has its row to judge by."""
+"""A time without a scheduler that is long enough for an overdue task to have lost its row."""
 
 
 class Tenure(Struct, frozen=True):

@@ -37,7 +37,10 @@ VERBS: Final = Verbs[NodeParts]()
 
 @VERBS.add("workspace.ls", OfAnySeat)
 async def workspaces(node: NodeParts, args: OfAnySeat, caller: Caller) -> Rows:
-    """The handle is not checked, because a removed seat may have left work behind."""
+    """List this node's checkouts.
+
+    The handle is not checked against the company, because a removed seat may have left work behind.
+    """
     service = node.agents.workspaces
     if service is None:
         return

@@ -20,10 +20,11 @@ if TYPE_CHECKING:
 def item_told(
     company: Company, turn: Turn, people: Sequence[str] = (), around: Surroundings | None = None
 ) -> Told:
-    """Return what the turn is told about its item.
+    """Return what the turn is told about its item: what to do, and how to ask a person.
 
     `people` are those whom it may ask, by default the seat's approvers. `around` has the item's
-    blockers and goals.
+    blockers and the items above it. A turn that cannot write to the tracker is told only about
+    those.
     """
     handle = turn.seat.handle
     key = item_of(turn)

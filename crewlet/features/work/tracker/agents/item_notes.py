@@ -1,4 +1,7 @@
-"""Tells a turn what its item's blockers and goals mean for its work. No I/O."""
+"""Tells a turn what its item's blockers and goals mean for its work. No I/O.
+
+An item's *goals* are its parent and the items above that.
+"""
 
 from __future__ import annotations
 
@@ -13,13 +16,20 @@ from crewlet.sources.mentions import has_question
 from crewlet.turns.contract.branch import listed
 
 ROOM_CHARS: Final = 4000
-"""For the texts of the goals, and again for those of the blockers. No compaction shortens them."""
+"""The most characters for the texts of the goals, and again for those of the blockers.
+
+The limit matters because no later compaction of the conversation shortens these texts.
+"""
 
 MAX_ADDITIONS: Final = 10
 
 
 def notes_on(key: str, around: Surroundings, company: Company) -> Told:
-    """Keys are the node's own. Titles and texts are data, because anyone may have written them."""
+    """Return instructions about the item `key`, and the texts that they refer to as data.
+
+    The instructions name only items' keys, which the node makes. Titles and comments go into the
+    data, because anyone may have written them.
+    """
     sentences = []
     blockers = [f"{one.key} is open: {one.title}" for one in around.waits_for]
     blockers += map(_dropped, around.drops)
@@ -34,16 +44,16 @@ def notes_on(key: str, around: Surroundings, company: Company) -> Told:
             f"Of the blockers of {key}, these were dropped and not done: {listed(dropped)}. "
             f"If {key} needs their result, ask a person before you do its work."
         )
-    words = words_among(around.additions, company)
-    if words:
-        goals = listed(list(dict.fromkeys(one.goal for one in words)))
+    additions = words_among(around.additions, company)
+    if additions:
+        goals = listed(list(dict.fromkeys(one.goal for one in additions)))
         sentences.append(
             f"Since {key} was filed, people have added to its goal ({goals}). "
             f"What they wrote is below, and may correct the description of {key}."
         )
-    if (earlier := len(words) - MAX_ADDITIONS) > 0:
+    if (earlier := len(additions) - MAX_ADDITIONS) > 0:
         sentences.append(f"{earlier} earlier additions are left out; `work_get` has them.")
-    texts = [*_fitted(blockers), *_fitted([_added(one) for one in words[-MAX_ADDITIONS:]])]
+    texts = [*_fitted(blockers), *_fitted([_added(one) for one in additions[-MAX_ADDITIONS:]])]
     return Told(" ".join(sentences), "\n".join(texts))
 
 
@@ -64,9 +74,11 @@ def _added(one: Addition) -> str:
 
 
 def _fitted(texts: Sequence[str]) -> list[str]:
-    """Short texts stay whole, and the long ones share the rest of the room.
+    """Return the texts as list items that together fit into ROOM_CHARS.
 
-    Later lines are indented, so that no text can pose as another."""
+    Short texts stay whole, and the long ones share the rest. A text's further lines are indented,
+    so that it cannot pose as another item.
+    """
     room = ROOM_CHARS
     shares = {}
     for rank, index in enumerate(sorted(range(len(texts)), key=lambda n: len(texts[n]))):

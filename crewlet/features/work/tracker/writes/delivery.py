@@ -83,7 +83,10 @@ class _Record:
     disabled: Set[str]
 
     def about_item(self, change: Change) -> Change:
-        """Adjust the wake for the changed item itself: spare some followers, and find a taker."""
+        """Adjust the wake about the changed item itself.
+
+        Some followers are taken off it, and for a free item the seat that should take it is added.
+        """
         quiet = self._planners(change) | self._unfollowed()
         to = {one: why for one, why in change.to.items() if why != FOLLOWED or one not in quiet}
         change = replace(change, to=to)
@@ -110,7 +113,7 @@ class _Record:
     def _planners(self, change: Change) -> set[str]:
         """Return the models that follow a part only because they filed it or have its parent.
 
-        They are not woken by each step of the part.
+        A *part* is a child item. These seats should not be woken by each of its steps.
         """
         if not self.item.parent:
             return set()

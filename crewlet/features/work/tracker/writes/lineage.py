@@ -1,7 +1,8 @@
 """Passes facts from one item to related ones: an outsider's origin, and the drop of a goal.
 
-An item that is filed for an outsider's text is marked as theirs. A person who drops a goal is told
-of its open parts.
+An *outsider* is not a member of the company, so their text is not trusted. An item that is filed
+from such a text, or by a turn on such an item, is marked as theirs. A person who drops a *goal*, an
+item with child items (*parts*), is told which parts are still open.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ NAMED_PARTS: Final = 20
 
 
 async def for_new_item(access: Access, new: CreateByPerson) -> Access:
-    """Return the access whose author marks a new item with the origin of its text."""
+    """Return the access for creating the item, with an author that tells the text's origin."""
     if (turn := access.turn) is None:
         by = replace(access.by, outsider=True, guest=True) if new.outsider else access.by
         return dataclasses.replace(access, by=replace(by, machine=by.machine or new.by_machine))
@@ -46,7 +47,7 @@ async def _is_on_marked_item(access: Access, turn: Turn) -> bool:
 
 
 async def about_open_parts(access: Access, key: str) -> str:
-    """Return what a person who has dropped the item must know, or ''. Raises LogRefusal."""
+    """Return a note that names the open parts below a dropped item, or ''. Raises LogRefusal."""
     unread = deque([key])
     parts: list[str] = []
     for _ in range(MAX_READS):
