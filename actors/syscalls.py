@@ -81,7 +81,10 @@ def shares_pid_namespace(pid: int) -> bool:
 
 @contextmanager
 def short_address(path: str) -> Iterator[str]:
-    """Yield an address for `bind` or `connect`, which take about 100 bytes, for any path."""
+    """Yield a short address of a Unix socket's path, because `bind` takes only about 100 bytes.
+
+    On Linux it goes through a descriptor of the folder, and on macOS through a temporary link.
+    """
     folder, name = os.path.split(path)
     if not MACOS:
         descriptor = os.open(folder or ".", os.O_PATH | os.O_DIRECTORY)
@@ -140,7 +143,7 @@ def boot_id() -> str:
 
 
 def can_poll(descriptor: int) -> bool:
-    """On macOS, `poll` reports a terminal and /dev/null as invalid at once."""
+    """Whether `poll` works on this file. On macOS it rejects terminals and /dev/null."""
     return not (MACOS and stat.S_ISCHR(os.fstat(descriptor).st_mode))
 
 

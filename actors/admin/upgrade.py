@@ -11,7 +11,10 @@ OTHER_PROTOCOL: Final = "other_protocol"
 
 
 def refusal_of_client(protocol: int) -> Failure:
-    """Clients up to 0.9.1 state no protocol, which reads as 0."""
+    """Return the failure for a client that speaks another protocol.
+
+    Clients up to 0.9.1 state no protocol, which reads as 0.
+    """
     age = "an earlier" if protocol < PROTOCOL else "a later"
     return Failure(
         OTHER_PROTOCOL,
@@ -22,7 +25,11 @@ def refusal_of_client(protocol: int) -> Failure:
 
 
 def explained(failure: Failure, pid: int) -> Failure:
-    """Nodes up to 0.9.1 take a request that states a protocol for a malformed one."""
+    """Replace an old node's confusing failure by one that says to restart it.
+
+    Nodes up to 0.9.1 reject a request that states a protocol as malformed. `pid` is the node's
+    process.
+    """
     if failure.code != "bad_request" or "unknown field `protocol`" not in failure.message:
         return failure
     return Failure(

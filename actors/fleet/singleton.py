@@ -107,6 +107,7 @@ class SingletonActor(Actor):
         """Ignored: the task checks its lease itself."""
 
     def _report(self) -> None:
+        """Tell the actor that asked for the drain that the task has ended."""
         asker = self._plan.drainer
         self._plan.drainer = None
         if asker is not None:

@@ -52,9 +52,9 @@ class BatchCollector:
         self._messages: list[ReceivedMessage] = []
         self._cap = 1
         self._deadline = 0.0
-        self._probing = True
+        self._probing = True  # pull one message at a time; see SUSPECT
         self._asked = 1
-        self._full = False
+        self._full = False  # the batch's first pull got as many as it asked for
 
     def __len__(self) -> int:
         return len(self._messages)
@@ -82,7 +82,8 @@ class BatchCollector:
     def next_pull(self, now: float) -> Pull | None:
         """Return the next pull for this batch, or None if the batch is complete.
 
-        A full first pull may have left messages behind: it asked for one, or used an older cap.
+        If the first pull got all that it asked for, more may be waiting: it may have asked for only
+        one message, or used an older cap. So another pull follows, even without a linger.
         """
         probing = self._probing
         self._probing = False

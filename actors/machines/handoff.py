@@ -205,6 +205,7 @@ class Handoff:
         self._do(WriteClaim(given.row))
 
     def _give_up_claim(self, given: GiveUp) -> None:
+        """Remember to release the seat once the claim is answered. An operator's order wins."""
         if self._given_up is None or given.ordered:
             self._given_up = given
 

@@ -10,7 +10,7 @@ from actors.delivery import MAX_BATCH, Partition
 from actors.machines.batching import partitions
 
 MAX_WAITING_BYTES: Final = 64 * 1024 * 1024
-"""100 of the largest messages would be 800 MiB."""
+"""Fetching ahead stops at this size, because 100 of the largest messages would be 800 MiB."""
 
 
 def candidates(waiting: Sequence[Partition], head_starts: Mapping[str, float]) -> list[Partition]:
@@ -36,7 +36,10 @@ def in_order(waiting: Sequence[Partition], head_starts: Mapping[str, float]) -> 
 
 
 def may_start(partition: Partition, running: Collection[Partition], at_once: int) -> bool:
-    """A conversation has one turn at a time, and the last of several places is kept for chat."""
+    """Whether the partition may start beside the running ones.
+
+    A conversation has one turn at a time, and the last of the `at_once` places is kept for a chat.
+    """
     if not running:
         return True
     first = partition.letters[0]

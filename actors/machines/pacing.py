@@ -12,6 +12,7 @@ from typing import Final
 
 from actors.machines.placement import GiveUp
 
+# The first, the smallest and the largest size of an `AdaptiveLimit`.
 FIRST: Final = 4.0
 
 LEAST: Final = 2.0
@@ -75,8 +76,8 @@ class DrainPacer:
     def __init__(self) -> None:
         self._limit = AdaptiveLimit(QUICK_S)
         self._waiting: dict[str, GiveUp] = {}
-        self._ending: dict[str, float] = {}
-        self._free: dict[str, float] = {}
+        self._ending: dict[str, float] = {}  # seats that are being released, and since when
+        self._free: dict[str, float] = {}  # released seats without a new owner, and since when
 
     @property
     def idle(self) -> bool:

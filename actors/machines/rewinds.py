@@ -14,7 +14,10 @@ from actors.machines.timing import Timing, patience_s
 
 
 class Rewinds:
-    """`take_from` is the time of this node's monotonic clock before which it acquires nothing."""
+    """Notices a restore ("rewind") of the broker, each of which begins a new `era`.
+
+    `take_from` is the time of this node's monotonic clock before which it acquires nothing.
+    """
 
     def __init__(self, node: str, timing: Timing, cache: LeaseCache) -> None:
         self.era = 0

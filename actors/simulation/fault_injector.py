@@ -17,7 +17,10 @@ OPERATOR: Final = "operator"
 
 
 class FaultInjector:
-    """Cuts and outages are counted, so two that overlap end with the later one."""
+    """Injects a fault of the kind `KIND` by calling its method `_KIND`.
+
+    Cuts and outages are counted, so two that overlap end when the later one does.
+    """
 
     def __init__(self, fleet: Fleet, workload: Workload) -> None:
         self.fleet = fleet
@@ -233,6 +236,7 @@ class FaultInjector:
         self._brake(decision, "quiesce", signals.Quiesce(), signals.Unquiesce())
 
     def _brake(self, decision: Decision, name: str, on: signals.Brake, off: signals.Brake) -> None:
+        """Send `on` to the seat's holder now, and `off` when the decision's time is over."""
         seat = self._seat(decision)
         host = self.fleet.holder(seat)
         if host is None or (seat, name) in self._holds:
@@ -251,6 +255,7 @@ class FaultInjector:
     async def _signal(
         self, host: Host, seat: str, name: str, signal: signals.Brake, kind: str
     ) -> None:
+        """Apply the signal to the seat's inbox. Unless `kind` is empty, record it as that kind."""
         assert host.runtime is not None
         answer = await host.runtime.brake(seat, INBOX, signal)
         if answer is not None and kind and (seat, name) in self._holds:

@@ -22,6 +22,7 @@ BROKER_NOTICES_S: Final = 30.0
 """The broker closes the connection of a process that died behind a cut within this time."""
 
 FIRST_VIOLATION_ENDS: Final = 1
+"""The number of violations at which the run stops."""
 
 
 class Fleet:
@@ -147,6 +148,7 @@ class Fleet:
         self.world.call_later(restart_s, self.boot, host)
 
     def _end(self, host: Host, process: Process) -> None:
+        """Kill the process, and let the broker notice: at once, or later if the link is cut."""
         process.kill()
         host.runtime = None
         host.points.clear()

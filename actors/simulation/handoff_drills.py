@@ -2,6 +2,9 @@
 
 Random faults rarely meet a hand-off at the moment that matters, so each seed plays half of these
 cases. They need scripted turns, and do not run with a user's handler.
+
+Each drill names the invariants that it tests (see docs/reference/simulation.md). It records `due`
+at the point by which its moves must be finished.
 """
 
 from __future__ import annotations
@@ -30,8 +33,11 @@ BALANCED_S: Final = 90.0
 
 
 class HandoffDrills:
-    """Each drill begins when no seat moves any more, because a cut during a move may lose a read
-    and so block that seat for 30 s."""
+    """Runs the drills, each against the node that has the most seats.
+
+    Each begins when no seat moves any more, because a cut during a move may lose a read and so
+    block that seat for 30 s.
+    """
 
     def __init__(self, fleet: Fleet, workload: Workload, faults: FaultInjector) -> None:
         self.fleet = fleet
@@ -188,7 +194,7 @@ class HandoffDrills:
         await asyncio.sleep(1.0)
 
     async def _move_back(self, seats: Sequence[str], host: Host) -> None:
-        """Nothing is left over that keeps the node from having these seats again."""
+        """Move the seats back to `host`, to check that nothing left over prevents that."""
         await self._balanced()
         # A seat that is there already is not moved, so the rebalancer may still take it away.
         present = self.fleet.seats_of(host)
@@ -211,7 +217,7 @@ class HandoffDrills:
                 self.fleet.fail("L4", f"{seat} starts no turn in the calm")
 
     async def _serve(self, seats: Sequence[str], after: str) -> None:
-        """Each seat completes a new message."""
+        """Fail unless each seat completes a new message. `after` names the preceding fault."""
         posted = {self.workload.post(seat): seat for seat in seats}
         await self._until(lambda: self._completed >= posted.keys(), 2 * PROMPT_S)
         for msg, seat in posted.items():
@@ -225,6 +231,7 @@ class HandoffDrills:
         await self._until(lambda: self._confirmed.get(host.name, 0.0) > since, BALANCED_S)
 
     async def _balanced(self) -> None:
+        """Wait until every seat has a holder, and none has moved for a whole sweep."""
         fleet = self.fleet
         self._moved = max(self._moved, *(host.booted for host in fleet.hosts))
 

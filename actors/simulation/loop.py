@@ -74,6 +74,7 @@ def close_tasks(loop: asyncio.AbstractEventLoop) -> None:
 
 
 def _age(task: asyncio.Task[Any]) -> tuple[int, str]:
+    """Sort key for the order of creation: by name, with `Task-9` before `Task-10`."""
     return len(task.get_name()), task.get_name()
 
 

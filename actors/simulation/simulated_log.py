@@ -29,11 +29,15 @@ def late() -> Unavailable:
 
 
 class SimulatedLog:
-    """`on_message` is called in the process with the topic of each announced message.
-    `is_open` says whether the owner has already taken the mailbox over.
+    """The broker's log as one process sees it, with announcements of new messages.
 
-    The workload is published from outside. Every second message counts as this process's own, so
-    `on_published` gets it with its announcement."""
+    `on_message` is called in the process with the topic of each announced message. `is_open` says
+    whether the owner has already taken the mailbox over.
+
+    A real node also publishes messages itself, and then need not read them back. The workload is
+    published from outside, so every second message is treated as this process's own: `on_published`
+    gets it together with its announcement.
+    """
 
     def __init__(self, host: Host, storage: Storage) -> None:
         self.on_message: Callable[[str], None] = lambda topic: None
@@ -54,7 +58,7 @@ class SimulatedLog:
     # -- announcements --------------------------------------------------------------------
 
     def _announce(self, topic: str, position: int) -> None:
-        """At the broker's end."""
+        """At the broker's end: tell the process of a stored message, perhaps late."""
         if self._behind or not self._connection.open:
             return
         if late_s := self._host.watch.late_s:
@@ -73,6 +77,7 @@ class SimulatedLog:
         self._connection.back(self._on_announced, positions, lost=self._missed)
 
     def _missed(self) -> None:
+        """An announcement was lost. Send no more until `catch_up`, after the next heartbeat."""
         if not self._behind and self._connection.open:
             self._behind = True
             self._connection.world.call_later(HEARTBEAT_S, self.catch_up)
@@ -100,7 +105,7 @@ class SimulatedLog:
 
     @property
     def connected(self) -> bool:
-        """The client does not notice a cut in one direction."""
+        """False only if both directions are cut. The client does not notice a cut in one."""
         return self._connection.line.up or self._connection.line.down
 
     def announced(self, mailbox: Mailbox) -> int:
@@ -170,7 +175,11 @@ class SimulatedLog:
     async def _store_attempts(
         self, mailbox: Mailbox, record: Sequence[Attempts], sent: float
     ) -> None:
-        """At the broker's end. The fence does not order the writes of one owner."""
+        """At the broker's end: store the record.
+
+        The fence does not order one owner's writes, so an older one may overwrite a newer one. That
+        is noted as lost attempts.
+        """
         writer = mailbox, OwnerRecord.of(record).epoch
         if sent < self._storage.attempts_sent.get(writer, 0.0):
             self._attempts_lost(mailbox)

@@ -25,7 +25,7 @@ _Line = tuple[float, str]
 
 
 class _Turn(Struct):
-    """`messages` says for each whether an earlier turn had it."""
+    """One turn. `messages` maps each message's id to whether an earlier turn had it too."""
 
     start: Record
     messages: dict[str, bool] = field(default_factory=dict)
@@ -85,12 +85,15 @@ class Timeline:
         return self._counts.keys() & re.findall(r"[a-z]+-\d+", text)
 
     def has_cut(self, named: Collection[str]) -> bool:
-        """Whether a turn was cut that had these messages, or others that they shared one with."""
+        """Whether a turn was cut that had one of these messages, or one that shared their turn."""
         return any(turn.end in _CUT for turn in self._turns_with(self._beside(named)))
 
     def lines(self, named: Collection[str]) -> list[str]:
-        """The faults, and the turns of the `named` messages; without any, those of the messages
-        whose turn was cut, or else repeated."""
+        """Return the report's lines: the latest faults, and the turns of the `named` messages.
+
+        If none is named, show the messages whose turn was cut or, failing that, those that were
+        repeated.
+        """
         cut = {msg for turn in self._turns if turn.end in _CUT for msg in turn.messages}
         repeated = {msg for msg, count in self._counts.items() if count > 1}
         wanted = named or cut or repeated
@@ -103,6 +106,7 @@ class Timeline:
         return format_lines(shown) + ([f"  and {hidden} more faults or turns"] if hidden else [])
 
     def _beside(self, messages: Collection[str]) -> set[str]:
+        """Return all messages that shared a turn with one of these, including these."""
         return {msg for turn in self._turns_with(messages) for msg in turn.messages}
 
     def _turns_with(self, messages: Collection[str]) -> list[_Turn]:

@@ -98,7 +98,7 @@ class VirtualLoop(VirtualTime, asyncio.SelectorEventLoop):
         return self._virtual_now
 
     def jump(self) -> None:
-        """Advance to the next timer. The time is assigned, because sums of floats fall short."""
+        """Set the time to that of the next timer. Adding the wait could fall short by rounding."""
         scheduled: list[asyncio.TimerHandle] = self._scheduled  # type: ignore[attr-defined]
         self._virtual_now = max(self._virtual_now, scheduled[0].when())
         # asyncio treats a timer within this resolution as due. Large floats need a coarser one.

@@ -19,7 +19,10 @@ SETTLE_S: Final = 30.0
 
 
 class Control(Checker):
-    """The deadline starts when the command is stored, its seat is taken and no fault is recent."""
+    """Checks that each command is handled within OBEYED_S.
+
+    That time starts once the command is stored, its seat has an owner, and no fault is recent.
+    """
 
     def __init__(self, rules: Rules, fail: Fail) -> None:
         super().__init__(rules, fail)
@@ -42,8 +45,8 @@ class Control(Checker):
         stored = self._waiting.pop((record.seat, record.msg), None)
         if stored is None:  # a repeated delivery
             return
-        well = max(self._troubled.get(record.node, 0.0), self._troubled.get("", 0.0))
-        since = max(stored, self._granted.get(record.seat, 0.0), well)
+        healthy_since = max(self._troubled.get(record.node, 0.0), self._troubled.get("", 0.0))
+        since = max(stored, self._granted.get(record.seat, 0.0), healthy_since)
         if record.t > since + OBEYED_S:
             waited = record.t - since
             self.fail("S21", f"{record.msg} waited {waited:.3f} s in {record.seat}'s control")

@@ -16,8 +16,11 @@ NEVER: Final = float("-inf")
 
 
 class _Process(Struct):
-    """`turns` has the seat, fence and name of each running turn, and whether its seat has been
-    granted again. `confirmed` is when the last renewal that got a reply was sent."""
+    """What the checker knows of one process.
+
+    `turns` maps the seat, fence and name of each running turn to whether its seat has been granted
+    again meanwhile. `confirmed` is when the last renewal that got a reply was sent.
+    """
 
     turns: dict[tuple[str, int, str], bool] = field(default_factory=dict)
     confirmed: float = NEVER
@@ -27,8 +30,11 @@ class _Process(Struct):
 
 
 class Handoffs(Checker):
-    """A user's handler may cancel itself or be slow to stop, so the end of a cut turn is judged
-    only if the turns are `scripted`."""
+    """Checks that no seat changes hands during a turn, and that no turn is cut without need.
+
+    A user's handler may cancel itself or be slow to stop, so most of this is checked only if the
+    turns are `scripted`.
+    """
 
     def __init__(self, rules: Rules, fail: Fail) -> None:
         super().__init__(rules, fail)
@@ -73,7 +79,7 @@ class Handoffs(Checker):
                 self._process(record).resumed = record.t
 
     def _is_excused(self, process: _Process, now: float) -> bool:
-        """A paused process cannot act. A node that missed a wipe cannot know who had a seat."""
+        """Whether the process cannot be blamed now: it is paused, or the leases were just wiped."""
         asleep = process.paused or now < process.resumed + REACTS_S
         return asleep or now < self._unknown_until
 
@@ -101,7 +107,7 @@ class Handoffs(Checker):
         return now >= process.leaving + self.rules.drain_s * (1 - 2 * self.rules.drift)
 
     def on_release(self, record: Record) -> None:
-        """A drain whose time has run out does not wait for the turn that it has cut."""
+        """Fail if the seat is released during its turn, unless the drain's time has run out."""
         process = self._process(record)
         held = record.seat, self._grants.get(record.seat, record).fence
         running = any((seat, fence) == held for seat, fence, _ in process.turns)

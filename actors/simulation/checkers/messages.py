@@ -1,4 +1,8 @@
-"""What becomes of a message and of its mailbox: S6 to S10, S15, S20 and S25."""
+"""Checks what becomes of a message and of its mailbox: S6 to S10, S15, S20 and S25.
+
+docs/reference/simulation.md defines these invariants. The "ledger" records which messages were
+completed, so that a redelivered one gets no second turn.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +35,7 @@ class Messages(Checker):
         self._asked: dict[tuple[str, str], float] = {}
         self._opened: dict[tuple[str, str], float] = {}
         self._acked: dict[tuple[str, str], set[int]] = {}
-        self._holds: dict[str, int] = {}
+        self._holds: dict[str, int] = {}  # how many messages each mailbox should have
         self._restarted = -1.0
 
     # -- mailboxes ------------------------------------------------------------------------
@@ -88,15 +92,18 @@ class Messages(Checker):
             self.fail("S7", f"{who(record)} fetched {record.msg}, which was purged before")
 
     def _message(self, record: Record) -> Message:
-        """Also registers a message whose publish was stored but not yet confirmed."""
+        """Return the record's message. Register it if it is stored but not confirmed yet."""
         place = record.seat, record.seq
         if place not in self._at:
             self._stored(record)
         return self._at[place]
 
     def _stored(self, record: Record) -> None:
-        """A restarted broker forgets the ids of purged messages, so such a message may be stored
-        again. The ledger still has it."""
+        """Register a stored message, and fail if its id was stored before.
+
+        One exception is allowed: a restarted broker forgets the ids of purged messages, so such a
+        message may be stored again. The ledger still has it.
+        """
         name = record.seat, record.msg
         message = self._at[record.seat, record.seq] = Message(record.msg)
         self._holds[record.seat] = self._holds.get(record.seat, 0) + 1

@@ -7,8 +7,11 @@ from actors.simulation.history import Record
 
 
 class StaysSettled(Checker):
-    """A settlement is final once its owner has written the record of attempts again, and that of
-    a dead letter at the latest with its purge. A former owner promises nothing."""
+    """Checks that the seat's owner never fetches a message whose settlement is final.
+
+    An ack is final once its owner has written the record of attempts after it. A dead letter is
+    final at its purge. What a former owner does is ignored.
+    """
 
     def __init__(self, rules: Rules, fail: Fail) -> None:
         super().__init__(rules, fail)
