@@ -1,6 +1,7 @@
-"""Notes the tool calls that a framework makes outside its messages, as in a subgraph.
+"""Keeps a note of the tool calls that a framework makes outside its messages.
 
-A turn that is run again tells its model of them, so that it does not repeat a write.
+A call in a subgraph, for example, is in none of the model's logged messages. If the turn is
+interrupted and run again, the model is told of these calls, so that it does not repeat a write.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from crewlet.agents.prompt import fenced
 NOTE: Final = "inner_calls"
 KEPT: Final = 50
 CHARS: Final = 300
-"""Of a call's arguments, and of its result."""
+"""The most characters that are kept of a call's arguments, and of its result."""
 
 MADE: Final = "This turn was interrupted after it had made these calls. Do not repeat them:"
 UNKNOWN: Final = "outcome unknown, it may have taken effect"
@@ -35,20 +36,20 @@ class _Noted(Struct, frozen=True):
 
 
 class InnerCalls:
-    """Those of one attempt. A `key` names a call from `begin` to `end`."""
+    """The inner calls of one attempt. Pass the same `key` to `begin` and `end` of a call."""
 
     def __init__(self, log: ConversationLog) -> None:
         self._log = log
         self._calls: dict[object, tuple[str, str]] = {}
 
     async def begin(self, key: object, call: Call) -> None:
-        """A call that the log has is ignored."""
+        """Note a call with an unknown outcome, unless it is an open call of the log."""
         if self._log.state.open_call(call.id) is None:
             self._calls[key] = (f"{call.name} {shortened(call.arguments, CHARS)}", UNKNOWN)
             await self._save()
 
     async def end(self, key: object, result: str | None) -> None:
-        """None: the call was not made."""
+        """Note the call's result. With None, forget the call, because it was not made."""
         if key not in self._calls:
             return
         if result is None:

@@ -32,9 +32,11 @@ REFUSED: Final = "refused: "
 class Questions:
     """The `ToolSource` of `a2a_ask` and `ask_person` for one turn.
 
-    `asked` has the receipt of each question to a colleague. In the tool's result, `suffix` follows
-    that receipt. Once a person was asked, `on_item` is set if the question is on the turn's item,
-    and otherwise `parked`.
+    `asked` has the receipt of each question to a colleague: the text that confirms that it was
+    sent. The tool's result is that receipt followed by `suffix`.
+
+    A question to a person is posted on the turn's work item if possible, which sets `on_item`.
+    Otherwise the turn must wait for the answer, which sets `parked`.
     """
 
     def __init__(self, suffix: str = "") -> None:
@@ -71,7 +73,8 @@ class Questions:
             return ToolResult("a question is never empty", failed=True)
         if (context := node_context(turn)) and (person := await context.ask_on_item(question)):
             self.on_item = True
-            # A receipt becomes the turn's answer, and one that repeats a comment is not posted.
+            # The receipt becomes the turn's answer. An answer that repeats a comment is not posted,
+            # so using the question as the receipt avoids a second post.
             self.asked[Ask(person, question)] = question
             return ToolResult(PERSON_ASKED)
         agents = agents_of(turn)

@@ -22,8 +22,8 @@ from crewlet.turns.runs.programs import ProgramRuns
 Review: TypeAlias = Callable[[Turn, ConversationLog], Awaitable[str]]
 """Returns what the agent must still do, or '' to accept its answer.
 
-A review must limit how often it objects. It counts that in a note of the log which it only stages,
-so that the count is stored together with the objection.
+A review must limit how often it objects. It keeps the count in a note of the log. It should stage
+that note and not write it, so that the count and the objection are stored together.
 """
 
 
@@ -59,6 +59,7 @@ async def reviewed(
 async def _until_accepted(
     call: Call, turn: Turn, review: Review, programs: ProgramRuns
 ) -> Outcome | Stopped:
+    """Call the handler, and again with each objection. Return its last outcome."""
     state = state_of(turn)
     outcome = await call(turn)
     while isinstance(outcome, Ack | Answered):
@@ -76,7 +77,8 @@ async def _until_accepted(
         await log.append(hint(objection))
         again = await call(turn)
         if isinstance(again, Nak | Abandon) and not state.safety_stop:
-            # For example, no round was left. The answer that it had given is reviewed again.
+            # The handler has failed to improve its answer, for example because no round was left.
+            # Its earlier answer is reviewed again.
             state.guard = None
         else:
             outcome = again

@@ -32,14 +32,14 @@ class MaskedLines:
         self._seen = {line for result in earlier_results for line in _seen_in_logged(result)}
 
     def note(self, result: ToolResult) -> ToolResult:
-        """Remember the result's lines, and return it as a model gets it."""
+        """Remember the result's masked lines, and return it with a notice that explains `***`."""
         self._seen |= result.masked
         if not result.masked or MASK_NOTICE in result.text:
             return result
         return replace(result, notice=f"{MASK_NOTICE} {result.notice}".rstrip())
 
     def are_repeated_in(self, arguments: Mapping[str, Any]) -> bool:
-        """Whether an argument has such a line, perhaps with an addition or without its label."""
+        """Whether an argument repeats a masked line: whole, in part, or with an addition."""
         return bool(self._seen) and any(map(self._repeats, _nested_strings(dict(arguments))))
 
     def _repeats(self, value: str) -> bool:

@@ -24,12 +24,13 @@ from crewlet.broker.coordination.unreadable import DECODE_ERRORS, report
 from crewlet.errors import StoreUnavailable
 
 PART_BYTES: Final = 256 * 1024
-"""Rows share a connection with lease renewals, which should not wait behind a large message."""
+"""A larger value is split, so that lease renewals on the same connection do not wait behind it."""
 
 TRIES: Final = 3
 AGAIN_S: Final = 1.0
 
 LOST: Final = b"null"
+"""What `FencedValues.read` returns for a value whose parts have expired."""
 
 log = structlog.get_logger(__name__)
 

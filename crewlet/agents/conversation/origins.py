@@ -54,9 +54,10 @@ async def save_origin(store: Store, handle: str, cause: str, origin: Origin, at:
 
 
 async def origin_of(store: Store, turn: Turn, *, insiders: bool = False) -> Origin:
-    """Return the origin of a turn; by default its own conversation, with `insiders`.
+    """Return the stored origin of a turn that an earlier turn has caused.
 
-    Raises StoreUnavailable."""
+    Any other turn gets its own conversation, with the given `insiders`. Raises StoreUnavailable.
+    """
     conversation = conversation_in(turn)
     cause = ""
     for event in turn.events:

@@ -23,7 +23,7 @@ class Refusal(Exception):
 
 
 class Client:
-    """A connection. Methods raise OSError and h11.ProtocolError."""
+    """One client's connection to the gateway. Methods raise OSError and h11.ProtocolError."""
 
     def __init__(
         self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, *, keep_alive: bool = True
@@ -34,6 +34,7 @@ class Client:
         self.http = h11.Connection(h11.SERVER)
 
     async def exchanges(self) -> AsyncIterator[Exchange]:
+        """Yield each request. The connection ends if the caller does not answer it completely."""
         while isinstance(request := await self.receive(), h11.Request):
             exchange = Exchange(self, request)
             yield exchange
@@ -100,8 +101,9 @@ class Exchange:
     async def answer(
         self, status: int, body: bytes, kind: bytes = b"text/plain", more: Headers = ()
     ) -> None:
-        """Send a whole answer. The request is read to its end first, or most clients
-        would miss it.
+        """Send a whole answer, of the content type `kind`.
+
+        The request is read to its end first. Most clients would miss an answer that comes earlier.
         """
         await self.skip_body()
         length = (b"content-length", b"%d" % len(body))

@@ -1,14 +1,19 @@
 """The first process in a closed sandbox: `relay.py SETTINGS PROGRAM ARG...`.
 
-It joins loopback ports to the gateway's socket, runs the program and enforces the limits. It may
-run in a container with another Python, so it imports only from the standard library of 3.8.
+The sandbox has no network. This script forwards loopback ports in it to the gateway's Unix socket,
+runs the program, and enforces the limits on memory and processes. It may run in a container with
+another Python, so it imports only from the standard library of 3.8.
+
 Each command waits for those imports. With `socket`, `signal`, `threading`, `contextlib` and
 `json`, Python would take more than twice as long to start.
 
-SETTINGS is `PORT,MEMORY_MB,PROCESSES,START,FORWARDS,SOCKET`. SOCKET and PORT name both ends, and
-the port is the program's proxy. START is given in a container, which gets the program's variables
-under that name. MEMORY_MB and PROCESSES are limits, or 0. FORWARDS has a word `ADDRESS=HOST:PORT`
-for each further port. On macOS SOCKET is empty, because the gateway itself listens on the port.
+SETTINGS is `PORT,MEMORY_MB,PROCESSES,START,FORWARDS,SOCKET`:
+
+- PORT is the program's HTTP proxy, and is forwarded to the gateway's SOCKET. On macOS SOCKET is
+  empty, because the gateway itself listens on the port.
+- MEMORY_MB and PROCESSES are limits, or 0.
+- START is given only in a container: the name under which the gateway has the program's variables.
+- FORWARDS has a word `ADDRESS=HOST:PORT` for each further port.
 
 Without a PROGRAM, it waits for the words of one on stdin, as `request_for` writes them.
 """
@@ -24,7 +29,7 @@ from _thread import allocate_lock, start_new_thread
 
 POLL_S = 0.1
 TERM_GRACE_S = 1.5
-"""Less than the node waits before SIGKILL, which would not reach a container."""
+"""Shorter than the node's own wait before SIGKILL, because that would not reach a container."""
 
 KILLED: int = 128 + signal.SIGKILL
 
@@ -141,6 +146,7 @@ def _own_server(inner: socket.socket, head: bytes) -> socket.socket | None:
 
 
 def _by_request(inner: socket.socket, path: str) -> socket.socket:
+    """Pass a proxy request to a server in the sandbox or to the gateway; return that socket."""
     head, rest = _head_from(inner)
     if (outer := _own_server(inner, head)) is None:
         outer = connect(path)
@@ -225,7 +231,7 @@ def _figures(process: str, file: str) -> dict[bytes, int]:
 
 
 def _resident_kib(status: dict[bytes, int]) -> tuple[int, int]:
-    """Return a process's private and its shared memory, with all that other processes map too."""
+    """Return a process's private and shared memory. Pages that others map too count in full."""
     return status.get(b"RssAnon", 0) + status.get(b"VmSwap", 0), status.get(b"RssShmem", 0)
 
 
@@ -244,14 +250,14 @@ def _total_mb(sizes: list[tuple[int, int]]) -> float:
 
 
 def _others() -> list[str]:
-    """/proc lists only this sandbox's processes."""
+    """Return the ids of the sandbox's other processes. /proc lists only this sandbox's."""
     return [
         one for one in os.listdir("/proc") if one.isdigit() and int(one) not in (1, os.getpid())
     ]
 
 
 def excess(memory_mb: int, processes: int) -> str:
-    """Say which limit the other processes have passed."""
+    """Say which limit the sandbox's other processes have exceeded, or return ''."""
     statuses = [_figures(one, "status") for one in _others()]
     if memory_mb and _total_mb([*map(_resident_kib, statuses)]) > memory_mb:
         # Twice, because the share of a process that ends during a count is counted again.
@@ -264,9 +270,11 @@ def excess(memory_mb: int, processes: int) -> str:
 
 
 def wait(child: int, memory_mb: int, processes: int) -> int:
-    """Return at the child's exit, or at a limit. The sandbox and its processes end with this one.
+    """Return the exit code at the child's end, or KILLED when a limit is exceeded.
 
-    The main thread enforces the limits, so that an error there ends the sandbox too."""
+    The sandbox and all its processes end with this one. The main thread enforces the limits, so
+    that an error there ends the sandbox too.
+    """
     ended: list[int] = []
     running = allocate_lock()
     running.acquire()

@@ -62,7 +62,7 @@ async def new_gateway(
     """Open a gateway for the job. Raises SeatBlocked.
 
     With `follows_keys`, it forwards nothing once `workspace.network` has changed in the company
-    file.
+    file. That is for a process that outlives its turn, such as a tool server.
     """
 
     async def admit() -> None:
@@ -83,7 +83,7 @@ async def new_gateway(
 
 @contextmanager
 def through(turn: Turn, gateway: Gateway) -> Iterator[None]:
-    """Give this gateway to the turn's sandboxes that the block builds."""
+    """During the block, make this the gateway that the turn's new sandboxes use."""
     state = state_of(turn)
     own = state.gateway
     state.gateway = gateway
@@ -96,7 +96,7 @@ def through(turn: Turn, gateway: Gateway) -> Iterator[None]:
 def serve_git(
     gateway: Gateway, turn: Turn, spec: WorkspaceSpec, on_push: OnPush | None = None
 ) -> Mapping[str, str]:
-    """Add `/git`, and return the variables that make git use it."""
+    """Add `/git`, and return the variables that make git use it; {} if no route is needed."""
     allowed = None if spec.pushes is None else partial(allows_push, turn, spec)
     base = f"{gateway.url}/git"
     refusals = refusals_at(gateway) or refusals_of(turn)
@@ -123,6 +123,7 @@ def serve_fetches(gateway: Gateway, turn: Turn, spec: WorkspaceSpec) -> Mapping[
 
 
 async def _pushed(turn: Turn, then: OnPush | None, results: Mapping[str, str]) -> None:
+    """Record the longest reason for which the push was refused, if any, and call `then`."""
     if (workspace := state_of(turn).workspace) is not None:
         _workspaces(turn).note_refusal(workspace, max(results.values(), key=len))
     if then is not None:
@@ -156,6 +157,7 @@ async def check_fence(turn: Turn | Job) -> None:
 
 
 def refusals_of(turn: Turn | Job) -> Refusals:
+    """Return a new `Refusals` that logs each refusal and publishes it as an event."""
     job = job_of(turn)
 
     def record(kind: str, target: str, fix: str) -> None:

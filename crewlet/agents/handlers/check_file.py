@@ -20,6 +20,7 @@ from crewlet.errors import ConfigError
 
 _KEY: Final = "key"
 _GIVEN: Final = {"python": "the turn", "lookup": "the metadata"}
+"""For each kind of function, how an error message describes its one argument."""
 
 
 def warn_of_missing_handlers(
@@ -51,6 +52,7 @@ def check_references(file: CompanyFile, folder: Path | None, *, imports: bool) -
 
     @cache  # thousands of seats may name the same code
     def problem(kind: str, words: tuple[str, ...]) -> tuple[str, bool]:
+        """Return the problem of one reference or '', and whether a node would refuse it."""
         if kind == "command":
             found = command_problem(words, folder)
             return ("", False) if found is None else (found.text, found.kind == "broken")

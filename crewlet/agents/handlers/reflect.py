@@ -1,4 +1,9 @@
-"""Calls a user's `reflect` function: async on the loop, plain in its own thread."""
+"""Calls a user's `reflect` function: an async one on the loop, a plain one in its own thread.
+
+Some plain functions cannot work in a thread, because they create asyncio tasks or use an SQLite
+connection of the main thread. The first call shows that by its error. The function is then called
+on the node's loop from now on, with a warning.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +25,7 @@ _NO_LOOP: Final = (
     "no running event loop",
     "Non-thread-safe operation invoked on an event loop other than the current one",
 )
-"""asyncio's RuntimeErrors for a call that needs the loop's thread. Only debug mode has the last."""
+"""asyncio's errors for a call that needs the loop's thread. The second is of debug mode only."""
 
 _OTHER_THREAD: Final = "SQLite objects created in a thread can only be used in that same thread"
 """Part of sqlite3's error, which libraries such as SQLAlchemy wrap in their own."""
@@ -38,7 +43,7 @@ def _is_in_wrong_thread(error: BaseException | None) -> bool:
 
 
 class ReflectFunction:
-    """The result of a call is ignored, but awaited if it is awaitable."""
+    """Wraps one `reflect` function. Its result is awaited if it is awaitable, and then ignored."""
 
     def __init__(self, function: Callable[[Event], object]) -> None:
         self._function = function
@@ -53,10 +58,11 @@ class ReflectFunction:
     async def call(
         self, event: Event, timeout_s: float, on_overdue: Callable[[], None]
     ) -> BaseException | None:
-        """Return the function's error, if any. At `timeout_s` that is a TimeoutError.
+        """Call the function, and return its error or None. After `timeout_s`, a TimeoutError.
 
-        As with a turn, a call that cannot be cancelled is then awaited, so that calls never pile
-        up. If this coroutine is cancelled, it does not wait for the call."""
+        If a late call cannot be cancelled, this calls `on_overdue` and waits for its end, so that
+        calls never pile up. If this coroutine is itself cancelled, it does not wait.
+        """
         threads: list[asyncio.Future[Any]] = []
         task = asyncio.create_task(self._error_of(event, threads), name=f"reflect {event.id}")
         self._tasks.add(task)
@@ -83,6 +89,10 @@ class ReflectFunction:
     async def _error_of(
         self, event: Event, threads: list[asyncio.Future[Any]]
     ) -> BaseException | None:
+        """Call the function once and return its error.
+
+        If that starts a thread, its future is added to `threads`, so that `call` can wait for it.
+        """
         is_on_loop = self._needs_loop
         try:
             if is_on_loop:

@@ -35,7 +35,10 @@ class TurnSocket:
         self.listener = McpSocket(folder, self._served)
 
     async def with_results(self) -> Turn:
-        """Make the calls that had waited, and return the turn with an event for each result."""
+        """Make the calls that a person has now decided, and return the turn with their results.
+
+        Each result is added as an event of the type TOOL_RESULT.
+        """
         turn = self._turn
         if not (run_ids := answered_approvals(turn)):
             return turn

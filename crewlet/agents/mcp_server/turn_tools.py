@@ -38,7 +38,7 @@ _Failure = Fenced | StoreUnavailable | ToolsUnavailable | TurnStopped
 
 
 class _Waiting(Call, frozen=True):
-    """A call that waits for a person. `told` is `AgentSession.told` of the attempt that made it."""
+    """A call that waits for a person. `told` has the writes whose outcome its caller knew."""
 
     told: frozenset[int] = frozenset()
 
@@ -84,6 +84,7 @@ class TurnTools:
         return [structs.replace(tool, name=self._short(tool)) for tool in await self._tools()]
 
     def _short(self, tool: Tool) -> str:
+        """Return the tool's name, shortened to what the process can use."""
         return within(tool.name, self._longest_name, tool.name)
 
     async def _tools(self) -> Sequence[Tool]:
@@ -95,6 +96,11 @@ class TurnTools:
             raise
 
     async def call(self, name: str, arguments: Mapping[str, Any]) -> ToolResult:
+        """Make a call for the process. An outage or a stop is returned as a failed result.
+
+        Reads run concurrently. Other calls run one at a time, and none is made once a person was
+        asked.
+        """
         try:
             told = (await agent_session(self._turn)).told
             named = (tool for tool in await self._tools() if name in (tool.name, self._short(tool)))
@@ -113,7 +119,7 @@ class TurnTools:
             return ToolResult(f"{reason_of(str(error))}; end your turn now", failed=True)
 
     async def decided_calls(self, run_ids: Sequence[str]) -> list[DecidedCall]:
-        """Make the calls that these answered runs had parked, with their original arguments."""
+        """Make the calls that waited for these answered runs, with their original arguments."""
         waiting = await self._waiting()
         decided = (waiting[run_id] for run_id in run_ids if run_id in waiting)
         return [DecidedCall(one, await self._make(one, one.told)) for one in decided]
@@ -121,7 +127,7 @@ class TurnTools:
     def outcome(self) -> Suspend | None:
         """Return Suspend if a person was asked, else None.
 
-        If a call has met an outage or a stop, which the process got only as text, this raises it.
+        If a call has met an outage or a stop, the process got that only as text. This raises it.
         """
         if self._failure is not None:
             raise self._failure

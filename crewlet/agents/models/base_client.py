@@ -31,7 +31,7 @@ from crewlet.common.wording import argument
 from crewlet.company.sections.endpoint import ModelEndpoint
 
 MAX_ANSWER_BYTES: Final = 4 * 1024 * 1024
-"""Four times a turn's longest answer, because JSON escapes some characters."""
+"""The largest answer as JSON: four times a turn's longest, because JSON adds escapes."""
 
 LONGEST_S: Final = 3600.0
 """A stream that never pauses ends after this time."""
@@ -73,7 +73,7 @@ class BaseClient(ABC):
         self._key = endpoint.key.reveal() if endpoint.key is not None else ""
         self._connections = Connections(transport)
         self._users = 0
-        self._untagged: set[str] = set()
+        self._untagged: set[str] = set()  # see `Words`
 
     @abstractmethod
     async def _send(self, fields: Json, stream: bool, heard: Callable[[Json], None]) -> Json | None:
@@ -193,6 +193,11 @@ class BaseClient(ABC):
         arrival: Arrival | None,
         audience: Audience | None,
     ) -> Completion | ModelError:
+        """Send one request and read its answer, streamed or not.
+
+        `request_timeout_s` limits each silence, and not the whole stream. If a stream breaks off,
+        the error has an estimate of the tokens written so far, because they must be paid for.
+        """
         within_s = endpoint.request_timeout_s
         clock = asyncio.get_running_loop().time
         assembly = self._wire.assembly(self._listener(audience, tools))
@@ -263,7 +268,7 @@ def _names_of(tools: Sequence[Json]) -> list[str]:
 
 
 def _refuses_streams(found: Completion | ModelError) -> bool:
-    """Some accounts, cloud policies and servers allow an answer only in one piece."""
+    """Whether the error is about streaming. Some accounts and servers do not allow it."""
     if not isinstance(found, ModelError) or found.kind not in ("setup", "rejected"):
         return False
     return _ABOUT_STREAMS.search(found.reason) is not None

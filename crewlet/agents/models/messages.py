@@ -70,10 +70,11 @@ def size_of(value: Json) -> int:
 
 
 class Reader(Struct, frozen=True):
-    """Decides which earlier reasoning one model may be sent.
+    """Decides which of the reasoning in earlier answers one model may be sent.
 
-    Reasoning is signed or encrypted for one vendor. With `binds`, the model also refuses it if the
-    tools or a message before it have changed, as Claude does.
+    Reasoning is signed or encrypted for one vendor. If `binds` is True, as for Claude, the model
+    also refuses it once the tools or a message before it have changed. ORIGIN describes how that is
+    tracked.
     """
 
     vendor: str
@@ -81,22 +82,28 @@ class Reader(Struct, frozen=True):
     binds: bool
 
     def adapted(self, messages: Sequence[Json], tools: Sequence[Json]) -> tuple[list[Json], str]:
-        """Return the messages with only the reasoning that is valid, and the answer's origin."""
+        """Return the messages without the reasoning that this model would refuse.
+
+        Also returns the value of ORIGIN for the answer to these messages.
+        """
         seal = hashlib.sha256(_canonical([self.model, tools if self.binds else ()]))
         origins = [one.get(ORIGIN, self.vendor).split("/") for one in messages]
         anew = (n for n, one in enumerate(origins) if one[0] == self.vendor and one[2:])
         start = max(anew, default=0)
         sent = []
         for n, (one, (vendor, *sealed)) in enumerate(zip(messages, origins, strict=True)):
-            fits = sealed[0] == seal.hexdigest()[:16] if sealed else not self.binds
-            is_valid = fits and vendor == self.vendor and n >= start
+            has_valid_seal = sealed[0] == seal.hexdigest()[:16] if sealed else not self.binds
+            is_valid = has_valid_seal and vendor == self.vendor and n >= start
             sent.append(without(one, ORIGIN) if is_valid else without_reasoning(one))
             if self.binds:
                 seal.update(_canonical(sent[-1]))
         return sent, f"{self.vendor}/{seal.hexdigest()[:16]}"
 
     def marked(self, answer: Json, origin: str, *, anew: bool) -> Json:
-        """Add the origin to an answer. Plain reasoning of a chat model needs no seal."""
+        """Return the answer with its ORIGIN. Plain reasoning of a chat model needs no seal.
+
+        `anew` means that the request was sent without the earlier reasoning, after a refusal.
+        """
         if anew:
             return answer | {ORIGIN: f"{origin}/anew"}
         if without_reasoning(answer) == answer:
@@ -135,7 +142,7 @@ def without_images(messages: Sequence[Json]) -> list[Json]:
 
 
 def with_calls_as_text(messages: Sequence[Json]) -> list[Json]:
-    """Tell calls and results in user messages, for a model that refuses calls it did not make."""
+    """Rewrite calls and results as plain text, for a model that refuses another's calls."""
     told: list[Json] = []
     for one in _as_text(messages):
         is_text = told and all(isinstance(each.get("content"), str) for each in (one, told[-1]))

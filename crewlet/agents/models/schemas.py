@@ -20,8 +20,8 @@ _HOLD_NAMED: Final = ("properties", "$defs", "definitions")
 def fitted(function: Json) -> Json:
     """Return a tool's `function` with an object at the top, and `items` in every array.
 
-    A condition at the top moves into the description, where the model still reads it. The tool
-    itself checks the arguments.
+    A keyword such as `anyOf` at the top moves into the description, where the model still reads it,
+    and the properties of its branches are merged. The tool itself still checks the arguments.
     """
     schema = function.get("parameters") or {}
     moved = {key: schema[key] for key in _NOT_AT_THE_TOP if key in schema}

@@ -1,4 +1,7 @@
-"""Any agent that speaks the Agent Client Protocol. `acp_client.py` talks to it."""
+"""The preset for any agent that speaks the Agent Client Protocol (ACP).
+
+The node starts `acp_client.py`, which runs the agent and prints the lines that are read here.
+"""
 
 from __future__ import annotations
 
@@ -27,10 +30,11 @@ _VENDORS: Final = {
     "openai": (CODEX, "OPENAI_API_KEY"),
     "gemini": (GEMINI, "GEMINI_API_KEY"),
 }
-"""For each `api`, the program that has its routes, and the variable that its clients read."""
+"""For each `api`, the preset that describes that API, and the usual variable for its key."""
 
 
 def missing() -> Misconfigured | None:
+    """Return the outcome for a node that lacks the `acp` package, or None if it is installed."""
     if find_spec("acp") is not None:
         return None
     fix = f"install it on this node: {extra_command('agents')}"
@@ -38,9 +42,7 @@ def missing() -> Misconfigured | None:
 
 
 def preset_for(spec: ProgramSpec) -> Preset:
-    """Return the preset for an ACP agent. Without `api`, it reaches its models without
-    the gateway.
-    """
+    """Return the preset for an ACP agent. Without `api`, its requests bypass the gateway."""
     vendor, key_variable = _VENDORS.get(spec.api, (None, ""))
     url_variable = vendor.url_variable if vendor else ""
     return Preset(

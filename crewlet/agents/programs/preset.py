@@ -16,7 +16,10 @@ from crewlet.agents.models.reply import Json, Usage, decoded
 from crewlet.company.sections.program import ProgramSpec
 
 NOT_SENT: Final = "it ended without sending its next request, which would exceed the context"
-"""The error for a run of Gemini CLI that ends this way. It reports success, with no warning."""
+"""The error for a run of Gemini CLI that ends because its next request would be too long.
+
+Gemini CLI itself reports success then, with no warning.
+"""
 
 
 class Job(Struct, frozen=True, kw_only=True):

@@ -1,7 +1,9 @@
-"""Keeps a conversation stopped that its provider has stopped as unsafe, until a person writes.
+"""Keeps a conversation stopped after its provider has stopped it as unsafe.
 
 The code that sees the provider's answer sets `AttemptState.safety_stop`. From then on the attempt
-makes no request and no tool call. The report tells a person, and the branch needs a yes.
+makes no request and no tool call. The stop is stored as a note in the log, and later turns are
+abandoned until a person writes in the conversation. The report tells a person, and the branch is
+not merged without a person's approval.
 """
 
 from __future__ import annotations
@@ -58,7 +60,7 @@ def stop_in(note: str) -> Stop | None:
 
 
 def ends(stop: Stop, event: TurnEvent, company: Company) -> bool:
-    """Whether a person has written or acted in the conversation, after the stop."""
+    """Whether the event lifts the stop: a person has written or acted here since the stop."""
     if (event.sent_at or event.timestamp) < stop.at or event.id in stop.events:
         return False
     if message_in(event, company) or words_of_verdict(event):
@@ -89,9 +91,11 @@ def _is_from_a_human_seat(event: TurnEvent, company: Company) -> bool:
 async def unless_stopped(
     turn: Turn, conversation: ConversationLog, work: Callable[[], Awaitable[Outcome]]
 ) -> Outcome:
-    """Do a model's `work` on the turn. A stop before it or during it abandons the turn.
+    """Do a model's `work` on the turn. A safety stop before or during it abandons the turn.
 
-    An abandoned turn leaves only what was said, so the next request has no earlier reasoning."""
+    Later turns remember only what was said in an abandoned turn, so the next request has none of
+    its reasoning.
+    """
     state = state_of(turn)
     if stop := stop_in(conversation.note(NOTE)):
         if not _is_ended_by(turn, stop):

@@ -1,6 +1,7 @@
-"""Says which fields of the protocol crewlet does not use. It loads the `mcp` package.
+"""Finds the fields in an MCP server's answers that crewlet ignores, so that users can be told.
 
-Only the used ones are listed, so a field that a new version of the protocol adds is reported.
+Only the used fields are listed here, so one that a new version of the protocol adds is reported
+too. This module loads the `mcp` package.
 """
 
 from __future__ import annotations
@@ -67,7 +68,7 @@ def _unused_of(kind: Any) -> Iterator[str]:
 
 
 def _only_names_the_server(name: str, content: Any) -> bool:
-    """Since 2026-07-28 every result says which server sent it."""
+    """Whether this is a `meta` with only the server's name, which newer servers always send."""
     return name == "meta" and set(content) <= {types.SERVER_INFO_META_KEY}
 
 

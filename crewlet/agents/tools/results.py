@@ -20,6 +20,7 @@ _Contents = types.TextResourceContents | types.BlobResourceContents
 
 
 def result_of(result: types.CallToolResult) -> ToolResult:
+    """Convert a tool's result. Structured content is added as JSON unless the text has it."""
     parts = _Parts()
     texts = [parts.block(block) for block in result.content]
     data = result.structured_content
@@ -79,6 +80,11 @@ class _Parts:
         return f"[{contents.uri}]\n{text}" if named else text
 
     def _binary(self, encoded: str, media_type: str, name: str) -> str:
+        """Return the text that stands for base64 content, and collect it if it is an image.
+
+        Content that is really text is returned as such. Anything else becomes a note that it was
+        left out.
+        """
         try:
             data = base64.b64decode("".join(encoded.rpartition(",")[2].split()) + "==")
         except ValueError:
@@ -105,7 +111,10 @@ def _described(uri: str, about: types.Resource | types.ResourceTemplate) -> str:
 
 
 def _holds(texts: Sequence[str], data: Any) -> bool:
-    """Whether the texts already give the data. SDKs wrap a plain value: `{"result": VALUE}`."""
+    """Whether the texts already contain the structured content `data`, in one of the usual forms.
+
+    SDKs wrap a plain value as `{"result": VALUE}`, so the wrapped value counts too.
+    """
     if not texts:
         return False
     wraps = isinstance(data, dict) and len(data) == 1

@@ -1,6 +1,7 @@
 """Keeps OAuth tokens in the coordination store, so that they work on every node.
 
-The `mcp` package takes a lock in a row before it refreshes its tokens, so one node does at a time.
+Before the `mcp` package refreshes a token, it takes a lock in the token's row with
+`compare_and_set`. So only one node refreshes at a time.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from crewlet.broker.coordination.table import Row
 from crewlet.common import redaction
 
 SHARED_KINDS: Final = ("tokens", "grant_tokens")
-"""The other kinds belong to a login that is under way, and stay on the node that started it."""
+"""The kinds of rows that all nodes share. Others belong to a running login, and stay local."""
 
 
 class _Client(Struct):
@@ -38,7 +39,7 @@ class _Row(Struct):
 class TokenStore:
     """An `OAuthStore`. Tokens that pass through it are hidden in logs and results from then on.
 
-    A shared row has no time limit: it holds the expiry of its token.
+    `ttl` is ignored for a shared row, because the row itself says when its token expires.
     """
 
     def __init__(self, store: Store | None) -> None:
@@ -75,6 +76,7 @@ def _value(row: Row[str] | None) -> str | None:
 
 
 def _hide(key: StoreKey, value: str | None) -> None:
+    """Register the tokens and the client secret in a row as secrets to be masked."""
     with suppress(msgspec.MsgspecError):
         if (tokens := msgspec.json.decode(value or "{}", type=_Row).tokens) is not None:
             secret = tokens.client and tokens.client.client_secret

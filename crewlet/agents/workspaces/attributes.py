@@ -1,8 +1,10 @@
-"""Exempts the files that were committed against `.gitattributes` from its conversions.
+"""Turns git's conversions off for files whose committed content contradicts `.gitattributes`.
 
-Git shows such a file as changed in a new checkout: one with CRLF and the attribute `text`, one in
-another encoding, or a large one that Git LFS should hold. It would then pass for an agent's work,
-and stop each merge. There is a test here for each of git's four conversions.
+An example is a file that was committed with CRLF although it has the attribute `text`. Git shows
+such a file as changed in a new checkout. The change would pass for an agent's work, and would stop
+each merge. So the file gets a line in `.git/info/attributes`, which overrides its attributes.
+
+All four conversions are checked: line ends, `ident`, Git LFS and `working-tree-encoding`.
 """
 
 from __future__ import annotations
@@ -34,16 +36,16 @@ async def exempt_files(
 ) -> list[str]:
     """Turn git's conversions off for the files that contradict them, and return their names.
 
-    Call it after git has written a commit's files. A file is written again if its conversion has
-    changed, unless it is `edited`. `rules` is the text of the commit's files `.gitattributes`, if
-    the caller has it.
+    Call it after git has checked out a commit. A file that gains or loses its exemption is checked
+    out again, unless it is in `edited`. `rules` is the text of all `.gitattributes` files of the
+    commit, if the caller has it.
     """
     file = tree.git_dir / "info/attributes"
     lines = []
     with suppress(FileNotFoundError):
         lines = file.read_bytes().splitlines()
     others = [line for line in lines if not line.endswith(_UNCONVERTED)]
-    if others != lines:  # they would hide the attributes from the search
+    if others != lines:  # remove the earlier exemptions, or the search would not see the files
         file.write_bytes(b"".join(line + b"\n" for line in others))
     if rules is None:
         rules = "".join(await _grep(tree, "-h", "-e", "", "--", "*.gitattributes"))
@@ -79,7 +81,7 @@ async def _contradicting(tree: Tree, rules: str) -> list[str]:
         found.update(await _grep(tree, "-l", r"\$Id:[^$]*\$", "--", ":(attr:ident)"))
     if "lfs" in rules:
         in_lfs = ("--", ":(attr:filter=lfs)")
-        filled = set(await _grep(tree, "-l", "-e", "", *in_lfs))  # an empty file is a pointer
+        filled = set(await _grep(tree, "-l", "-e", "", *in_lfs))  # an empty file is always valid
         found |= filled - set(await _grep(tree, "-l", "^oid sha256:", *in_lfs))
     if "encoding" in rules:
         found.update(await _misencoded(tree))
@@ -87,7 +89,10 @@ async def _contradicting(tree: Tree, rules: str) -> list[str]:
 
 
 async def _misencoded(tree: Tree) -> list[str]:
-    """Check out the files that have an encoding in an empty folder, and compare their hashes."""
+    """Return the files with a `working-tree-encoding` that a checkout would show as changed.
+
+    They are checked out into an empty folder, hashed again, and compared with the index.
+    """
     others = (":(exclude,attr:!working-tree-encoding)", ":(exclude,attr:filter=lfs)")
     rows = (row.partition("\t") for row in await _names(tree, "ls-files", "-sz", "--", *others))
     ids = {name: facts.split()[1] for facts, _, name in rows if re.match(r"100.* 0$", facts)}
@@ -101,7 +106,10 @@ async def _misencoded(tree: Tree) -> list[str]:
 
 
 async def _hashes(tree: Tree, names: list[str]) -> list[str]:
-    """Return what `git add` would store for each file, or '' if it would refuse the file."""
+    """Return the id that `git add` would store for each file, or '' if it would refuse it.
+
+    Git fails for the whole list if it refuses one file, so a failed list is split in halves.
+    """
     stdin = os.fsencode("".join(f"{quoted(name)}\n" for name in names))
     try:
         return (await tree.git("hash-object", "-w", "--stdin-paths", stdin=stdin)).split()

@@ -28,7 +28,11 @@ def kept_base(clone: BareClone) -> str:
 
 
 async def keep_base(url: str, clone: BareClone, known: str = "") -> str:
-    """Return the branch that the node first found, or ''. Raises SeatBlocked and OSError."""
+    """Return the base branch, or '' if there is none, and remember it.
+
+    It is `known` if given, else the remembered one, else the one found now. Raises SeatBlocked and
+    OSError.
+    """
     found = known or kept_base(clone) or await find_base(url, clone)
     if found != kept_base(clone):
         _file_of(clone).parent.mkdir(exist_ok=True)
@@ -43,14 +47,14 @@ async def find_base(url: str, clone: BareClone) -> str:
     Returns '' if the repository has neither.
     """
     try:
-        said = await git(None, "ls-remote", "--symref", "--", url)
+        remote_refs = await git(None, "ls-remote", "--symref", "--", url)
     except GitFailed as error:
         raise fetch_failed(url, error) from None
     cloned = ""
     with suppress(FileNotFoundError):
         cloned = os.fsdecode((clone.path / "HEAD").read_bytes())
-    heads = (re.match(r"ref: refs/heads/(?!crewlet/)(\S+)", text) for text in (cloned, said))
-    return next((head[1] for head in heads if head and HEADS + head[1] in said.split()), "")
+    heads = (re.match(r"ref: refs/heads/(?!crewlet/)(\S+)", text) for text in (cloned, remote_refs))
+    return next((head[1] for head in heads if head and HEADS + head[1] in remote_refs.split()), "")
 
 
 def copy_bases(data: Path, to: Path) -> None:

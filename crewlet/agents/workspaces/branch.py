@@ -15,11 +15,11 @@ async def changes_between(git_dir: Path, base: str, head: str) -> tuple[FileChan
     if head in ("", base):
         return ()
     compare = ("diff-tree", "-r", "-z", "--numstat")
-    with suppress(GitFailed):  # unless they have exactly one merge base
+    with suppress(GitFailed):  # it fails unless they have exactly one merge base
         return changes_in(await git(git_dir, *compare, "--merge-base", base, head, "--"))
     try:
         start = await git(git_dir, "merge-base", base, head)
-    except GitFailed:  # there is no base, or no common commit
+    except GitFailed:  # there is no base or no common commit: compare with the empty tree
         start = await git(git_dir, "hash-object", "-t", "tree", "--stdin")
     return changes_in(await git(git_dir, *compare, start, head))
 
@@ -30,13 +30,13 @@ def changes_in(listing: str) -> tuple[FileChange, ...]:
 
 
 def files_in(listing: str) -> list[tuple[str, ...]]:
-    """Read `git diff-tree -z --name-status`: each file's name, after its old one if it has one."""
+    """Parse `git diff-tree -z --name-status` into `(name,)`, or `(old, new)` for a rename."""
     words = iter(listing.split("\0")[:-1])
     return [tuple(islice(words, 2 if status.startswith("R") else 1)) for status in words]
 
 
 def _change(entry: str) -> FileChange:
     added, removed, path = entry.split("\t", 2)
-    if added == "-":
+    if added == "-":  # a binary file
         return FileChange(path, None, None)
     return FileChange(path, int(added), int(removed))

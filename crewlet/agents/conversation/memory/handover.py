@@ -1,8 +1,9 @@
 """Starts the log of a pull request with that of the issue for which its branch was made.
 
-Anyone who can comment on the pull request can have the seat repeat that log. So it is handed over
-only between threads of one repository. A conversation with other readers, such as a chat or an item
-of the tracker, hands over only its checkout.
+The seat then still knows its earlier work when a review arrives. But anyone who can comment on the
+pull request can have the seat repeat that log. So it is handed over only between threads of one
+repository. A conversation with other readers, such as a chat or an item of the tracker, hands over
+only its checkout.
 """
 
 from __future__ import annotations

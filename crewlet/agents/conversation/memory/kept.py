@@ -27,7 +27,7 @@ from crewlet.agents.conversation.rows import Message
 MAX_BYTES: Final = 64_000
 """The most bytes of earlier turns that a request has, whatever the seat can afford."""
 SHORT_BYTES: Final = 1200
-"""A long message first gets this much, so that one document displaces no short correction."""
+"""A long message first gets only this much, so that it cannot push out a short correction."""
 
 LEAST_BYTES: Final = 400
 """No message is cut below this. It would be little more than the tags that mark it as data."""
@@ -48,8 +48,8 @@ def kept_of(said: Sequence[Message], room: int, since: datetime | None = None) -
     """Return what stays of `said` in `room` bytes, with a notice where the first part is missing.
 
     Nothing from before `since` stays. The rest stays whole until it outgrows the room. From then on
-    `_chosen` decides, also in later turns in which all would fit again. Otherwise a stream of
-    alerts would fill each request to the bound.
+    only the ranked messages stay, even in later turns in which all would fit again; the notice
+    remembers that. Otherwise a stream of alerts would fill each request to the bound.
     """
     marks = list(map(mark_of, said))
     recent = {
@@ -65,6 +65,7 @@ def kept_of(said: Sequence[Message], room: int, since: datetime | None = None) -
 
 
 def gap_notice(room: int = 0) -> Message:
+    """Return the notice of a gap. `room` is the size that the conversation outgrew, or 0."""
     return user_message(GAP, Mark(kind="hint", gap=True, room=room, alone=True))
 
 
@@ -103,10 +104,12 @@ class _Room:
 def _chosen(said: Mapping[int, Message], size: int) -> dict[int, Message]:
     """Fill the room rank by rank. Each list has indexes into `said`, the newest first."""
     marks = {index: mark_of(said[index]) for index in reversed(list(said))}
-    heard = [index for index in marks if not is_reaction(said[index])]
-    running = [index for index in heard if marks[index].said_at is None]
-    first = [index for index in heard if not marks[index].kind][-1:]
-    insiders = [index for index in heard if is_of_insiders(marks[index]) or marks[index].background]
+    inputs = [index for index in marks if not is_reaction(said[index])]
+    running = [index for index in inputs if marks[index].said_at is None]
+    first = [index for index in inputs if not marks[index].kind][-1:]
+    insiders = [
+        index for index in inputs if is_of_insiders(marks[index]) or marks[index].background
+    ]
     answers = [index for index in marks if is_reaction(said[index]) and marks[index].insiders]
 
     room = _Room(said, size)
@@ -114,13 +117,13 @@ def _chosen(said: Mapping[int, Message], size: int) -> dict[int, Message]:
     _take_latest(room, marks)
     _take_first(room, first)
     _take_insiders(room, first, insiders, remarks=[one for one in answers if marks[one].stays])
-    _take_answers(room, answers, heard)
+    _take_answers(room, answers, inputs)
     _lengthen_cuts(room, [*running, *first, *insiders])
     return room.taken
 
 
 def _take_running_turn(room: _Room, running: Sequence[int], marks: Mapping[int, Mark]) -> None:
-    """Take the running turn's own messages, before all ranks. Only a compaction has such.
+    """Take the running turn's own messages, before all ranks. Only a compaction passes any.
 
     The model must still know what it is working on. An operator's notes go first. A text that is
     too long is cut, and leaves a third of the room for the others.
@@ -139,7 +142,7 @@ def _take_latest(room: _Room, newest_first: Iterable[int]) -> None:
 
 
 def _take_first(room: _Room, first: Sequence[int]) -> None:
-    """Rank 2: the first message usually is the task. It leaves half for its corrections."""
+    """Rank 2: the first message, which usually is the task, in up to half of the free room."""
     for index in first:
         room.take(index, room.free / 2)
 
@@ -147,9 +150,11 @@ def _take_first(room: _Room, first: Sequence[int]) -> None:
 def _take_insiders(
     room: _Room, first: Sequence[int], insiders: Sequence[int], remarks: Sequence[int]
 ) -> None:
-    """Rank 3: any insider's message may be a correction, so all get a start before one gets more.
+    """Rank 3: the messages of insiders. Each gets SHORT_BYTES before any gets more.
 
-    A remark, such as that a turn did not finish, changes what its message means."""
+    That is because any of them may be a correction. `remarks` are taken with them, since a remark
+    such as "that turn did not finish" changes what its message means.
+    """
     for index in sorted([*insiders, *remarks], reverse=True):
         room.take(index, SHORT_BYTES)
     for index in (*first, *insiders):
@@ -157,7 +162,7 @@ def _take_insiders(
 
 
 def _take_answers(room: _Room, answers: Sequence[int], heard: Sequence[int]) -> None:
-    """Rank 4: the answers to those. They come last, because the model can write them anew."""
+    """Rank 4: answers to kept messages. They come last, as the model can write them anew."""
     for index in answers:
         if _cause_of(index, heard) in room.taken:
             room.take(index)
@@ -206,9 +211,11 @@ def _with_notice(
 
 
 def _end_of_unanswered(said: Sequence[Message], kept: Sequence[Message]) -> int:
-    """The index in `kept` after the last insider's message that has lost its answers, or 0.
+    """Return the index in `kept` after the last insider's message that lost its answers, or 0.
 
-    Such a message looks like an open task. The messages of one turn share their `said_at`."""
+    Such a message looks like an open task, so the notice ANSWERED goes there. A message and its
+    answers are matched by `said_at`, which all messages of one turn share.
+    """
     lost = {mark_of(one).said_at for one in said if is_reaction(one)}
     for index, message in enumerate(said):
         if message["content"] == ANSWERED and mark_of(message).gap:  # an earlier turn lost these

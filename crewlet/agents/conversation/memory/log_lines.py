@@ -28,7 +28,7 @@ MAX_CHARS: Final = 100_000
 
 
 class LogLine(Struct, frozen=True):
-    """One line of `crewlet seat log`. A model's message with several calls has several."""
+    """One line of `crewlet seat log`. One row of the log may give several lines."""
 
     position: int
     kind: str
@@ -36,7 +36,10 @@ class LogLine(Struct, frozen=True):
 
 
 def lines_of(rows: Iterable[tuple[int, Row]]) -> Iterator[LogLine]:
-    """The system text and the tools are shown where they change, and at the start of these rows."""
+    """Yield the lines for these rows, without secrets.
+
+    The system text and the tools are shown where they change, and at the start of these rows.
+    """
     for index, (position, row) in enumerate(rows):
         lines = list(_describe(row))
         if index == 0 and isinstance(row, Start):
@@ -48,6 +51,7 @@ def lines_of(rows: Iterable[tuple[int, Row]]) -> Iterator[LogLine]:
 
 
 def _describe(row: Row) -> Iterator[tuple[str, str]]:
+    """Yield the kind and the text of each line for one row."""
     match row:
         case Start():
             yield "start", f"{row.at:%Y-%m-%d %H:%M:%S} UTC"

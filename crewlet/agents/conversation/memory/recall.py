@@ -37,11 +37,11 @@ async def stored_text(logs: Transcripts, handle: str, conversation: str) -> str:
 
 
 def _said(rows: Numbered) -> list[Message]:
-    """Play one turn without the turns before it, and without its compactions."""
+    """Return what was said in one turn's rows, without earlier turns and compactions."""
     state = LogState()
     for position, row in rows:
         if not isinstance(row, Replaced):
             state.apply(position, Start(at=row.at) if isinstance(row, Start) else row)
     if state.refused not in OF_CONTENT:
-        state.refused = ""  # its size was the only known fault, and pages are short
+        state.refused = ""  # show it all: its content was not refused, and pages are short
     return said_in_turn(state)

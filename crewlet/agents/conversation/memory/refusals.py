@@ -1,4 +1,9 @@
-"""Keeps a text that a provider has refused from failing the later turns too. No I/O."""
+"""Keeps a text that a provider has refused from failing the later turns too. No I/O.
+
+Each request repeats the conversation, so one text that trips a content filter would fail every
+later turn. The messages of a refused turn are therefore left out of what is remembered. If the
+refusals go on, older turns are left out too.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +42,7 @@ def without_refused(turn: Sequence[Message], kind: str) -> list[Message]:
     """Return a turn's messages without those that may have caused a refusal of this `kind`.
 
     What the provider had accepted in an earlier round stays, unless a guardrail has `blocked` the
-    turn. The rest is replaced by a notice if its content was refused, and is cut otherwise.
+    turn. The rest is replaced by a notice if its content was refused, and is shortened otherwise.
     """
     if not kind:
         return list(turn)
@@ -50,7 +55,7 @@ def without_refused(turn: Sequence[Message], kind: str) -> list[Message]:
 
 
 def may_be_old_text(turns: Sequence[TurnSummary]) -> bool:
-    """Whether a refusal after these turns also casts doubt on what was only read again."""
+    """Whether one more refusal would also put the blame on texts that were only read again."""
     return suspect_turns(turns) >= TOLERATED - 1
 
 
@@ -71,7 +76,10 @@ def suspect_turns(turns: Sequence[TurnSummary]) -> int:
 
 
 def without_suspects(said: Sequence[Message], turns: Sequence[TurnSummary]) -> list[Message]:
-    """Leave out what was said in the `suspect_turns`; everything, if all known turns are."""
+    """Replace what was said in the `suspect_turns` by a notice.
+
+    If all known turns are suspect, older messages are left out too.
+    """
     count = suspect_turns(turns)
     rest: list[Message] = []
     suspects: list[Message] = []
@@ -92,6 +100,7 @@ def without_suspects(said: Sequence[Message], turns: Sequence[TurnSummary]) -> l
 
 
 def _notice(messages: Sequence[Message]) -> Message:
+    """Return the notice that replaces these messages. Its mark keeps the start of each."""
     share = KEPT_CHARS // len(messages)
     mark = Mark(
         kind="hint",

@@ -26,7 +26,7 @@ For a seat whose turns have fewer rounds, that number is used.
 
 
 async def affordable_bytes(company: Company, handle: str) -> int:
-    """The history that the seat's limits pay for. MAX_BYTES if it has none."""
+    """Return how many bytes of history the seat's limits pay for; MAX_BYTES without limits."""
     seat = company.seat(handle)
     handler = company.handler_of(seat) if seat else None
     if handler is None or (agent := handler.agent) is None:
@@ -35,22 +35,23 @@ async def affordable_bytes(company: Company, handle: str) -> int:
     model = company.models.get(agent.models[0])
     has_tools = model is None or model.endpoint.tools
     rounds = min(agent.rounds or ROUNDS, ROUNDS) if has_tools else 1
-    parts = [1.0]
+    fractions = [1.0]
     if agent.max_tokens:
-        parts.append(SHARE * agent.max_tokens / (rounds * tokens))
+        fractions.append(SHARE * agent.max_tokens / (rounds * tokens))
     if agent.max_cost_usd and model:
         # Priced for a request of a thousand tokens: a very long one may have a higher rate.
         prices = await price_list(model)
         first = prices.cost_usd(Round(input_tokens=1000)) or 0.0
         later = prices.cost_usd(Round(input_tokens=1000, cached_tokens=1000)) or 0.0
         if usd := (first + (rounds - 1) * later) * tokens / 1000:
-            parts.append(SHARE * agent.max_cost_usd / usd)
-    return int(min(parts) * MAX_BYTES)
+            fractions.append(SHARE * agent.max_cost_usd / usd)
+    return int(min(fractions) * MAX_BYTES)
 
 
 def room_for(affordable: int, latest: Iterable[TurnSummary]) -> int:
-    """Return the bytes for earlier turns: `affordable`, but at least the size of these
-    summaries.
+    """Return the bytes for earlier turns, at most MAX_BYTES.
+
+    That is `affordable`, but at least the size of the summaries `latest`.
     """
     texts = (text for turn in latest for text in (turn.received, turn.answer or ""))
     least = sum(FRAME_BYTES + len(text.encode(errors="replace")) for text in texts)

@@ -1,6 +1,8 @@
-"""Stores the finished turns of one conversation as compressed *segments*.
+"""Stores the finished turns of one conversation as compressed *segments*, one for each turn.
 
-All segments are values of one key, and each names the one before it.
+All segments of a conversation are successive values of one key, and each names the *place* (the
+position in the bucket) of the one before it. A segment that is too large for one value has its data
+in *parts*, under a key that all the seat's conversations share.
 """
 
 from __future__ import annotations
@@ -25,7 +27,7 @@ from crewlet.broker.coordination.unreadable import DECODE_ERRORS, report
 PARTS: Final = "parts"
 
 LEAST_AGE: Final = timedelta(hours=1)
-"""A segment must outlast the open rows from which it was made."""
+"""The shortest life of a segment. It must outlast the open rows from which it was made."""
 
 MARGIN: Final = timedelta(minutes=1)
 """By this much a segment outlasts the one before it, also if the nodes' clocks differ a little."""
@@ -120,8 +122,11 @@ class Segments:
     async def append(
         self, turn: Span, after: Segment | None, until: datetime, now: datetime
     ) -> Segment:
-        """Store a turn. Raises Conflict unless `after` is the last segment."""
-        # If it expired first, an earlier segment would become the last one again.
+        """Store a turn as a segment that expires at `until`, or later if it must.
+
+        Raises Conflict unless `after` is the last segment.
+        """
+        # A segment must not expire before the previous one, which would become the last again.
         until = max(until, now + LEAST_AGE, *([after.label.until] if after else []))
         if after is not None and until < after.label.until + MARGIN:
             age = until + MARGIN - now
@@ -151,15 +156,18 @@ class Segments:
         return Segment(label, await table.write(store, self._key, value, revision))
 
     async def erase(self) -> None:
-        """Delete the segments. The broker can only remove the oldest values of a key, so their
-        parts go only up to the first part of another conversation."""
+        """Delete the segments, and as many of their parts as possible.
+
+        The broker can only remove the oldest values of a key. So parts are deleted only up to the
+        first one that belongs to another conversation.
+        """
         if erasable := await self._erasable_parts(await self._parts()):
             await self._store.erase(TRANSCRIPTS, self._parts_key, erasable[-1].revision)
         if (last := await self._store.get(TRANSCRIPTS, self._key)) is not None:
             await self._store.erase(TRANSCRIPTS, self._key, last.revision)
 
     async def parts_stay(self) -> datetime | None:
-        """When the parts expire that `erase` leaves. None if it leaves none."""
+        """Return when the last part expires that `erase` cannot delete; None if there is none."""
         parts = await self._parts()
         erasable = {self._store.place_of(one.revision) for one in await self._erasable_parts(parts)}
         return max((parts[place] for place in parts.keys() - erasable), default=None)
@@ -185,5 +193,6 @@ class Segments:
             place = self._store.place_of(entry.revision) + 1
 
     async def _at(self, key: str, place: int) -> Entry | None:
+        """Return the key's value at exactly this place, or None if it has expired."""
         entry = await self._store.following(TRANSCRIPTS, key, place) if place else None
         return entry if entry and self._store.place_of(entry.revision) == place else None

@@ -70,9 +70,10 @@ class _Announced:
 
 
 class Transcripts:
-    """A node's conversation logs. `on_rows` gets the handle of a seat whose turn has stored rows.
+    """A node's conversation logs.
 
-    A fold or an erasure that fails or is interrupted is left to the `Sweeper`.
+    `on_rows` is called with a seat's handle whenever its turn has stored rows. A fold or an erasure
+    that fails or is interrupted is left to the `Sweeper`.
     """
 
     def __init__(
@@ -87,7 +88,7 @@ class Transcripts:
         self.retention = retention
         self._clock = clock
         self.keeping = Keeping(archive_of(store), clock, retention)
-        self._ended: dict[str, tuple[float, Transcript]] = {}
+        self._ended: dict[str, tuple[float, Transcript]] = {}  # by key, with when to fold each
         self._erasures: deque[tuple[float, Erasure]] = deque()
         self._tasks = Tasks()
         self._running: set[str] = set()
@@ -113,6 +114,7 @@ class Transcripts:
         return Transcript(self.keeping, handle, conversation)
 
     def erase_later(self, erasures: list[Erasure]) -> None:
+        """Erase these folded rows after ERASE_AFTER_S."""
         due = self._clock.monotonic() + ERASE_AFTER_S
         self._erasures.extend((due, one) for one in erasures)
         self._ensure("erase", self._erase_due)
@@ -128,9 +130,11 @@ class Transcripts:
             await asyncio.wait(list(self._tasks))
 
     def freeze(self, keys: set[str]) -> bool:
-        """Fold none of these logs until `thaw`. Return whether none is being folded.
+        """Fold none of these logs until `thaw`. Return True if none is being folded right now.
 
-        A fold writes rows that it has read earlier, so it would undo an erasure."""
+        Call it before erasing a log. A fold writes rows that it has read earlier, so it would undo
+        the erasure.
+        """
         self._frozen |= keys
         for key in keys:
             self._ended.pop(key, None)
@@ -158,6 +162,8 @@ class Transcripts:
         self._ensure("fold", self._fold_due)
 
     def _ensure(self, name: str, work: Callable[[], Awaitable[None]]) -> None:
+        """Run `work` in the background, unless the task of this name is running already."""
+
         async def run() -> None:
             try:
                 await work()

@@ -27,9 +27,11 @@ _END: Final = re.compile(rb'{"row": ?"end"')
 
 
 class Span(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """Rows from the position `first`. They stay encoded, so those of later versions are kept.
+    """Consecutive rows of a log, from the position `first`.
 
-    The write that ends a turn has `ended_at`."""
+    The rows stay encoded, so that those written by a later version are not lost. `ended_at` is set
+    on the stored span that ends a turn.
+    """
 
     conversation: str
     log_id: str
@@ -53,6 +55,7 @@ class Span(Struct, frozen=True, kw_only=True, omit_defaults=True):
         return any(_END.match(row) for row in self.rows)
 
     def between(self, first: int, end: int | None = None) -> Span:
+        """Return the rows from the position `first` up to, but not including, `end`."""
         rows = self.rows[first - self.first : None if end is None else end - self.first]
         return replace(self, first=first, rows=rows)
 

@@ -6,7 +6,8 @@
 | `HANDLE.rows.LOG.POSITION`       | a row; positions count from 1 without gaps               |
 | `HANDLE.rows.LOG.POSITION-HASH`  | a part of a row that is too large for one value          |
 
-Releases 0.3.0 to 0.9.1 moved a log in the background, so it may go on in the later format.
+Releases 0.3.0 to 0.9.1 moved logs in the background. So one log may have its first rows in format 2
+and its later rows in the newer format.
 """
 
 from __future__ import annotations
@@ -74,7 +75,10 @@ class OldLog:
 
 
 class _Moved(Transcript):
-    """A log that begins with old rows. `latest` has those from their head on."""
+    """A `Transcript` whose first rows are in format 2, so that folding it moves them.
+
+    `latest` has the old rows of its latest turn.
+    """
 
     def __init__(self, keeping: Keeping, handle: str, old: OldLog, latest: Span) -> None:
         super().__init__(keeping, handle, latest.conversation)
@@ -98,7 +102,11 @@ class _Moved(Transcript):
 
 
 async def _turns(log: OldLog, like: Span, first: int) -> AsyncIterator[Span]:
-    """The turns from the position `first`, or from the oldest row that has not expired."""
+    """Yield the old log's turns from the position `first`, or from its oldest remaining row.
+
+    `like` is the log's latest turn. Rows expire oldest first, so a binary search finds the oldest
+    that is left.
+    """
     low = max(1, first)
     high = like.first
     if low < high and await log.value_at(low) is None:
@@ -155,7 +163,8 @@ async def _move_logs(upgrade: Upgrade) -> None:
 
     keys = [key for key in await store.names(CONVERSATIONS, "") if key.split(".")[1:2] == ["head"]]
     await upgrade.each(keys, read, at_once=READ_AHEAD)
-    # In the order of their use: a listing goes by it, and the broker reads each file once.
+    # Move the logs in the order in which they were last used. Listings sort by the order of
+    # writing, and the broker then reads each of its files only once.
     await upgrade.each(sorted(heads, key=lambda one: one.revision), partial(_move, keeping))
 
 

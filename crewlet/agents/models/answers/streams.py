@@ -28,7 +28,7 @@ class Listener:
         """A piece of the answer's text."""
 
     def thought(self) -> None:
-        """Thinking has come apart from the text."""
+        """The server has sent thinking in a field of its own, and not inside the text."""
 
     def arguments(self, call: object, name: str, piece: str) -> None:
         """A piece of a call's arguments as JSON. `call` is the same object for all its pieces."""
@@ -46,7 +46,7 @@ def extend(target: Json, key: str, piece: str) -> None:
 
 
 def mended(value: Any) -> Any:
-    """Join all Pieces, and turn half a character, as a cut leaves it, into U+FFFD."""
+    """Return the value with all Pieces joined, and U+FFFD for each unpaired surrogate."""
     if isinstance(value, Pieces):
         value = "".join(value)
     if isinstance(value, str) and not value.isascii():

@@ -1,4 +1,8 @@
-"""Lets the checkout of an item start with the code of the items that it waited for."""
+"""Lets the checkout of an item start with the code of the items that it waited for.
+
+If item B was blocked by item A, A's work may be done but not merged into the base branch yet. B's
+checkout then starts from the base merged with A's branch.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +17,11 @@ from crewlet.turns.contract.workspace import Blocker
 async def start_after(
     repository: Repository, refs: Mapping[str, str], base: str, blockers: Sequence[Blocker]
 ) -> tuple[str, list[str]]:
-    """Return the base joined with the work of blockers that are done, and notes for the turn."""
+    """Return the commit to start from, and notes that tell the turn where the blockers' work is.
+
+    `refs` maps the repository's refs to commits. The commit is the branch `base`, joined with the
+    work of each blocker that is done and not in `base` yet.
+    """
     start = base_commit = refs.get(HEADS + base, "")
     notes = []
     for blocker in blockers if start else ():

@@ -19,10 +19,13 @@ Move: TypeAlias = Literal["stay", "reset", "fast-forward"]
 class Upstream(Struct, frozen=True, kw_only=True):
     """The commits that a checkout may follow, each '' if there is none.
 
-    - `pushed`: the conversation's own branch. It is `merged` if it has only merged commits.
-    - `pull`: the head of the pull request that the conversation is about, known as `pull_name`.
-      It is `trusted` if it is a branch of the repository, so that its author may write there.
-      Code from a fork is never checked out: the turn may run it beside the token.
+    - `base`: the head of the base branch, `base_name`.
+    - `pushed`: the head of the conversation's own `branch`. `merged` is True if all its commits are
+      merged.
+    - `pull`: the head of the pull request that the conversation is about, at the ref `pull_name`.
+    - `trusted`: that pull request is from a branch of this repository, so its author has write
+      access. Code from a fork is never checked out, because the turn might run it with the token in
+      reach.
     - `start`: where new work begins in place of the base.
     """
 
@@ -83,11 +86,14 @@ def move_of(found: Found, upstream: Upstream) -> Move:
 
 
 class OwnNote(str):
-    """A note that the node words alone. Others quote a name or a command's output."""
+    """A note with only the node's own words. Other notes quote a name or a command's output."""
 
 
 def notes_on(found: Found, upstream: Upstream, lacks: Distance, *, moved: bool) -> Iterator[str]:
-    """Say what a turn would not expect of its checkout."""
+    """Yield sentences that tell the turn what it would not expect of its checkout ("It").
+
+    `moved` says whether the checkout was just moved to its target.
+    """
     if found.on != upstream.branch:
         yield f"An earlier turn left it on {found.on}, so it was not updated."
     yield from map(OwnNote, _on_commits(found, upstream, lacks, moved=moved))

@@ -1,7 +1,8 @@
-"""Takes the merged work off a branch that goes on, however that work was merged.
+"""Restarts a branch from the base after its work was merged, and keeps its later commits.
 
-After a squash or a rebase, git does not know that the base has the branch's commits. On top of
-them, taking a line back would be no change, and `git merge` would silently restore that line.
+After a squash or a rebase, git does not know that the base has the branch's commits. Suppose the
+branch added a line, was squashed, and then removes that line. Compared with the old merge base it
+has changed nothing, so `git merge` would silently keep the line.
 """
 
 from __future__ import annotations
@@ -64,9 +65,9 @@ class MergedWork(Struct, frozen=True):
         """
         if not tip or await self._contains(self.base, self.merge.head):
             return False
-        if not (unknown := await self._commits(tip)):
+        if not (not_on_base := await self._commits(tip)):
             return False
-        if unknown != await self.later_commits(tip):
+        if not_on_base != await self.later_commits(tip):
             return True
         # An amended commit shares no id with the merged ones.
         has_merge = await self._contains(self.base, self.merge.commit)
@@ -75,7 +76,7 @@ class MergedWork(Struct, frozen=True):
     async def was_rewritten(self, tip: str, *known: str) -> bool:
         """Whether the merged commits were amended or rebased on the way to `tip`.
 
-        `rebased` then loses whatever that rewrite has taken back of them.
+        If that rewrite has removed some of the merged changes, `rebased` loses the removal.
         """
         has_head = await self._contains(tip, self.merge.head)
         return not has_head and bool(await self.later_commits(tip, *known))
@@ -147,7 +148,8 @@ async def restart_branch(
 ) -> tuple[Mapping[str, str], list[str]]:
     """Delete the branch, or put its later commits on the base. Return the new refs, and notes.
 
-    This cannot wait for the next push, because a program makes that with its own git."""
+    This cannot wait for the next push, because an agent program pushes with its own git.
+    """
     tip = refs.get(HEADS + branch, "")
     if not await work.outdates(tip) or not (new := await work.rebased(tip, work.base)):
         return refs, []
