@@ -16,6 +16,7 @@ SMALL_CONTEXT: Final = 16_000
 """Tokens. Below this, the prompt and a few files fill the context, and `doctor` warns."""
 
 CONTEXT_STEP: Final = 2048
+"""Tokens. Typical context sizes are multiples of this."""
 
 GROWTH_BYTES: Final = 2000
 """Text of this size always adds tokens."""
@@ -54,7 +55,8 @@ def is_truncated(progress: Progress, text_bytes: int, tokens: int) -> bool:
     is_typical_context_size = tokens > 0 and -tokens % CONTEXT_STEP <= 1  # also one below it
     if is_typical_context_size and text_bytes > 5 * tokens:
         return True
-    if not SMALLEST_CONTEXT <= progress.read_tokens >= tokens > 0:
+    count_has_not_grown = 0 < tokens <= progress.read_tokens
+    if not count_has_not_grown or progress.read_tokens < SMALLEST_CONTEXT:
         return False
     most_bytes = tokens * (3 if tokens == progress.read_tokens else 6)
     return text_bytes >= max(progress.read_bytes + GROWTH_BYTES, most_bytes)

@@ -133,6 +133,7 @@ def _shown(tools: Sequence[Tool]) -> list[Tool]:
 
 
 def _posting(turn: Turn, offered: Sequence[Tool], *, tools: bool, posts: bool) -> str:
+    """Return the text that tells the model who will see its answer. It may be empty."""
     if posts:
         return prompt.POSTED if tools else prompt.POSTED_WITHOUT_TOOLS
     if tools and (agents := agents_of(turn)) and posts_result(agents.company(), turn):
@@ -151,6 +152,7 @@ def _continues_task(turn: Turn) -> bool:
 
 
 async def _situation(turn: Turn, agents: AgentServices, now: datetime) -> dict[str, str]:
+    """Return the texts that change between turns, by topic: the briefing notes and the time."""
     texts = [await text_for(turn) for text_for in agents.briefing]
     told = [prompt.Told(data=one) if isinstance(one, str) else one for one in texts]
     notes = "\n\n".join(filter(None, map(str, told)))
@@ -166,6 +168,7 @@ def _outward(tools: Sequence[Tool]) -> list[Tool]:
 
 
 def _addressed_outside(turn: Turn) -> bool:
+    """Whether an event of the turn is a vendor's notification that addresses the seat."""
     return any(
         event.type == types.EXTERNAL_NOTIFICATION
         and event.source in _VENDORS

@@ -65,8 +65,8 @@ def decide_write(
     """
     equal = sorted((one for one in writes if one.digest == digest), key=lambda one: one.position)
     # A caller that has a result and calls again wants a new call, as in: test, edit, test.
-    seen = {one.key for one in equal if one.status == "succeeded" and was_told(one)}
-    equal = [one for one in equal if one.key not in seen]
+    known_successes = {one.key for one in equal if one.status == "succeeded" and was_told(one)}
+    equal = [one for one in equal if one.key not in known_successes]
     for one in equal:
         if one.status == "succeeded" or (one.status == "failed" and not was_told(one)):
             return Replay(one)
@@ -89,7 +89,11 @@ def decide_write(
 
 
 def max_writes_for(tool: Tool, arguments: Mapping[str, Any], own_item: str) -> int:
-    """The turn's limit for this call. `own_item` is the key of the turn's item, or empty."""
+    """Return the turn's limit of writes for this call. It is higher for a call that finishes.
+
+    A tool with an `item_argument` gets the higher limit only for the turn's own item. `own_item` is
+    the key of that item, or empty.
+    """
     finishes = tool.finishes
     if tool.item_argument:
         named = str(arguments.get(tool.item_argument)).strip().upper()

@@ -26,6 +26,7 @@ log = structlog.get_logger(__name__)
 
 
 async def _keep_open_turns(upgrade: Upgrade) -> None:
+    """Move the origins, rewrite the rows of open turns, and copy the unfinished turns."""
     store = archive_of(upgrade.store)
     origins = [key for key in await store.names(CONVERSATIONS, "") if ".origin." in key]
     await upgrade.each(origins, partial(_move_origin, store, upgrade.clock.now()), at_once=AT_ONCE)

@@ -79,7 +79,7 @@ class NotSent(Refusal):
 
 
 def passed_on(headers: list[tuple[bytes, bytes]], *also_not: bytes) -> dict[bytes, bytes]:
-    """The headers that go through the gateway, in either direction."""
+    """Return the headers to forward: all but credentials, hop-by-hop ones and `also_not`."""
     dropped = _OF_ONE_HOP | _CREDENTIALS | set(also_not)
     return {name.lower(): value for name, value in headers if name.lower() not in dropped}
 

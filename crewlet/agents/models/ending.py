@@ -21,6 +21,7 @@ _NOT_WRITTEN: Final = frozenset(
     {"type", "role", "id", "status", "signature", "thoughtSignature", "encrypted_content"}
     | {"finish_reason", "finishReason", "stop_reason", "safetyRatings", "logprobs"}
 )
+"""Fields inside those that are not the model's text, and so do not count as output."""
 
 _AFTER_SENDING: Final = ("ReadError", "ReadTimeout", "RemoteProtocolError", "TimeoutError")
 _BEFORE_SENDING: Final = ("ConnectError", "ConnectTimeout", "PoolTimeout", "ProxyError")
@@ -114,6 +115,7 @@ class Arrival:
         return anthropic_wire.usage_in(counts)
 
     def whole(self, stop_reason: str) -> Ending:
+        """Return the Ending of an answer that has arrived in full."""
         return Ending(
             usage=self.usage,
             cost_usd=reported_cost(self._counts),
@@ -124,6 +126,7 @@ class Arrival:
         )
 
     def cut(self, error_kind: str) -> Ending:
+        """Return the Ending of an answer that has broken off."""
         return structs.replace(self.whole(""), is_cut=True, error_kind=error_kind)
 
 

@@ -129,8 +129,10 @@ class ProgramSession(Struct, frozen=True, kw_only=True):
         await log.set_note(NOTE, msgspec.json.encode(self).decode())
 
     def taken_over_by(self, log: ConversationLog) -> ProgramSession:
-        """Bind the session to this log. One from another conversation has read nothing of
-        its turn.
+        """Bind the session to this log.
+
+        If the session followed another log, `read` is reset, because it has read nothing of this
+        one.
         """
         read = self.read if self.read is None or self.log in ("", log.id) else (0, 0)
         return structs.replace(self, log=log.id, read=read)

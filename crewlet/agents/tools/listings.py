@@ -32,7 +32,7 @@ class Listing:
         self._busy_until = 0.0
 
     def put(self, tools: Sequence[ListedTool], ttl_s: float | None) -> None:
-        """`ttl_s` is how long the server lets the list be kept, if it says so."""
+        """Store a new list. `ttl_s` is how long the server lets it be kept, if it says so."""
         self.tools, self.read_at, self._valid = tools, _now(), True
         self._ttl_s = FRESH_S if ttl_s is None else ttl_s
 
@@ -46,8 +46,8 @@ class Listing:
     def is_fresh(self, *, needs_start: bool) -> bool:
         """Whether a new turn may use the list without reading it again.
 
-        SDKs allow a time of 0 by default. That is ignored if reading the list `needs_start` of the
-        server's process, or every turn would start every server.
+        `needs_start` means that reading the list would start the server's process. A TTL of 0, the
+        default of SDKs, is then ignored. Otherwise every turn would start every server.
         """
         kept_s = self._ttl_s or (FRESH_S if needs_start else ZERO_TTL_S)
         return self.is_valid() and _now() - self.read_at < kept_s

@@ -64,11 +64,13 @@ def withdrawal(topic: str) -> str:
 
 
 def _update(topic: str, text: str) -> str:
+    """Return the text that replaces what the model was told earlier on this topic."""
     if topic == TIME:
         return text
     return f"{withdrawal(topic)}\n{text}".strip()
 
 
 def _is_due(since: Sequence[Json], now: datetime) -> bool:
+    """Whether to tell changes now. `since` has the last told text and all later messages."""
     has_mail = any(map(is_mail, since))
     return has_mail or now - (mark_of(since[0]).at or now) >= STALE_AFTER

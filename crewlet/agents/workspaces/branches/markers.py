@@ -25,7 +25,7 @@ async def added_markers(tree: Tree, start: str, end: str) -> list[str]:
         size = word if (word := attribute.split()[-1]).isdecimal() else SIZE
         patch = await tree.git("--literal-pathspecs", *compare, "--unified=0", "--", *names)
         lines = re.findall(r"(?m)^([-+])(<+|>+) ", patch)
-        signs = [sign for sign, marker in lines if str(len(marker)) == size]
-        if signs.count("+") > signs.count("-"):
+        diff_signs = [sign for sign, marker in lines if str(len(marker)) == size]
+        if diff_signs.count("+") > diff_signs.count("-"):
             found.append(names[-1])
     return found
