@@ -1,4 +1,8 @@
-"""A feature is a function from `Host` to `Parts`. `crewlet.node.features` lists them."""
+"""The types with which a feature plugs into a node.
+
+A feature is a function that gets a `Host`, with what it may use, and returns `Parts`, with what it
+adds. `crewlet.node.features` lists the features.
+"""
 
 from __future__ import annotations
 
@@ -171,6 +175,10 @@ class Parts:
 
 
 def _joined(name: str, first: Any, second: Any) -> Any:
+    """Join the values that two features give for the field `name` of `Parts`.
+
+    Raises ValueError if both provide what only one may.
+    """
     if first is None or second is None:
         return second if first is None else first
     if isinstance(first, Mapping):

@@ -123,9 +123,11 @@ class Operation[R_co]:
 
     @property
     def acts(self) -> bool:
+        """Whether the verb is an action: it has a `target`, or a route that is not a GET."""
         return self.target is not None or self.route.partition(" ")[0] not in ("", "GET")
 
     def refuses_turns(self, company: Company, args: Any) -> bool:
+        """Whether a process that a turn has started is refused this verb."""
         rule = self.people_only or self.role == "admin"
         if rule(company) if callable(rule) else rule:
             return True
@@ -156,6 +158,7 @@ class Verbs[S]:
         return declare
 
     def bound(self, subject: S) -> dict[str, AnyOperation]:
+        """Return the declared verbs by name, each with `subject` as its first argument."""
         declared = self._declared.items()
         return {name: replace(one, run=partial(one.run, subject)) for name, one in declared}
 
@@ -170,6 +173,7 @@ SEAT_ACT: Final[Mapping[str, Any]] = {"target": the_handle, "where": "owner", "r
 
 
 def the_node(args: Any) -> str:
+    """Return the target of an action on the node that `args` names."""
     return str(args.node)
 
 

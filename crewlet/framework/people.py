@@ -17,10 +17,12 @@ Lookup: TypeAlias = Literal["login", "seat", "email", "subject", "only"]
 
 
 def includes(role: str, needed: Role) -> bool:
+    """Whether `role` is `needed` or a higher one."""
     return role in ROLES[ROLES.index(needed) :]
 
 
 def lower(one: Role, other: Role) -> Role:
+    """Return the role with fewer rights."""
     return min(one, other, key=ROLES.index)
 
 
@@ -34,7 +36,11 @@ def is_admin(caller: Caller) -> bool:
 
 
 def speaks_as_person(caller: Caller, *, iam: bool) -> bool:
-    """An assistant does not, nor with `iam: true` a machine or an operator without a seat."""
+    """Whether the caller's words count as a person's own.
+
+    An assistant's, which come over MCP, never do. With `iam: true` the caller must also be local,
+    or be a person who has a seat or is an admin.
+    """
     is_member = bool(caller.person and (caller.seat or is_admin(caller)))
     return caller.transport != "mcp" and (not iam or is_local(caller) or is_member)
 

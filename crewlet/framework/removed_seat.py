@@ -16,10 +16,12 @@ RUN: Final = "run"
 
 
 class RemovedSeat(Struct, frozen=True, kw_only=True):
-    """`holds` counts what a retirement would delete, by its noun, and has no zeros.
+    """A seat that the company file no longer has, and what is still stored for it.
 
-    `since` is None until a sweep has found the seat absent. `waiting` and `in_flight` are of its
-    inbox. `needs_person` is false while the rows of its items say all that there is to do."""
+    `holds` counts what a retirement would delete, by its noun, and has no zeros. `since` is None
+    until a sweep has found the seat absent. `waiting` and `in_flight` count the messages of its
+    inbox. `needs_person` is false while the rows of its items say all that there is to do.
+    """
 
     handle: str
     since: datetime | None
@@ -30,6 +32,7 @@ class RemovedSeat(Struct, frozen=True, kw_only=True):
 
     @property
     def held(self) -> str:
+        """`holds` in words, such as "2 messages and 1 run"."""
         *first, last = (counted(count, noun) for noun, count in self.holds.items())
         return f"{', '.join(first)} and {last}" if first else last
 

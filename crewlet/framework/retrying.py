@@ -29,7 +29,7 @@ log = structlog.get_logger(__name__)
 
 
 class Retrying:
-    """An action must be safe to repeat. The tries end with the node."""
+    """Retries actions of one kind. `what` names that kind in the log."""
 
     def __init__(self, what: str, closers: AsyncExitStack) -> None:
         self._what = what
@@ -37,11 +37,15 @@ class Retrying:
         closers.push_async_callback(self._tasks.stop, 0)
 
     async def run(self, action: Action) -> None:
-        """Wait for the first try only."""
+        """Try the action once. If that fails, go on trying in the background."""
         if not await self._try(action):
             self.start(action, WAITS_S)
 
     def start(self, action: Action, waits_s: tuple[float, ...] = (0.0, *WAITS_S)) -> None:
+        """Try the action in the background after each wait, until it succeeds.
+
+        It is given up at once if MAX_WAITING actions are waiting already.
+        """
         if len(self._tasks) < MAX_WAITING:
             self._tasks.start(self._repeat(action, waits_s), name=self._what)
         else:

@@ -12,30 +12,42 @@ SENDER_DISABLED: Final = "sender_disabled"
 """In a notification's metadata: on arrival, the sender's person was disabled."""
 
 READ_S: Final = 2.0
-"""Slack waits 3 s for the answer to a delivery."""
+"""The time limit for reading them. Slack waits only 3 s for the answer to a delivery."""
 
 
 class DisabledSeats:
-    """What a node last knew of them. There are none while it has no source."""
+    """The disabled seats, as this node last read them.
+
+    There are none until `read_from` has given it a source.
+    """
 
     def __init__(self) -> None:
         self._source: Callable[[bool], Awaitable[frozenset[str]]] | None = None
         self._known: frozenset[str] | None = None
 
     def read_from(self, source: Callable[[bool], Awaitable[frozenset[str]]] | None) -> None:
-        """`source` takes `exact`, and raises StoreUnavailable."""
+        """Set the function that reads the disabled seats.
+
+        It takes the argument `exact` of `refresh`, and raises StoreUnavailable.
+        """
         self._source = source
 
     @property
     def known(self) -> frozenset[str]:
-        """Good for choosing whom to tell. Call `confirm` before it decides on a right."""
+        """The disabled seats as last read, which is good enough for choosing whom to tell.
+
+        Call `confirm` first if the answer decides what somebody may do.
+        """
         return self._known if self._source and self._known else frozenset()
 
     def without(self, handles: Iterable[str]) -> tuple[str, ...]:
         return tuple(one for one in handles if one not in self.known)
 
     async def refresh(self, *, exact: bool) -> bool:
-        """Return False if the people cannot be read. `exact` includes each confirmed change."""
+        """Read the disabled seats again. Return False if they cannot be read.
+
+        With `exact`, the result includes every confirmed change.
+        """
         if self._source is None:
             return True
         try:
@@ -52,5 +64,8 @@ class DisabledSeats:
 
 
 def whom_to_ask(people: Sequence[str], disabled: Set[str]) -> tuple[str, ...]:
-    """Leave out the disabled. If all are, the question stays theirs, so that the work waits."""
+    """Return the people who are not disabled.
+
+    If all are disabled, return them all: the question stays theirs, so that the work waits.
+    """
     return tuple(one for one in people if one not in disabled) or tuple(people)

@@ -52,8 +52,11 @@ def claim_key(vendor: str, delivery: str) -> str:
 
 
 class RecentDeliveries:
-    """A node skips its claims only while every other routing node's session has ended. A node with
-    a new session therefore first reads the recent `inbound_delivery` events."""
+    """The deliveries that this node remembers in memory, in place of claims in the store.
+
+    A node skips its claims only while every other routing node's session has ended. A node with a
+    new session therefore first reads the recent `inbound_delivery` events.
+    """
 
     def __init__(self, broker: Retaining, leases: LeaseCache, clock: Clock, node_id: str) -> None:
         self._broker = broker
@@ -90,6 +93,7 @@ class RecentDeliveries:
         await cancel_and_wait(self._loading)
 
     def _is_alone(self) -> bool:
+        """Whether this is the only node with a session that routes webhooks."""
         rows = self._leases.sessions()
         sessions = {one.node: (one.epoch, one.released) for one in rows}
         if sessions != self._sessions:
@@ -102,9 +106,11 @@ class RecentDeliveries:
         return self._alone
 
     def _expect_claims(self) -> None:
+        """Note that for the next KEPT_S the store may have claims that are not in memory."""
         self._claimed_until = self._clock.monotonic() + KEPT_S
 
     def _remember(self, key: str, left_s: float) -> bool:
+        """Keep a delivery in memory for `left_s`. Return False if there is no room."""
         now = self._clock.monotonic()
         until = self._until
         while until and next(iter(until.values())) <= now:
@@ -116,6 +122,7 @@ class RecentDeliveries:
         return True
 
     async def _load(self, epoch: int) -> None:
+        """Remember the recent deliveries from the event stream, for the session `epoch`."""
         since = self._clock.now() - timedelta(seconds=KEPT_S + SKEW_S)
         with suppress(BrokerError):
             async for page in self._broker.retained(topics.event(types.INBOUND_DELIVERY), since):
@@ -124,6 +131,7 @@ class RecentDeliveries:
             self._loaded_under = epoch
 
     def _loaded(self, body: bytes) -> None:
+        """Remember the delivery of one `inbound_delivery` event, unless it is too old."""
         self._expect_claims()  # a queued delivery is claimed later than its timestamp says
         with suppress(msgspec.MsgspecError):
             one = _decoder.decode(body)

@@ -64,6 +64,7 @@ async def collect_for_user_code(host: Host) -> Parts:
 
 
 def thresholds_for(company: Company) -> tuple[int, int, int]:
+    """Return thresholds that allow full collections only if the company runs a user's Python."""
     handlers = (company.handler_of(seat) for seat in company.agents())
     if any(one and one.python for one in handlers) or company.integrations.lookups():
         return USUAL

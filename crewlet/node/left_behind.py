@@ -32,6 +32,7 @@ async def left_behind(node: NodeParts, company: Company) -> list[str]:
 
 
 async def _requests(node: NodeParts, company: Company) -> list[str]:
+    """Warn of each agent that `company` removes while it has open requests."""
     removed = {seat.handle for seat in node.company.agents()}
     removed -= {seat.handle for seat in company.agents()}
     runs = await node.runs.all() if removed else ()
@@ -44,6 +45,7 @@ async def _requests(node: NodeParts, company: Company) -> list[str]:
 
 
 async def _logins(node: NodeParts, company: Company) -> list[str]:
+    """Warn of each person whose seat `company` lacks."""
     if not (company.iam and node.company.iam):
         return []
     people = await node.bindings.people.all()

@@ -28,6 +28,7 @@ def url_secrets(stream: StreamSettings) -> Iterator[str]:
 
 
 def _secret_files(settings: Struct) -> Iterator[str]:
+    """Yield the value of each setting, at any depth, whose name ends in `_file` or `key`."""
     for name, value in structs.asdict(settings).items():
         if isinstance(value, Struct):
             yield from _secret_files(value)

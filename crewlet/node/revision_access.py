@@ -57,6 +57,7 @@ class RevisionAccess:
             raise _outdated(after) from None
 
     async def _active(self, number: int) -> Active:
+        """Return the active revision. Raises Refused unless it has this number."""
         if (active := await self._reconcile.revisions.active()) is None:
             why = "this company was built in Python and has no file to change"
             raise Refused("no_file", why, exit=3)

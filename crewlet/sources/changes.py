@@ -25,7 +25,10 @@ def change(field: str, before: str, after: str) -> str:
 
 
 def lasting_change(field: str, before: str, after: str) -> str:
-    """Like `change`, for a lead, which is shown after later edits: free text is only named."""
+    """Like `change`, but a field of free text is only named.
+
+    This is for a message's lead, which is still shown after later edits.
+    """
     is_prose = field.lower().replace("_", " ").partition(" ")[0] in _PROSE
     return field if is_prose else change(field, before, after)
 

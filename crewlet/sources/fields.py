@@ -47,7 +47,10 @@ def text(payload: object, *path: str) -> str:
 
 
 def _text(value: object, path: tuple[str, ...]) -> str:
-    """Repeats the loop of `at`, because one webhook makes a hundred of these calls."""
+    """Return the string at `path`, or ''.
+
+    It repeats the loop of `at` for speed: one webhook makes a hundred of these calls.
+    """
     for key in path:
         if not isinstance(value, dict):
             return ""

@@ -20,6 +20,7 @@ _STATES: Final = {
     "changes_requested": "REQUEST_CHANGES",
     "commented": "COMMENT",
 }
+"""Gitea's name for each state of a review, by GitHub's name."""
 _NEVER: Final = datetime.min.replace(tzinfo=UTC)
 
 
@@ -47,9 +48,10 @@ class GiteaThread(GitHubThread):
     async def line_comments(
         self, author: str, state: str, text: str, at: datetime
     ) -> list[LineComment]:
-        """Return those of a review. Its webhook has no id, so the nearest equal review counts.
+        """Return the line comments of the review with this author, state and text.
 
-        Times have whole seconds, and several reviews can be equally near.
+        A review's webhook has no id, so of the matching reviews the one nearest to `at` is taken.
+        Times are in whole seconds. If several are equally near, the comments of all are returned.
         """
         distances = {
             number: abs((moment(fields.text(review, "updated_at")) or _NEVER) - at)

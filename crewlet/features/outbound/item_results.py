@@ -1,4 +1,4 @@
-"""Decides whether an answer that no change has asked for is the result of an item. No I/O."""
+"""Decides whether an answer is the result of an item, and so worth posting unasked. No I/O."""
 
 from __future__ import annotations
 
@@ -21,7 +21,11 @@ class _Updated(Struct, frozen=True):
 
 
 def is_result(logged: LogState, state: AttemptState, key: str) -> bool:
-    """With a check, a claim or a new commit gives the answer a verdict."""
+    """Whether the turn's answer reports finished work on the item `key`.
+
+    That is so if the work has a verdict from the check or is due one, if the turn has pushed, or if
+    it has set the item to review, done or dropped.
+    """
     if logged.end is not None and logged.end.verdict:
         return True
     if state.has_pushed or state.lacks_verdict:
@@ -31,6 +35,7 @@ def is_result(logged: LogState, state: AttemptState, key: str) -> bool:
 
 
 def _finishes(write: Write, key: str) -> bool:
+    """Whether this tool call has left the item `key` in review, done or dropped."""
     if write.tool == "work_update":
         with suppress(msgspec.DecodeError):
             item = msgspec.json.decode(write.result, type=_Updated)

@@ -1,4 +1,7 @@
-"""Shows in a chat that a seat works on its answer. The sign expires if the node dies."""
+"""Shows in a chat that a seat is working on its answer, as with a typing indicator.
+
+The sign must be renewed, so it goes away by itself if the node dies.
+"""
 
 from __future__ import annotations
 
@@ -17,12 +20,13 @@ from crewlet.turns.contract.turn import Outcome, Turn
 from crewlet.turns.hooks import Call
 
 AFTER_S: Final = 1.0
-"""A quicker turn makes no request."""
+"""The sign is shown only after this long, so that a quick turn needs no request for it."""
 
 log = structlog.get_logger(__name__)
 
 
 async def with_sign(poster: Poster, call: Call, turn: Turn) -> Outcome | Stopped:
+    """Run the turn, and show the sign meanwhile if the turn is in a chat."""
     place = place_of(turn.conversation.conversation_identity, turn.events)
     if place is None or place.vendor not in CHATS:
         return await call(turn)

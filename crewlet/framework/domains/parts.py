@@ -109,10 +109,12 @@ class DomainTool:
 
 @dataclass(frozen=True, kw_only=True)
 class DomainParts:
-    """`declare` runs as the system when the node starts and after each revision.
+    """A domain together with its verbs and its tools.
 
-    A verb is a write if it `acts`. A read's `row` is the type of its value, and `If-Match` becomes
-    the argument `if_match`."""
+    `declare` runs as the system when the node starts and after each revision. A verb is a write if
+    it `acts`. A read's `row` is the type of its value, and `If-Match` becomes the argument
+    `if_match`.
+    """
 
     domain: Domain
     verbs: Mapping[str, Operation[Run]] = field(default_factory=dict)

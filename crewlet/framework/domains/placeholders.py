@@ -1,6 +1,7 @@
-"""Reads the arguments of a model or an MCP client, which may fill those that it does not use.
+"""Removes placeholders from a tool's arguments. No I/O.
 
-An empty value means "not given", so erasing a field needs the argument `clear`. No I/O.
+A model or an MCP client may fill the arguments that it does not use with empty values. So an empty
+value means "not given", and erasing a field needs the argument `clear`.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ _WORDS: Final = ("null", "undefined")
 def without_placeholders(
     arguments: Mapping[str, Any], required: Collection[str], *, writes: bool
 ) -> dict[str, Any]:
+    """Return the arguments without the empty ones. Those in `required` stay as they are."""
     words = _WORDS if writes else ()
     found = {name: _filled(value, words) for name, value in arguments.items()}
     kept = {name: value for name, value in found.items() if not _is_empty(value, words)}
@@ -29,7 +31,10 @@ def without_placeholders(
 
 
 def _filled(value: Any, words: Collection[str], *, nested: bool = False) -> Any:
-    """Objects in a list stay as they are: an edit's empty `new` deletes text."""
+    """Return the value without its empty members.
+
+    Objects in a list stay as they are, because an edit with an empty `new` deletes text.
+    """
     if isinstance(value, list):
         return [one for one in value if not _is_empty(one, ())]
     if not isinstance(value, dict) or nested or value == {"set": []}:

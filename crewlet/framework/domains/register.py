@@ -71,7 +71,7 @@ class Domains:
         return next((one for one in self.logs if one.word == word), None)
 
     def parts_in_use(self, domain: StateLog) -> DomainParts:
-        """Raises Refused if the company does not use the domain."""
+        """Return the domain's verbs and tools. Raises Refused if the company does not use it."""
         if not domain.areas(self.company()):
             raise Refused(
                 "domain_off",

@@ -26,9 +26,14 @@ _INTERNAL: Final = frozenset(
     {"level", "overruled", "position", "lag", "node", "op_id"}
     | {"ranking", "unembedded", "similarity", "close"}
 )
+"""The fields that a model is never shown."""
 _USUAL: Final = {"complete": True, "indexing": False, "matched": "all", "unreviewed": False}
+"""The fields that a model is shown only if they have another value than this."""
 _OWN_LISTS: Final = ("hits", "history", "revisions")
-"""Other lists may hold users' data, whose fields may have any name."""
+"""The lists whose rows lose those fields too.
+
+Other lists may hold users' data, whose fields may have any name.
+"""
 
 
 class ReadFacts(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -82,16 +87,17 @@ def within_page(reply: Json, offset: int, chars: int) -> Json:
     if "next_offset" not in reply or not text or len(tool_text(reply)) <= chars:
         return reply
 
-    def until(end: int) -> Json:
+    def cut_at(end: int) -> Json:
         return reply | {name: text[:end], "next_offset": offset + end}
 
-    if len(tool_text(until(0))) > chars * 3 // 4:
+    if len(tool_text(cut_at(0))) > chars * 3 // 4:
         return reply
-    end = _largest(lambda end: len(tool_text(until(end))) <= chars, 1, len(text) - 1)
-    return until(text.rfind("\n", end * 3 // 4, end) + 1 or end)
+    end = _largest(lambda end: len(tool_text(cut_at(end))) <= chars, 1, len(text) - 1)
+    return cut_at(text.rfind("\n", end * 3 // 4, end) + 1 or end)
 
 
 def _telling(fields: Json) -> Json:
+    """Return the fields that are neither internal nor at their usual value."""
     unusual = (field for field in fields.items() if field not in _USUAL.items())
     return {name: value for name, value in unusual if name not in _INTERNAL}
 

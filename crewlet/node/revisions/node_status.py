@@ -48,6 +48,7 @@ class RevisionStatus(Struct, frozen=True, kw_only=True):
         return self.wanted != active.number or self.tries < TRIES
 
     def taken(self, active: Revision) -> RevisionStatus:
+        """Return the status of a node that has applied this revision."""
         return RevisionStatus(number=active.number, digest=active.digest)
 
     def refused(self, active: Revision, reason: str) -> RevisionStatus:

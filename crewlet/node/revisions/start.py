@@ -37,13 +37,15 @@ def at_start(
     if active is None:
         return "apply" if own.source_text else "file"
     if own.name != active.company:
-        way = "give it a data folder (`--data DIR`) or a broker of its own"
+        advice = "give it a data folder (`--data DIR`) or a broker of its own"
         if not alone:
-            way = "to join this fleet, use its company file; another company needs its own broker"
+            advice = (
+                "to join this fleet, use its company file; another company needs its own broker"
+            )
         raise OtherCompany(
             active.company,
             f"this store holds the company {active.company!r} and its messages; {own.name!r} "
-            f"would mix with it: {way}",
+            f"would mix with it: {advice}",
         )
     if not own.source_text:
         return "active"

@@ -53,7 +53,10 @@ expires.
 """
 
 LOOK_S: Final = 60.0
-"""The first sweep begins this late, so that the seats' own requests go first."""
+"""How often a node looks whether a sweep is due.
+
+The first look is as late, so that at a start the seats' own requests go first.
+"""
 
 OVERDUE: Final = KEPT + timedelta(days=1)
 """A row of this age shows that no sweep has run for a day, unless the row is still needed."""
@@ -62,6 +65,7 @@ PROBE_S: Final = 1.0
 """How long a stop waits to learn whether a sweep is overdue."""
 
 AT_STOP_S: Final = 5.0
+"""The time limit for a sweep while the node stops."""
 
 log = structlog.get_logger(__name__)
 
@@ -111,6 +115,7 @@ class Sweeps:
 
 
 async def _sweep_if_overdue(host: TaskHost) -> None:
+    """Sweep if the ledger's oldest row is OVERDUE."""
     first = None
     with suppress(*OUTAGES):  # a broker that has stopped first is no news
         async with asyncio.timeout(PROBE_S):
@@ -149,9 +154,7 @@ async def _delete_returned_timers(host: TaskHost) -> None:
 
 
 class _EndedWork:
-    """Erases the old rows of the ledger, of inquiries, of tasks and of their steps, in
-    one sweep.
-    """
+    """One sweep's erasure of the old rows of the ledger, inquiries, tasks and their steps."""
 
     def __init__(self, host: TaskHost, work: OpenWork, now: datetime) -> None:
         self._store = host.store
@@ -190,6 +193,7 @@ class _EndedWork:
                 await task_rows.ROWS.discard(self._store, task, entry.revision)
 
     async def _needs_record(self, entry: Row[Worked]) -> bool:
+        """Whether an old row of the ledger must stay. Notes the tasks of those that go."""
         worked = entry.value
         message = message_of(worked.event_id)
         if message in self._work.ids:
@@ -202,6 +206,7 @@ class _EndedWork:
         return since is not None and since <= worked.completed_at
 
     async def _needs_row(self, entry: Row[TaskRow]) -> bool:
+        """Whether a task's old row must stay: the task is open, or its result is still stored."""
         row = entry.value
         self._tasks.discard(entry.key)
         if entry.key in self._work.ids:

@@ -54,12 +54,17 @@ def occurrence(event: str, action: str, payload: Payload, key: str) -> str:
         fields.name(payload, "requested_reviewer", "login"),
         fields.name(payload, "requested_team", "slug"),
     }
-    stated = "\n".join([fields.moment(item, "created_at"), *sorted(people - {""})])
-    dated = _time(item, "created_at") is not None
-    return f"{key}:opened:{hashlib.sha256(stated.encode()).hexdigest()[:12]}" if dated else ""
+    identity = "\n".join([fields.moment(item, "created_at"), *sorted(people - {""})])
+    has_creation_time = _time(item, "created_at") is not None
+    return (
+        f"{key}:opened:{hashlib.sha256(identity.encode()).hexdigest()[:12]}"
+        if has_creation_time
+        else ""
+    )
 
 
 def _while_opening(event: str, payload: Payload) -> bool:
+    """Whether the item's author made this change within `_OPENING` of creating the item."""
     if event not in _ITEMS:
         return False
     item = fields.obj(payload, THREADS[event])

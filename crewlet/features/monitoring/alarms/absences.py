@@ -26,6 +26,7 @@ class Absences:
     def __init__(self, members: int) -> None:
         self.lasting: tuple[Absent, ...] = ()
         self._members = members
+        # For each stream and server that is behind: since when, and for how long it was seen so.
         self._seen: dict[tuple[str, str], tuple[datetime, float]] = {}
 
     def see(self, found: Replication, nodes: Mapping[str, str], now: datetime) -> None:

@@ -11,8 +11,10 @@ from dataclasses import dataclass, field
 from typing import Final, Literal
 
 _SUFFIXES: Final = {"s": "_seconds", "By": "_bytes"}
+"""What Prometheus appends to a metric's name for its unit."""
 
 _MODEL_S: Final = tuple(0.01 * 2**n for n in range(16))
+"""The histograms' bounds: for a model request's seconds, a turn's seconds, and tokens."""
 _TURN_S: Final = (0.01, 0.05, 0.25, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0, 120.0, 300.0, 900.0, 3600.0)
 _TOKENS: Final = tuple(float(4**n) for n in range(12))
 

@@ -1,4 +1,7 @@
-"""Stops the Markdown parser on a text whose cost grows faster than its length. No I/O."""
+"""Stops the Markdown parser on a text whose cost grows faster than its length. No I/O.
+
+A model or a stranger can write such a text, and parsing it would block the node for minutes.
+"""
 
 from __future__ import annotations
 
@@ -8,10 +11,13 @@ from markdown_it import MarkdownIt
 from markdown_it.rules_block import StateBlock
 
 MAX_TOKENS: Final = 50_000
-"""The parser fills each short row of a table with empty cells."""
+"""The most tokens of one parse. A table can have many, because short rows are padded."""
 
 MAX_STEPS: Final = 100_000
-"""Lines that the parser passes. For each of many short quotations, it may pass all later ones."""
+"""The most lines that the parser may move over.
+
+For each of many short quotations, it may scan all the lines that follow.
+"""
 
 
 class TooCostlyError(Exception):
@@ -19,7 +25,10 @@ class TooCostlyError(Exception):
 
 
 def add_meter(markdown: MarkdownIt) -> None:
-    """A number under `allowance` in the environment of a parse raises both limits."""
+    """Make the parser raise TooCostlyError at the limits.
+
+    A number under `allowance` in the environment of a parse is added to both limits.
+    """
     ruler = markdown.block.ruler
     ends = ["paragraph", "reference", "blockquote"]
     ruler.before(ruler.get_all_rules()[0], "meter", _meter, {"alt": ends})

@@ -1,4 +1,7 @@
-"""Keeps a node's knowledge of the disabled people current."""
+"""Keeps `host.disabled` current: the human seats whose person has lost their rights.
+
+Such a seat is not asked for approvals. The set is read again after each change of the identity log.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +21,7 @@ if TYPE_CHECKING:
     from crewlet.storage.statelog.copy.replica import Replica
 
 POLL_S: Final = 5.0
-"""For a node that has no copy of the log, or could not read it."""
+"""How often it is read on a node that has no copy of the log, or whose last read failed."""
 
 
 class DisabledWatch:
@@ -31,6 +34,7 @@ class DisabledWatch:
         host.state_logs.add_companion(self._listen)
 
     async def follow(self, company: Company) -> None:
+        """Start the watch once a revision has `iam: true`, and have the set read again."""
         disabled = self._host.disabled
         disabled.read_from(self._read if company.iam else None)
         if company.iam and self._task is None:

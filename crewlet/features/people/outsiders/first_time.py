@@ -1,4 +1,4 @@
-"""Stores when a seat's turn for an outsider was first denied tools, so people are told once."""
+"""Stores when a seat was first denied tools in an outsider's turn, to tell people once."""
 
 from __future__ import annotations
 
@@ -38,6 +38,7 @@ class FirstTimes:
         self._noted: set[str] = set()
 
     async def note(self, handle: str, withheld: Collection[str]) -> None:
+        """Store the time, unless one is stored. `withheld` has the keys of the denied tools."""
         if handle in self._noted or not (keys := self._private(handle, withheld)):
             return
         await WITHHELD.try_write(self._host.store, handle, FirstTime(self._host.clock.now(), keys))
@@ -56,4 +57,5 @@ class FirstTimes:
         await WITHHELD.delete(self._host.store, handle)
 
     def _private(self, handle: str, keys: Collection[str]) -> tuple[str, ...]:
+        """Return those of the keys whose tools the company file still keeps from outsiders."""
         return tuple(key for key in private_keys(self._host.company(), handle) if key in keys)

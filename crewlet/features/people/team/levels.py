@@ -13,6 +13,7 @@ from crewlet.company.sections.seats import slug
 from crewlet.features.people.team.spans import Data
 
 UNITS: Final = ("units", *COMPANY_SECTIONS["unit"]["units"].spellings)
+"""The keys under which a file may list units."""
 NESTED: Final = ("roles", *UNITS)
 
 Variables: TypeAlias = Mapping[str, str]
@@ -20,7 +21,10 @@ Variables: TypeAlias = Mapping[str, str]
 
 
 class Level(Struct, frozen=True):
-    """`outer` has the enclosing levels, the company first. `key` is the list that holds it."""
+    """The company, a unit or a role, with its part of the file's `data`.
+
+    `outer` has the levels around it, the company first. `key` names the list that it is in.
+    """
 
     kind: Literal["company", "unit", "role"]
     data: dict[str, Data]
@@ -43,6 +47,7 @@ class Level(Struct, frozen=True):
 
 
 def levels_of(data: dict[str, Data], env: Variables) -> Iterator[Level]:
+    """Yield the company and all its roles and units, each before those inside it."""
     return _walk(Level("company", data, env=env))
 
 

@@ -72,6 +72,7 @@ def values_of(level: Level) -> dict[str, Data]:
 
 
 def is_editable(kind: str, key: str, value: Data) -> bool:
+    """Whether the dashboard may set this key of a level of this `kind`, to or from `value`."""
     if kind == "role" and key.startswith("tools."):
         return bool(value == "none")
     if key == "schedules" and not all(one.keys() <= SCHEDULE_KEYS for one in value or ()):
@@ -89,9 +90,11 @@ def violations(old: Company, new: Company, env: Variables = os.environ) -> list[
     """Return each way in which `new` differs from `old` by more than a browser may change."""
     before = data_of(old.source_text)
     after = data_of(new.source_text)
-    was = roles_of(before, env)
-    now = roles_of(after, env)
-    if was.keys() != {s.handle for s in old.seats} or now.keys() != {s.handle for s in new.seats}:
+    old_roles = roles_of(before, env)
+    new_roles = roles_of(after, env)
+    if old_roles.keys() != {s.handle for s in old.seats} or new_roles.keys() != {
+        s.handle for s in new.seats
+    }:
         return ["the roles of the file could not be matched to the seats"]
     found = list(
         _changed("the company", _locked(Level("company", before)), Level("company", after))
@@ -100,13 +103,13 @@ def violations(old: Company, new: Company, env: Variables = os.environ) -> list[
     sandboxes = {_sandbox(old, seat) for seat in old.agents()}
     for seat in new.seats:
         if (earlier := old.seat(seat.handle)) is None:
-            kind = {"kind": seat.kind} if "kind" in now[seat.handle].data else {}
-            shared = _shared_workspace(new, now[seat.handle], was.values())
-            found += _changed(seat.handle, kind | shared, now[seat.handle])
+            kind = {"kind": seat.kind} if "kind" in new_roles[seat.handle].data else {}
+            shared = _shared_workspace(new, new_roles[seat.handle], old_roles.values())
+            found += _changed(seat.handle, kind | shared, new_roles[seat.handle])
             found += _less_confined(new, seat, sandboxes)
         else:
-            found += _changed(seat.handle, _locked(was[seat.handle]), now[seat.handle])
-            found += _moved(was[seat.handle], now[seat.handle])
+            found += _changed(seat.handle, _locked(old_roles[seat.handle]), new_roles[seat.handle])
+            found += _moved(old_roles[seat.handle], new_roles[seat.handle])
             found += _effects(old, earlier, new, seat)
     return found
 
@@ -133,6 +136,7 @@ def _shared_workspace(company: Company, hired: Level, roles: Iterable[Level]) ->
 
 
 def _locked(level: Level) -> dict[str, Data]:
+    """Return the level's values that the dashboard may not change, by dotted key."""
     values = values_of(level).items()
     return {key: one for key, one in values if not is_editable(level.kind, key, one)}
 
@@ -205,6 +209,7 @@ def _effects(old: Company, was: Seat, new: Company, now: Seat) -> Iterator[str]:
 
 
 def kind_of(handler: HandlerSpec | None) -> str:
+    """Return the key that chooses the handler, such as `agent` or `program`, or ''."""
     return next((kind for kind in KINDS if getattr(handler, kind, None)), "")
 
 

@@ -18,7 +18,7 @@ PAUSE_S: Final = 1.0
 """The least time between two reports, however many seats are turned away."""
 
 MOST: Final = 200
-"""The budgets in a report, in the order of the file. Each costs a read."""
+"""The most budgets in one event, taken in the order of the file. Each costs a read."""
 
 
 class Meters:

@@ -1,4 +1,4 @@
-"""Keeps one account for each scope in the coordination store."""
+"""Keeps the account of each budget in the store that the nodes share."""
 
 from __future__ import annotations
 
@@ -33,7 +33,10 @@ class AccountStore:
         return await ACCOUNTS.get(self._store, key_of(budget)) or Account()
 
     async def change(self, budget: Budget, edit: Callable[[Account], bool]) -> bool:
-        """Write the account if `edit` returns True. It is called again after a conflict."""
+        """Have `edit` change the account. If it returns True, write it and return True.
+
+        After a conflict with another node's write, `edit` is called again with the newer account.
+        """
 
         def edited(stored: Account | None) -> Account | None:
             account = stored or Account()

@@ -1,4 +1,7 @@
-"""The company's days, and the UTC days of the event store in which they lie. No I/O."""
+"""Maps the company's days, in its time zone, to the event store's files. No I/O.
+
+The store has one *file* for each UTC day, numbered by the days since 1970.
+"""
 
 from __future__ import annotations
 
@@ -19,11 +22,16 @@ def zone_of(name: str) -> tzinfo:
 
 
 def first_kept(today: date) -> date:
+    """Return the oldest day whose usage is still kept."""
     return today - (KEEP_DAYS - 1) * ONE_DAY
 
 
 class Calendar:
-    """A day in `starts` begins then, and any other at midnight in the zone."""
+    """The limits of the company's days, in microseconds since 1970.
+
+    A day begins at midnight in `zone`, unless `starts` has its start. That keeps the limits of days
+    that were already counted, so that a change of the time zone counts no event twice.
+    """
 
     def __init__(self, zone: str, starts: Mapping[date, int]) -> None:
         self._zone = zone_of(zone)
@@ -43,6 +51,7 @@ class Calendar:
         return [day for day in near if file in self.files_of(day)]
 
     def files_of(self, day: date) -> range:
+        """Return the numbers of the files that the day overlaps."""
         span = self.span(day)
         return range(span.start // DAY, (span.stop - 1) // DAY + 1)
 

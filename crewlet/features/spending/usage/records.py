@@ -15,14 +15,17 @@ from crewlet.storage.history.spend import OTHER
 
 KEEP_DAYS: Final = 181
 MAX_ENTRIES: Final = 200
-"""Of one list in a record. The others are summed as `(other)`."""
+"""The most keys of one dimension, such as `model`, in a record. The rest is `(other)`."""
 
 PROGRESS: Final = "progress"
 """The last segment of the subject of a node's `Progress`."""
 
 
 class Amounts(Struct, omit_defaults=True, gc=False):
-    """Integers only, so that the order of addition is free. The first fields decide the rank."""
+    """What is counted. Amounts are ranked by their fields in this order.
+
+    All are integers, so that a sum does not depend on the order of addition.
+    """
 
     nano_usd: int = 0
     input_tokens: int = 0
@@ -40,6 +43,7 @@ class Amounts(Struct, omit_defaults=True, gc=False):
         return Amounts(*map(int.__add__, astuple(self), astuple(other), strict=False))
 
     def covers(self, other: Amounts) -> bool:
+        """Whether each amount is at least that of `other`."""
         return all(map(ge, astuple(self), astuple(other), strict=False))
 
 

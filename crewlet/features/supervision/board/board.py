@@ -55,7 +55,10 @@ WITHDRAWN: Final = "withdrawn"
 
 
 class Board:
-    """Its reads raise CrewletError while the tracker or the store does not answer."""
+    """Reads items from the tracker, and applies `Rules` to a seat's messages and requests.
+
+    Its reads raise CrewletError while the tracker or the store does not answer.
+    """
 
     def __init__(self, host: Host) -> None:
         self._host = host
@@ -218,5 +221,5 @@ class Board:
         verdict = Verdict(answer="no", at=self._host.clock.now(), by=ending.by, is_withdrawal=True)
         with suppress(NoRun, IllegalInput):
             await self._host.runs.decide(run, verdict, f"The request was withdrawn: {why}.")
-            # No later call gets this verdict, so the same call asks anew if the work goes on.
+            # Mark the verdict as used. If the work goes on later, the same call then asks anew.
             await self._host.runs.apply(run, Used(WITHDRAWN, WITHDRAWN))

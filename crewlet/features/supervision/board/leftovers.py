@@ -18,7 +18,10 @@ from crewlet.turns.contract.turn import Conversation, Nak, Turn
 
 
 async def end_earlier_turn(turn: Turn, context: NodeTurnContext, ended_at: datetime) -> None:
-    """End a logged turn that waited when the work ended. The next would make its open calls."""
+    """End the turn in the conversation log that was waiting when its work was ended.
+
+    Such a turn may have tool calls open, as for an approval. The next turn would make them.
+    """
     conversation = Conversation(conversation_identity=conversation_in(turn))
     session = AgentSession(replace(turn, events=(), conversation=conversation).at(context))
     await session.open(events_text, flush=False)

@@ -75,9 +75,10 @@ class Sender:
             self._sent = await SENT.get(self._host.store) or Sent()
             self._stored = SENT.codec.encode(self._sent)
         steps = (self._report, self._alarms, self._remind)
-        await try_each(partial(self._take, step, lease) for step in steps)
+        await try_each(partial(self._run_and_store, step, lease) for step in steps)
 
-    async def _take(self, step: Callable[[], Awaitable[None]], lease: SeatLease) -> None:
+    async def _run_and_store(self, step: Callable[[], Awaitable[None]], lease: SeatLease) -> None:
+        """Run one step if the lease still allows it, and store any change to what was sent."""
         if lease.may_start(self._host.clock.monotonic()):
             await step()
         if (row := SENT.codec.encode(self._sent)) != self._stored:
@@ -85,11 +86,13 @@ class Sender:
             self._stored = row
 
     async def for_node(self) -> None:
+        """Send this node's own alarms about the broker, which need no lease."""
         if self._host.company().approvals.alarms_after_s:
             alarms = self._host.use(NodeAlarms).of_broker()
             await self._tell([troubles.of_alarm(one) for one in alarms])
 
     async def _report(self) -> None:
+        """Send the report if it is due. The first period begins when reports are turned on."""
         now = self._host.clock.now()
         if not self._host.company().approvals.report:
             self._sent.report = None
@@ -100,6 +103,7 @@ class Sender:
             await self._send_report(self._sent.report)
 
     async def _send_report(self, since: datetime) -> None:
+        """Send the report from `since` until now, or postpone it while it is incomplete."""
         report = await Reader(self._host, since).read()
         # What has closed meanwhile belongs to the next report.
         report.done = [row for row in report.done if row.at < report.until]
@@ -126,8 +130,8 @@ class Sender:
     async def _tell(self, found: Sequence[Trouble]) -> None:
         """Send the new troubles that have lasted long enough, in one notice."""
         now = self._host.clock.now()
-        lasted = timedelta(seconds=self._host.company().approvals.alarms_after_s)
-        due = troubles.due(found, self._sent.told, self._seen, now - lasted)
+        min_duration = timedelta(seconds=self._host.company().approvals.alarms_after_s)
+        due = troubles.due(found, self._sent.told, self._seen, now - min_duration)
         self._seen = {key for one in found for key in one.keys}
         self._sent.told = troubles.remembered(self._sent.told, self._seen, now)
         words = "\n\n".join(one.text for one in due)
@@ -152,6 +156,7 @@ class Sender:
         return next(times, None)
 
     def wait_s(self) -> float:
+        """Return the seconds until the next round: SWEEP_S, or less if a notice needs it."""
         now = self._host.clock.now()
         until_report_s = ((self._next_report() or now) - now).total_seconds()
         settings = self._host.company().approvals

@@ -33,13 +33,13 @@ async def pass_on(store: Store, fire: WaitingFire, later: WaitingFire, began: da
 
     `began` is when this series of skips began. Raises StoreUnavailable.
     """
-    own = _key(fire.task.handle, fire.event.id)
-    following = _key(later.task.handle, later.event.id)
-    labels = {fire.task.label, *await _read(store, own), *await _read(store, following)}
+    own_key = _key(fire.task.handle, fire.event.id)
+    later_key = _key(later.task.handle, later.event.id)
+    labels = {fire.task.label, *await _read(store, own_key), *await _read(store, later_key)}
     first, *rest = sorted(labels, key=time_of)
     began = min(began, await first_skip(store, later) or began)
     await SKIPPED.put(store, _first_skip_key(later), began, check=False)
-    await SKIPPED.put(store, following, [first, *rest[-LISTED:]], check=False)
+    await SKIPPED.put(store, later_key, [first, *rest[-LISTED:]], check=False)
 
 
 async def first_skip(store: Store, fire: WaitingFire) -> datetime | None:

@@ -65,12 +65,12 @@ class ScheduleState(Struct, frozen=True, kw_only=True):
         entries = dict(self.entries)
         for fire in found.due:
             id = fire.entry.id
-            whose = without.get(fire.entry.id, ())
+            without_mailbox = without.get(fire.entry.id, ())
             entries[id] = EntryState(
                 since=entries[id].since,
                 last=fire.label,
-                outcome=NO_MAILBOX if whose else FIRED,
-                without=whose,
+                outcome=NO_MAILBOX if without_mailbox else FIRED,
+                without=without_mailbox,
             )
         return ScheduleState(looked=max(self.looked, now), entries=entries)
 
@@ -99,6 +99,7 @@ class ScheduleStateStore:
 
 
 def _known(known: EntryState | None, now: datetime) -> EntryState:
+    """Return an entry's stored state, or for a new entry one that is active from `now`."""
     if known is None:
         return EntryState(since=now)
     return structs.replace(known, since=_clamped(known.since, now))

@@ -32,6 +32,7 @@ class Limits(Struct, frozen=True):
 
 
 def edit_for(usd: float | None) -> dict[str, SetEdit]:
+    """Return the edit of an item's tags that sets its budget, or with None removes it."""
     return {KIND: SetEdit(set=() if usd is None else (f"{usd:.2f} USD",))}
 
 
@@ -56,9 +57,9 @@ def parts_cost(tables: Tables, item_id: str) -> float:
 
 def check_stays_covered(tables: Tables, item: Item, new_parent: str) -> None:
     """Raise Rejected if a new parent would take the item out of a budget."""
-    kept = covering(tables, by_id(tables, new_parent)) if new_parent else []
+    new_budgets = covering(tables, by_id(tables, new_parent)) if new_parent else []
     for one in covering(tables, item):
-        if one.id not in (item.id, *(each.id for each in kept)):
+        if one.id not in (item.id, *(each.id for each in new_budgets)):
             why = f"the budget of {one.key} covers {item.key}, so only a person can take it out"
             raise Rejected("people_only", why)
 

@@ -15,7 +15,10 @@ UNFINISHED: Final = ("todo", "doing")
 
 
 class StateGate(ABC):
-    """Methods raise Rejected."""
+    """What the tracker asks and tells the feature that controls an item's state.
+
+    A method refuses a change by raising Rejected.
+    """
 
     @abstractmethod
     def check_new(self, assignee: str, state: str) -> None:
@@ -30,7 +33,10 @@ class StateGate(ABC):
         """Keep a claim, or with None take it back. Return what the seat is told."""
 
     async def moved_back(self, turn: Turn, key: str) -> None:  # noqa: B027 - it may hold no work
-        """The seat has set one of UNFINISHED, which the item may have had before."""
+        """React to a seat that has set an item to `todo` or `doing`.
+
+        The item may have had that state already.
+        """
 
     async def purged(self, item_id: str) -> None:  # noqa: B027 - a gate may store nothing
         """Delete what is stored about the item."""

@@ -36,7 +36,12 @@ PARTS: Final = (
 
 
 class Item(Struct):
-    """A row of the table `item`. `rank` is an index into PRIORITIES."""
+    """A row of the table `item`.
+
+    `home` is the project in which the item was filed, and `parent` is its parent's id. `rank` is an
+    index into PRIORITIES. `opened` and `changed` are positions in the log (see `schema.packed`).
+    Fields that end in `_us` are times in microseconds.
+    """
 
     id: str
     key: str = ""
@@ -64,7 +69,7 @@ class Item(Struct):
 
     @property
     def path(self) -> str:
-        """The path that never changes; bases use it."""
+        """The scope path that stays the same when the item moves to another project."""
         return f"{self.home}/{self.id}"
 
     @property
@@ -127,6 +132,7 @@ def save(tables: Tables, item: Item) -> None:
 
 
 def marks(count: int) -> str:
+    """Return `count` SQL placeholders, such as `?, ?, ?`."""
     return ", ".join("?" * count)
 
 
@@ -150,6 +156,7 @@ def check_version(item: Item, if_match: int | None) -> None:
 
 
 def taken(item: Item) -> Rejected:
+    """Return the error for an attempt to take an item that already has an assignee."""
     since = time_text(item.assigned_us)
     message = f"{item.key} is taken: {item.assignee} has had it since {since}"
     return Rejected("taken", message, by=item.assignee, since=since)

@@ -21,7 +21,7 @@ from crewlet.storage.statelog.position import Position
 from crewlet.storage.statelog.service import StateLogService
 
 HEAD_START_S: Final = {"urgent": 86_400.0, "high": 3600.0, "normal": 0.0, "low": -3600.0}
-"""A head start lets no item starve, as a strict order would."""
+"""The head start for each priority. A strict order could leave an item waiting for ever."""
 
 _PREFIX: Final = f"{NAME}:"
 
@@ -37,10 +37,11 @@ class Priorities(Struct, frozen=True):
 async def head_starts(
     service: StateLogService, waiting: Sequence[ReceivedMessage]
 ) -> dict[str, float]:
-    """Read the priorities as they are now. Raises ReadRefused.
+    """Return the head start of each item with waiting messages, by conversation.
 
-    The messages would not do: a colleague's answer has no priority, and a seat that changes a
-    priority itself gets no message.
+    The priorities are read from the tracker, because the messages are not enough: a colleague's
+    answer has no priority, and a seat that changes a priority itself gets no message. Raises
+    ReadRefused.
     """
     on_items = [one for one in waiting if one.conversation.startswith(_PREFIX)]
     if not on_items:

@@ -1,6 +1,7 @@
 """Stores how far the changes of the tracker or the pages have been announced to seats.
 
-One node publishes these *wakes*. Its successor goes on from this position, and shuts it out.
+Such an announcement is a *wake*. Only the node with the lease publishes wakes. The next holder goes
+on from the stored position, and from then on the earlier holder can no longer move it.
 """
 
 from __future__ import annotations

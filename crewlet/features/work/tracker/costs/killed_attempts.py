@@ -49,32 +49,39 @@ def uncounted(events: Iterable[Event]) -> Iterator[tuple[str, Event]]:
     An attempt that has no end may still be running. It counts as killed only if its seat has begun
     one of its messages again, or has skipped one because the attempt had finished it.
     """
-    keys: dict[str, str] = {}
+    item_of_turn: dict[str, str] = {}
+    # By turn id: the start of each attempt that has no end so far, and its spending.
     unended: dict[str, tuple[AgentTurnStarted, list[Event]]] = {}
-    repeated: set[str] = set()
-    lost: list[Event] = []
+    killed_turns: set[str] = set()
+    lost_spending: list[Event] = []
     for event in sorted(events, key=lambda one: (one.timestamp, TYPES.index(one.type))):
         turn_id = event.value("turn_id", str, "")
         if event.type == types.AGENT_TURN_STARTED:
             new = event.read(AgentTurnStarted)
             for old, _ in unended.values():
                 if old.agent_role == new.agent_role and set(old.triggers) & set(new.triggers):
-                    repeated.add(old.turn_id)
+                    killed_turns.add(old.turn_id)
             if turn_id in unended:  # a resumed or adopted turn keeps its id
-                lost += unended[turn_id][1]
-                repeated.discard(turn_id)
+                lost_spending += unended[turn_id][1]
+                killed_turns.discard(turn_id)
             if new.work_item and new.work_item.backend == TRACKER:
-                keys[turn_id] = new.work_item.id
+                item_of_turn[turn_id] = new.work_item.id
                 unended[turn_id] = (new, [])
         elif event.type == types.AGENT_TURN_COMPLETED:
             unended.pop(turn_id, None)
         elif event.type == types.TURN_TRIGGER_SKIPPED:
             skip = event.read(TurnTriggerSkipped)
             if skip.worked_by in unended and skip.trigger_id in unended[skip.worked_by][0].triggers:
-                repeated.add(skip.worked_by)
+                killed_turns.add(skip.worked_by)
         elif is_interrupted(event):
-            lost.append(event)
+            lost_spending.append(event)
         elif turn_id in unended:
             unended[turn_id][1].append(event)
-    lost += [event for id, (_, spent) in unended.items() if id in repeated for event in spent]
-    return ((key, one) for one in lost if (key := keys.get(one.value("turn_id", str, ""))))
+    lost_spending += [
+        event for id, (_, spent) in unended.items() if id in killed_turns for event in spent
+    ]
+    return (
+        (key, one)
+        for one in lost_spending
+        if (key := item_of_turn.get(one.value("turn_id", str, "")))
+    )
