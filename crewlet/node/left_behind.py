@@ -45,7 +45,7 @@ async def _requests(node: NodeParts, company: Company) -> list[str]:
 
 
 async def _logins(node: NodeParts, company: Company) -> list[str]:
-    """Warn of each person whose seat `company` lacks."""
+    """Warn of each active person whose human seat `company` lacks."""
     if not (company.iam and node.company.iam):
         return []
     people = await node.bindings.people.all()

@@ -23,8 +23,8 @@ class _Updated(Struct, frozen=True):
 def is_result(logged: LogState, state: AttemptState, key: str) -> bool:
     """Whether the turn's answer reports finished work on the item `key`.
 
-    That is so if the work has a verdict from the check or is due one, if the turn has pushed, or if
-    it has set the item to review, done or dropped.
+    That is so if the turn has a verdict, if its review gave none because of stale inputs, if it has
+    pushed, or if it has set the item to review, done or dropped.
     """
     if logged.end is not None and logged.end.verdict:
         return True
