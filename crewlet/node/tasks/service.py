@@ -246,6 +246,13 @@ class Tasks:
         known = await roster.of(handle) if topics.is_handle(handle) else None
         return known is not None and known.record.state != "retired"
 
+    async def has_had_tasks(self, handle: str) -> bool:
+        """Whether this is or was an agent seat. A retired one's logs and events outlast it."""
+        if not self._is_removed(handle):
+            return True
+        roster = Roster(self._host.store, self._host.clock)
+        return topics.is_handle(handle) and await roster.of(handle) is not None
+
     def _is_removed(self, handle: str) -> bool:
         seat = self._host.company().seat(handle)
         return seat is None or not seat.is_agent

@@ -199,7 +199,8 @@ async def history(node: NodeParts, args: OfConversation, caller: Caller) -> Rows
     row=Erasure,
 )
 async def erase(node: NodeParts, args: Erase, caller: Caller) -> Rows:
-    await _check_seat(node, args.handle)
+    if not await node.tasks.has_had_tasks(args.handle):
+        agent_of(node.company, args.handle)
     host = node.erasures.host
     with _refusing():
         key = erasing.key_of_chat(args.conversation)

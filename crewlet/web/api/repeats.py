@@ -64,9 +64,11 @@ class ActEraser(Eraser):
 
 
 def _is_about(answer: str, scope: Scope) -> bool:
-    """Whether an answer names a message or a turn of the scope, or a task by its own id."""
+    """Whether an answer names the scope's root, one of its messages or turns, or a task's id."""
     texts = {msgspec.json.decode(one, type=str) for one in _STRING.findall(answer)}
     tasks = {named_id(handle, text) for handle in texts.intersection(scope.seats) for text in texts}
+    if any(map(scope.is_root, texts)):
+        return True
     return not (scope.messages.isdisjoint(texts | tasks) and scope.turns.isdisjoint(texts))
 
 
@@ -86,7 +88,7 @@ class Repeats:
             begun = Attempt(self._clock.now() + timedelta(seconds=within_s))
             if await ACTS.try_write(self._store, key, begun):
                 break
-            if (answer := await self._answer_of(key)) is not None:
+            if (answer := await self._answer_of(key, secret=secret)) is not None:
                 return answer
         try:
             answer = await act()
@@ -106,13 +108,14 @@ class Repeats:
             else:
                 await ACTS.put(self._store, key, attempt, check=False)
 
-    async def _answer_of(self, key: str) -> bytes | None:
+    async def _answer_of(self, key: str, *, secret: bool) -> bytes | None:
         """Wait for the attempt that came first. None if it was refused."""
         while (attempt := await ACTS.get(self._store, key)) is not None:
             if attempt.answer:
                 return attempt.answer.encode()
             if attempt.answer is not None:
-                why = "this was done already, and its answer is not kept; make a new secret"
+                fate = "is not kept; make a new secret" if secret else "was erased"
+                why = f"this was done already, and its answer {fate}"
                 raise Refused("already_done", why, exit=3)
             if attempt.ends <= self._clock.now():
                 why = "the first attempt may have taken effect; check before you repeat it"

@@ -6,6 +6,7 @@ import json
 
 import pytest
 
+from actors.admin import Refused
 from crewlet.broker.memory.client import MemoryClient
 from crewlet.broker.memory.store import MemoryStore
 from crewlet.errors import NodeRefused, TaskFailed
@@ -13,6 +14,7 @@ from crewlet.node.erasure.row import ERASURES
 from crewlet.node.erasure.service import Erasures
 from crewlet.node.tables import all_tables
 from crewlet.testing import Step
+from crewlet.web.api.repeats import Repeats
 from tests.node.callers.office import ask, reply
 from tests.node.erasure import traces
 from tests.node.erasure.desk import COMPANY, SEATS, play
@@ -194,6 +196,41 @@ def test_the_removal_of_a_lesson_keeps_no_copy_of_its_text(earlier):
         await desk.node.erase("lead", "ada")
         assert await stored(desk) == []
         assert await desk.verb("lesson.ls") == []
+
+    play(test)
+
+
+@pytest.mark.certifies(3375)
+def test_the_stored_answer_to_an_act_on_a_lesson_goes_too():
+    async def test(desk):
+        async def undo():
+            return json.dumps(await desk.verb("lesson.undo", id="lead/rule")).encode()
+
+        desk.scripts["lead"] = [Step("remember", {"key": "rule", "text": MARK})]
+        await desk.node.request("lead", MARK, conversation="ada")
+        await desk.verb("lesson.rm", id="lead/rule")
+        repeats = Repeats(desk.node.broker.store, desk.node.parts.clock)
+        assert MARK.encode() in await repeats.once("op", undo, within_s=5, secret=False)
+        await desk.node.erase("lead", "ada")
+        assert await stored(desk) == []
+        with pytest.raises(Refused, match=r"done already, and its answer was erased$"):
+            await repeats.once("op", undo, within_s=5, secret=False)
+
+    play(test)
+
+
+@pytest.mark.certifies(3375)
+def test_a_retired_seats_conversation_can_still_be_erased():
+    async def test(desk):
+        await desk.write_to_lead()
+        await desk.verb("apply", text=COMPANY.replace("  - {name: lead}\n", ""))
+        await asyncio.sleep(60)
+        await desk.verb("seat.retire", handle="lead", yes="lead")
+        arguments = await traces.arguments_for(desk.node, SEATS)
+        assert all(await desk.traces(arguments))
+        assert (await desk.node.erase("lead", "ada", dry_run=True)).found
+        await desk.verb("task.erase", handle="lead", conversation="ada")
+        assert await desk.traces(arguments) == ([], set())
 
     play(test)
 

@@ -94,6 +94,10 @@ class Version(Struct, frozen=True, kw_only=True, omit_defaults=True):
         """What the lesson is limited to: a tool, a skill or a sender. At most one is set."""
         return self.tool, self.skill, self.about
 
+    def root_at(self, handle: str) -> str:
+        """`root`, also for a version of the seat `handle` that was stored without one."""
+        return self.root or (self.conversation and f"{handle}/{self.conversation}")
+
     def says_the_same(self, other: Version | None) -> bool:
         if other is None:
             return False

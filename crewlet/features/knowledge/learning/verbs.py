@@ -35,9 +35,13 @@ class Subject(NamedTuple):
 
 
 class LessonDone(Done, frozen=True, kw_only=True):
-    """The result of an action. `active`: a version of the lesson holds afterwards."""
+    """The result of an action. `active`: a version of the lesson holds afterwards.
+
+    The note quotes that version. `root` names the conversation that it came from, if any, so that
+    an erasure finds a stored copy of this result."""
 
     active: bool = False
+    root: str = ""
 
 
 VERBS: Final = Verbs[Subject]()
@@ -211,7 +215,10 @@ async def _changed(subject: Subject, handle: str, key: str, change: Change, by: 
     row, changed = await subject.lessons.change(handle, key, change, by)
     note = f"active: {row.active.text}" if row.active else "not active"
     node = subject.host.node_id
-    return LessonDone(target=row.id, node=node, changed=changed, note=note, active=bool(row.active))
+    root = row.active.root_at(handle) if row.active else ""
+    return LessonDone(
+        target=row.id, node=node, changed=changed, note=note, active=bool(row.active), root=root
+    )
 
 
 def _its_seat(args: Reject | Undo) -> str:

@@ -220,8 +220,7 @@ class Drafts:
 
 
 def _origins(handle: str, lesson: Version) -> list[str]:
-    root = lesson.root or f"{handle}/{lesson.conversation}"
-    return [lesson.turn_id, root] if lesson.turn_id else []
+    return [one for one in (lesson.turn_id, lesson.root_at(handle)) if one]
 
 
 def _described(entries: Sequence[Entry], most: int) -> str:
