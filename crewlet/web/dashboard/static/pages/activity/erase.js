@@ -8,8 +8,8 @@ import { html, useState } from "../../lib.js";
 
 const VERB = "task.erase";
 
-async function ask(args) {
-  return (await request("POST", `/acts/${VERB}`, args)).rows[0];
+async function dryRun(args) {
+  return (await request("POST", `/acts/${VERB}`, { ...args, dry_run: true })).rows[0];
 }
 
 const counted = (count, noun) => `${number(count)} ${noun}${count === 1 ? "" : "s"}`;
@@ -37,7 +37,7 @@ function report({ state, pending }) {
 
 function EraseForm({ handle, conversation, onClose }) {
   const args = { handle, conversation };
-  const plan = useLoad(`${handle} ${conversation}`, () => ask({ ...args, dry_run: true }), { final: true });
+  const plan = useLoad(`${handle} ${conversation}`, () => dryRun(args), { final: true });
   return html`<${Confirm} title="Erase this conversation with ${handle}?" draft="erase ${handle} ${conversation}"
     label="Erase" danger disabled=${!plan.data?.found} run=${(_values, { act }) => act(VERB, args)}
     onDone=${([result]) => report(result)} onClose=${onClose}>
