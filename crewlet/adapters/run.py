@@ -18,7 +18,6 @@ from msgspec import Struct, structs
 from crewlet.adapters.endings import CUT, EMPTY, check_answer, declined
 from crewlet.adapters.inner_calls import InnerCalls
 from crewlet.adapters.meter import Meter
-from crewlet.adapters.watch import watching
 from crewlet.agents import prompt
 from crewlet.agents.builtin_tools import definition_of
 from crewlet.agents.calls.briefing import Briefing, keep_system, keep_tools
@@ -213,8 +212,7 @@ class FrameworkRun:
                 self.raise_if_halted()
                 if any(tool.writes and tool.name == call.name for tool in self.tools):
                     await self.inner_calls.begin(key, call)
-                with watching(None):  # a tool's own requests are not the framework's
-                    result = await self.session.call(call)
+                result = await self.session.call(call)
                 if isinstance(result, Parked):
                     await self.inner_calls.end(key, None)
                     raise Waits(result.run_id)

@@ -5,18 +5,21 @@ half an answer as a whole one. Its hooks are not enough to notice: OpenAI Agents
 reason of a chat completion, none can tell `[DONE]` from a stream that was closed, and a graph gives
 no access to its models' options.
 
-So `install` wraps two methods of the package's clients. Inside `watching`, they ask the server for
-usage, and raise for an answer that broke off. Outside it they do what they did before.
+So `install` wraps two methods of the package's clients. If a framework's model calls them inside
+`watching`, they ask the server for usage, and raise for an answer that broke off. For any other
+caller they do what they did before.
 """
 
 from __future__ import annotations
 
 import copy
+import sys
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import aclosing, contextmanager
 from contextvars import ContextVar
 from functools import cache, partial, wraps
 from importlib.util import find_spec
+from traceback import walk_stack
 from types import ModuleType
 from typing import Any, Final
 
@@ -31,6 +34,13 @@ from crewlet.agents.models.reply import Failed, Json, ModelError
 
 _APIS: Final = {wire.PATH: wire, responses.PATH: responses}
 _OPTIONS: Final = "stream_options"
+
+_MODEL_PACKAGES: Final = (
+    "pydantic_ai.models.",
+    "langchain_core.language_models.",
+    *("agents.models.", "agents.extensions.models."),
+)
+"""The packages through which each framework calls a model."""
 
 
 class Watch:
@@ -63,7 +73,7 @@ _current: Final[ContextVar[Watch | None]] = ContextVar("watch", default=None)
 
 @contextmanager
 def watching(watch: Watch | None) -> Iterator[None]:
-    """Report to `watch` the model requests of the block, and of the asyncio tasks that it starts.
+    """Report to `watch` a framework's requests in the block, and in the tasks that it starts.
 
     A broken answer raises NoAnswer from the `openai` call, so that no framework acts on it.
     """
@@ -72,6 +82,18 @@ def watching(watch: Watch | None) -> Iterator[None]:
         yield
     finally:
         _current.reset(token)
+
+
+def _watch_of_caller() -> Watch | None:
+    """Return the run's watch if a framework's model makes the current request.
+
+    The agent's own tools and a graph's nodes share the run's context, so only the stack tells their
+    requests apart. A tool that reads `chunk.choices[0]` would fail on the chunk with the usage.
+    """
+    if (watch := _current.get()) is None:
+        return None
+    modules = (frame.f_globals.get("__name__", "") for frame, _ in walk_stack(sys._getframe()))
+    return watch if any(name.startswith(_MODEL_PACKAGES) for name in modules) else None
 
 
 @cache
@@ -93,7 +115,7 @@ def install() -> None:
 def _with_usage(options: Any) -> Any:
     """Return the options with `include_usage`; None if the request needs no change."""
     body = options.json_data
-    if _current.get() is None or options.url != wire.PATH or not isinstance(body, dict):
+    if _watch_of_caller() is None or options.url != wire.PATH or not isinstance(body, dict):
         return None
     if not body.get("stream") or body.get(_OPTIONS):
         return None
@@ -148,7 +170,7 @@ def _reading(process: Callable[..., Any]) -> Callable[..., Any]:
 
     @wraps(process)
     def read(client: Any, *, options: Any, response: Any, **more: Any) -> Any:
-        watch, api, body = _current.get(), _APIS.get(options.url), options.json_data
+        watch, api, body = _watch_of_caller(), _APIS.get(options.url), options.json_data
         # A request with `background` returns before the model has begun, so it has no answer yet.
         if watch and api and isinstance(body, dict) and not body.get("background"):
             _Answer(api, watch).follow(response, is_stream=bool(body.get("stream")))

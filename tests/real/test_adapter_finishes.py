@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from crewlet import adapters
 from crewlet.errors import TaskFailed
-from tests.doubles import Answer, Failure
+from tests.doubles import Answer, Failure, Vendor
 from tests.doubles.endings import WHOLE, Ended, not_listed
 from tests.real import test_adapters as base
 from tests.real.test_adapters import COMPANY, _libraries, each, shop  # noqa: F401
@@ -175,6 +175,32 @@ def test_a_server_that_refuses_to_count_is_charged_all_that_it_has_sent(make, st
 
     asyncio.run(main())
     assert "model_usage_missing" in caplog.text
+
+
+@each
+def test_a_tool_of_the_agent_streams_with_the_openai_package_as_it_does_elsewhere(
+    make, stream, monkeypatch
+):
+    async def stock(item: str) -> str:
+        """Ask another model."""
+        question = [{"role": "user", "content": item}]
+        async with base.client(other.url) as client:
+            chunks = await client.chat.completions.create(model="m", messages=question, stream=True)
+            return "".join([chunk.choices[0].delta.content or "" async for chunk in chunks])
+
+    def stock_in_a_thread(item: str) -> str:
+        """Ask another model."""
+        return asyncio.run(stock(item))
+
+    async def main():
+        async with shop(make, base.call((tool.__name__, {"item": "plum"})), "Yes.") as (co, vendor):
+            assert await co.request("support", "any plums?") == "Yes."
+            assert base.results(vendor.seen[-1]) == ["17 in stock"]
+
+    tool = stock_in_a_thread if make is base.with_a_graph_of_plain_functions else stock
+    monkeypatch.setattr(base, "stock", tool)
+    with Vendor("17 in stock").serving() as other:
+        asyncio.run(main())
 
 
 @pytest.mark.certifies(3105)

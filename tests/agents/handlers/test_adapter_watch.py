@@ -1,5 +1,7 @@
 """What an adapter sees of the `openai` package's requests. tests/real has the frameworks."""
 
+from functools import partial
+
 import httpx2
 import pytest
 
@@ -13,8 +15,8 @@ pytestmark = [pytest.mark.real, pytest.mark.quick]  # the package starts a proce
 HALF = Answer("Do not refund the order unless")
 
 
-def streamed(step, watch):
-    """Return the text that a framework gets, and the request's body."""
+def streamed(step, watch, caller="agents.models.openai_chatcompletions"):
+    """Return the text that code of the module `caller` gets, and the request's body."""
     import openai
 
     install()
@@ -27,8 +29,9 @@ def streamed(step, watch):
     http = httpx2.Client(transport=httpx2.MockTransport(respond))
     messages = [{"role": "user", "content": "Refund it?"}]
     with openai.OpenAI(base_url="http://m.test/v1", api_key="k", http_client=http) as client:
+        create = partial(client.chat.completions.create, model="m", messages=messages, stream=True)
         with watching(watch):
-            chunks = list(client.chat.completions.create(model="m", messages=messages, stream=True))
+            chunks = eval("list(create())", {"__name__": caller, "create": create})
     text = "".join(one.delta.content or "" for chunk in chunks for one in chunk.choices)
     return text, vendor.seen[0].body
 
@@ -54,6 +57,12 @@ def test_a_run_asks_for_usage_and_learns_the_reason():
     assert (text, watch.reason) == (HALF.text, "length")
     assert body["stream_options"] == {"include_usage": True}
     assert "stream_options" not in streamed(Ended(HALF, None), None)[1]
+
+
+def test_a_request_of_the_users_own_code_is_sent_and_answered_unchanged():
+    watch = Watch()
+    text, body = streamed(Ended(HALF, "abort"), watch, caller="my_tools")
+    assert (text, watch.reason, "stream_options" in body) == (HALF.text, "", False)
 
 
 @pytest.mark.certifies(3102)
