@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -14,6 +15,9 @@ from crewlet.framework.erasure import Eraser
 from crewlet.framework.feature import Host
 from crewlet.storage.event_store.scope import Scope
 
+# It names no lesson, because a lesson's key may be made of the erased text.
+_COPIES: Final = "copies of its lessons, in each other conversation of {} that has read them"
+
 
 class MemoryEraser(Eraser):
     tables = (LESSONS, EPISODES)
@@ -22,13 +26,23 @@ class MemoryEraser(Eraser):
         self._host = host
 
     async def kept(self, scope: Scope) -> Iterable[Kept]:
-        """An accepted draft has become a skill, which is a page that a person has written."""
-        return [
-            Kept(f"the skill {lesson.key.removeprefix(DRAFT)}")
+        """List the skills that came from the conversation, and the copies of its lessons.
+
+        An accepted draft has become a skill, which is a page that a person has written. A turn
+        logs the lessons that it reads, and an erasure does not change another conversation's log.
+        """
+        own = [
+            (lesson, one)
             for handle in self._seats(scope)
             for lesson in await LESSONS.values(self._host.store, f"{handle}.")
             for one in lesson.versions
-            if one.draft and one.accepted_by and _is_own(scope, lesson, one)
+            if _is_own(scope, lesson, one)
+        ]
+        drafts = [lesson.key for lesson, one in own if one.draft and one.accepted_by]
+        taught = {lesson.handle for lesson, one in own if one.state == "active" and not one.draft}
+        return [
+            *(Kept(f"the skill {key.removeprefix(DRAFT)}") for key in drafts),
+            *(Kept(_COPIES.format(handle)) for handle in sorted(taught)),
         ]
 
     def _seats(self, scope: Scope) -> list[str]:
