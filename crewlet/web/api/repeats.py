@@ -114,8 +114,8 @@ class Repeats:
             if attempt.answer:
                 return attempt.answer.encode()
             if attempt.answer is not None:
-                fate = "is not kept; make a new secret" if secret else "was erased"
-                why = f"this was done already, and its answer {fate}"
+                gone = "secret cannot be shown again; make a new one"
+                why = f"this was done already, and its {gone if secret else 'answer was erased'}"
                 raise Refused("already_done", why, exit=3)
             if attempt.ends <= self._clock.now():
                 why = "the first attempt may have taken effect; check before you repeat it"
