@@ -73,11 +73,13 @@ log = structlog.get_logger(__name__)
 
 
 class NodeSpec(Struct, frozen=True):
-    """What the root starts.
+    """What the root actor of a node starts.
 
-    `seats` belong to this process alone and are attached under `epoch`; 0 makes their mailboxes
-    shared. `fleet` adds the seats that the node acquires. Without a `router`, the node routes
-    nothing. `reclaim_router` requeues the router's orphaned deliveries at the start.
+    - `seats` belong to this process alone.
+    - `router` is the consumer that routes incoming events. Without it, the node routes nothing.
+    - `epoch` is the epoch under which `seats` are attached. With 0, their mailboxes are shared.
+    - `reclaim_router` requeues the router's orphaned deliveries at the start.
+    - `fleet` adds the seats that the node acquires as a member of a fleet.
     """
 
     broker: LeasingBroker

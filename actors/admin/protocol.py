@@ -36,17 +36,25 @@ class Request(Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class End(Struct, frozen=True):
-    """The last line of a successful reply. `reason` is `stopping` if the node stopped during a
-    following verb, `idle` if it needs the place of a connection without calls, and else empty."""
+    """The last line of a successful reply. `reason` is one of these:
+
+    - `stopping`: the node stopped during a verb that never ends by itself (`Verb.follows`).
+    - `idle`: the node closes a connection without calls, to make room for another.
+    - Empty: the verb has ended.
+    """
 
     code: int = 0
     reason: str = ""
 
 
 class Failure(Struct, frozen=True):
-    """The last line of a failed reply. `code` is stable and `message` is a sentence. `exit` is the
-    command's exit code: 1 failed, 2 usage, 3 refused, 4 partial. `details` are further facts for
-    programs."""
+    """The last line of a failed reply.
+
+    - `code` is a stable word, such as `bad_args`.
+    - `message` is a sentence for people.
+    - `exit` is the command's exit code: 1 failed, 2 usage, 3 refused, 4 partial.
+    - `details` are further facts for programs.
+    """
 
     code: str
     message: str
@@ -134,16 +142,24 @@ class Stopped(Refused):
 
 
 class Caller(Struct, frozen=True):
-    """The calling user, as the kernel reports it. If the call was forwarded from another node's
-    socket, `via` names that node. `pid` is the calling process on the machine of that socket, or 0
-    if the kernel does not report it. `is_person`: a login has established that `user` is a person
-    of the application, whose own rights apply.
+    """The user who calls a verb.
 
-    The application fills the other fields: the login of a `person`, the `seat` that the call acts
-    as, and for a call that did not come through a socket its `role`, its `transport`, the name of
-    its `token` and the `epoch` in which that was issued.
+    - `uid` and `user` are as the kernel reports them.
+    - `via` names the node whose socket received the call, if that node forwarded it.
+    - `pid` is the calling process on the machine of that socket, or 0 if the kernel does not report
+      it.
+    - `is_person` means that a login has established that `user` is a person of the application,
+      whose own rights apply.
+    - `connection` is the same for the calls that share a connection, and 0 for any other call.
 
-    `connection` is the same for the calls that share one, and 0 for any other call."""
+    The application fills the other fields:
+
+    - `person` is a person's login.
+    - `seat` is the seat that the call acts as.
+    - `role` and `transport` are set for a call that did not come through a socket.
+    - `token` is the name of such a call's API token, and `epoch` is the epoch in which it was
+      issued.
+    """
 
     uid: int
     user: str

@@ -145,10 +145,13 @@ class PendingSettlement(Struct, frozen=True):
 
 
 class PendingCleanup(Struct, frozen=True):
-    """The cleanup after a consumer's restart: wait for its broker calls, then requeue `held`.
+    """The cleanup after a consumer's restart: wait for its broker calls, then requeue its messages.
 
-    `stale` and `settling` are the attachments and settlements of the incarnations before `life`.
-    `earlier` is an unfinished cleanup for the same owner, which must end first.
+    - `owner` is the consumer, and `life` is the number of its new incarnation.
+    - `stale` are the attachments of its earlier incarnations.
+    - `settling` are their unfinished settlements, such as acks.
+    - `earlier` is an unfinished cleanup for the same consumer, which must end first.
+    - `held` are the deliveries to requeue.
     """
 
     asker: Address

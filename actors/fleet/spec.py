@@ -45,17 +45,21 @@ def _silent(event: str, about: Mapping[str, object]) -> None:
 class FleetSpec(Struct, frozen=True, kw_only=True):
     """One node's configuration in a fleet.
 
-    `owner` is this process's incarnation. `seats` returns the company's current seats, or None if
-    they are unknown; nothing is moved then. `facts` are published in the node's row. `settle_s` is
-    how long a joining node waits before it acquires free seats. `seal`: see `SessionMachine`.
-    `protocol`: the node acquires nothing while a node of a lower one is alive.
-
-    `cache` is an empty lease cache for the rebalancer to fill, if the caller wants to read the
-    rows. Only the rebalancer may write to it, because it reacts only to rows that are new to the
-    cache.
-
-    `companions` returns the tasks that run beside a seat's mailboxes while the node has the seat.
-    It is asked again at each renewal of the session, and new names are then started.
+    - `owner` identifies this process, and differs after a restart of the node.
+    - `seats` returns the company's current seats, or None if they are unknown. No seat is moved
+      then.
+    - `facts` are published in the node's row in `store`.
+    - `seal` lets a restarted node take over its row without a wait. A row with the same non-empty
+      seal belongs to a predecessor that is certainly dead.
+    - `settle_s` is how long a joining node waits before it acquires free seats.
+    - `shed_limit` is the most seats that the node releases for balance between two sweeps.
+    - `protocol` is the node's protocol version. It acquires nothing while a node with a lower one
+      is alive.
+    - `cache` is an empty lease cache for the rebalancer to fill, if the caller wants to read the
+      rows. Only the rebalancer may write to it, because it reacts only to rows that are new to the
+      cache.
+    - `companions` returns the tasks that run beside a seat's mailboxes while the node has the seat.
+      It is asked again at each renewal of the session, and new names are then started.
     """
 
     store: LeaseStore

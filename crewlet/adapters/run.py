@@ -48,7 +48,9 @@ SLIPPED: Final = "The run ended with this error, and now goes on."
 OTHER_CALLS: Final = "A call that the error does not explain may have taken effect."
 
 SLIPS: Final = "slips"
-"""The log's note of the turn's position and its number of slips."""
+"""The log's key for the count of a turn's *slips*: errors after which the run is tried again.
+
+The value is the position at which the turn starts and the count, such as `42 2`."""
 
 
 class Waits(Exception):
@@ -60,10 +62,12 @@ class Waits(Exception):
 
 
 class Message(Struct, frozen=True):
-    """A message of the history. A result has its call in `calls`.
+    """One message of the history that a framework is given.
 
-    `native` is the framework's own form of an answer of this turn, with the reasoning and the
-    signatures that vendors want back. It is None for earlier turns.
+    - `role` is `user`, `assistant` or `tool`.
+    - `calls` are the tool calls that an answer makes. A tool's result has the one call it answers.
+    - `native` is the framework's own form of an answer of this turn, with the reasoning and the
+      signatures that vendors want back. It is None for earlier turns.
     """
 
     role: str
@@ -73,7 +77,13 @@ class Message(Struct, frozen=True):
 
 
 class FrameworkRun:
-    """`halt` is the error that ends the run. `calling` is held during a call of a seat's tool."""
+    """One attempt at a turn by an agent framework. Its adapter reports each step to this object.
+
+    - `halt` is the error that ends the run before its next request, or None.
+    - `calling` is a lock that is held during a call of one of the seat's tools.
+    - `untagged` is shared between runs. It has the models that have closed a thinking block without
+      opening it.
+    """
 
     def __init__(
         self,
@@ -165,7 +175,11 @@ class FrameworkRun:
     async def before_request(
         self, key: object, model: str, sent: Iterable[object], limit: int | None
     ) -> None:
-        """Raises unless the request may be made. `sent` are its messages and tools, in any form."""
+        """Reserve the budget for a model request, or raise if the request may not be made.
+
+        `sent` has the request's messages and tools in any form, and is used only to estimate its
+        size.
+        """
         self.raise_if_halted()
         try:
             self.turn.checkpoint()
@@ -233,6 +247,7 @@ class FrameworkRun:
         self._remark = CUT if finish_of(reason) == "cut" else ""
 
     async def finish(self, answer: str) -> Ack:
+        """End the turn in the log with `answer`, and return the decision that acknowledges it."""
         state_of(self.turn).remark = self._remark or ("" if answer.strip() else EMPTY)
         last = self._log.messages[-1]
         if answer and (last["role"], last["content"]) != ("assistant", answer):
@@ -242,10 +257,13 @@ class FrameworkRun:
 
 
 def _fitted(tool: Tool) -> Tool:
-    """Frameworks send a schema as it is, and vendors refuse some valid ones."""
+    """Return the tool with a schema that vendors accept.
+
+    Frameworks send a schema as it is, and vendors refuse some valid ones.
+    """
     return structs.replace(tool, **fitted(definition_of(tool)["function"]))
 
 
 def _readable(call: Call) -> Call:
-    """Vendors refuse a history with arguments that are no JSON object."""
+    """Return the call, with `{}` for arguments that are no JSON object: vendors refuse those."""
     return call if isinstance(decoded(call.arguments), dict) else Call(call.id, call.name, "{}")

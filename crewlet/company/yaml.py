@@ -45,10 +45,12 @@ _TAB: Final = re.compile(r"((?<![^\r\n]) *\t[ \t]*(?=[^\s#]))|\t")
 
 
 class Text(Struct, frozen=True):
-    """A scalar exactly as typed. `plain` is true if it was not quoted.
+    """A YAML scalar exactly as typed.
 
-    `block` is true for the styles `>` and `|`. `cut` is true if a plain scalar ends at a comment
-    that looks like a part of it, as in `issue #7`.
+    - `plain` is true if it was not quoted.
+    - `block` is true for the styles `>` and `|`.
+    - `cut` is true if a plain scalar ends at a comment that looks like a part of it, as in `issue
+      #7`.
     """
 
     text: str

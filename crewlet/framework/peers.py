@@ -18,11 +18,12 @@ WAIT_S: Final = 2.0
 
 
 class NodeRequest(Struct, frozen=True):
-    """A call that is forwarded to another node.
+    """A call of a verb that is forwarded to another node.
 
-    `chosen` says that the user named that node, so it may forward the call again. For a verb that
-    streams, `follow` is the stream's id. The first request opens the stream, one with `continues`
-    asks for its next piece, and one with `left` closes it.
+    - `chosen` says that the user named that node, so it may forward the call again.
+    - `follow` is the id of the stream, for a verb that streams. The first request opens the stream.
+    - `continues` asks for the stream's next piece.
+    - `left` closes the stream.
     """
 
     verb: str

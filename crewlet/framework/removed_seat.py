@@ -18,9 +18,12 @@ RUN: Final = "run"
 class RemovedSeat(Struct, frozen=True, kw_only=True):
     """A seat that the company file no longer has, and what is still stored for it.
 
-    `holds` counts what a retirement would delete, by its noun, and has no zeros. `since` is None
-    until a sweep has found the seat absent. `waiting` and `in_flight` count the messages of its
-    inbox. `needs_person` is false while the rows of its items say all that there is to do.
+    - `since` is when a sweep first found the seat absent, or None if none has yet.
+    - `holds` counts what retiring the seat would delete, such as `{"message": 2, "run": 1}`. It has
+      no zeros. These are not the holds that pause a seat.
+    - `waiting` and `in_flight` count the messages of its inbox.
+    - `needs_person` is false if it holds only questions about tracker items, and its retirement is
+      not due yet.
     """
 
     handle: str

@@ -15,25 +15,29 @@ name its conversation; addressed users are woken after the lookup. nothing: only
 class Notification(Struct, frozen=True, kw_only=True):
     """One event parsed from a webhook. Names are the vendor's, exactly as in the payload.
 
-    `partition_key` equals `conversation_identity` or subdivides it. Both start with the source and
-    are empty if the payload names no conversation. `addressed` never contains the sender; teams
-    appear as `team:NAME`. `subject` is the conversation's title, or empty. `body` is never empty.
-    `metadata` values are JSON.
-
-    `lead` describes the event in one sentence and replaces the body if a later event of the
-    partition supersedes it. It is empty for text that never goes stale (comments, messages).
-
-    `occurrence` is equal in all deliveries of one event, so that the event wakes a seat once. A
-    comment, for example, may arrive alone and as an update of its issue. It is empty if the payload
-    has no such id.
-
-    `involved` names the authors and assignees of the conversation's object. Their seats are
-    followers, also if the node has never seen the conversation. The sender's seat becomes a
-    follower too, unless `sender_follows` is false, as for a page view. `aliases` maps a name in
-    `sender`, `addressed` or `involved` to other spellings of the same account, such as its id. If
-    the conversation was renamed, the followers of `previous_identity` move to it.
-
-    `description` is the text of the conversation's issue or pull request, if the payload has it.
+    - `verdict` says whom the event may wake. It is not the verdict of a check.
+    - `conversation_identity` names the conversation, such as an issue. `partition_key` equals it or
+      subdivides it. Both start with the source, and are empty if the payload names no conversation.
+    - `addressed` has the users that the event is for, but never the sender. Teams appear as
+      `team:NAME`.
+    - `subject` is the conversation's title, or empty.
+    - `body` is the event's text, and is never empty.
+    - `lead` describes the event in one sentence. It replaces the body if a later event of the
+      partition supersedes this one. It is empty for text that never goes stale (comments,
+      messages).
+    - `occurrence` is equal in all deliveries of one event, so that the event wakes a seat once. A
+      comment, for example, may arrive alone and as an update of its issue. It is empty if the
+      payload has no such id.
+    - `metadata` has JSON values.
+    - `involved` names the authors and assignees of the conversation's object. Their seats are
+      followers, also if the node has never seen the conversation.
+    - `sender_follows` makes the sender's seat a follower too. It is false for a page view, for
+      example.
+    - `aliases` maps a name in `sender`, `addressed` or `involved` to other spellings of the same
+      account, such as its id.
+    - `previous_identity` is the old name of a renamed conversation, whose followers move to the new
+      one.
+    - `description` is the text of the conversation's issue or pull request, if the payload has it.
     """
 
     source: str

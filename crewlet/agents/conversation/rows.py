@@ -1,4 +1,8 @@
-"""The rows of a conversation log. They are stored as JSON, so changes may only add fields."""
+"""The rows of a conversation log. They are stored as JSON, so changes may only add fields.
+
+A row's *position* is its number in the log. A *note* is here a stored key and value (`Note`), and
+not a person's message to a running turn. A *writing call* is a tool call that has an effect.
+"""
 
 from __future__ import annotations
 
@@ -25,8 +29,11 @@ Status: TypeAlias = Literal["begun", "succeeded", "failed", "unknown"]
 class Write(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A writing call and what is known of its outcome.
 
-    `position` is that of its `begun` row, and `result_position` that of its result (0: none).
-    `digest` identifies the tool and its arguments; `arguments` is a short form for display.
+    - `position` is the position of its `Begun` row.
+    - `digest` identifies the tool and its arguments.
+    - `arguments` is a short form for display.
+    - `key` is its idempotency key.
+    - `result_position` is the position of its `Result` row, or 0 if it has none.
     """
 
     position: int
@@ -61,9 +68,12 @@ class _Row(Struct, frozen=True, kw_only=True, omit_defaults=True, tag_field="row
 class Start(_Row, frozen=True, kw_only=True, tag="start"):
     """Starts a turn. It holds all that is kept of earlier rows, so reading starts here.
 
-    `earlier` summarises the earlier turns. `previous` has the messages that a model keeps, which
-    take the place of the last `whole` summaries.
-    `trusted`: none of those turns was exposed (`crewlet.agents.trust.exposure`).
+    - `earlier` summarises the earlier turns.
+    - `previous` has the messages of the latest turns, for a model that keeps them.
+    - `whole` is the number of those turns. Their messages take the place of their summaries.
+    - `notes` has the notes of the earlier turns, by key.
+    - `trusted` means that no earlier turn was exposed to text that a stranger may have written
+      (`crewlet.agents.trust.exposure`).
     """
 
     at: datetime
@@ -75,11 +85,15 @@ class Start(_Row, frozen=True, kw_only=True, tag="start"):
 
 
 class Events(_Row, frozen=True, kw_only=True, tag="events"):
-    """Events that joined the turn, with the user message that presents them.
+    """Events that joined the turn.
 
-    `trusted`: people or schedules wrote all of that message. If not, `words` may repeat the part
-    that a person of the company wrote. `sent_at` is the time of its newest task with an id.
-    `writes` are those of earlier attempts at these events, with their whole results."""
+    - `ids` are the ids of the events, and `text` is the user message that presents them.
+    - `insiders` means that only seats, schedules or operators of the company sent them.
+    - `trusted` means that people or schedules wrote all of `text`.
+    - `words` may repeat the part of an untrusted `text` that a person of the company wrote.
+    - `sent_at` is the time of the newest task with an id among the events.
+    - `writes` are the writing calls of earlier attempts at these events, with their whole results.
+    """
 
     turn_id: str
     ids: tuple[str, ...]
@@ -130,10 +144,12 @@ class Note(_Row, frozen=True, kw_only=True, tag="note"):
 
 
 class Output(_Row, frozen=True, kw_only=True, tag="output"):
-    """What a program said or did with its own tools. It is for people; no model reads it.
+    """What an agent program said, or did with its own tools. It is for people; no model reads it.
 
-    A `call` has its arguments as `text`, and its `result` the same `call`. `place` is the start of
-    the program and the row's number in its output, so that an adopted run repeats no row.
+    - `text` has the tool's arguments if the kind is `call`.
+    - `call` is the id that a row of the kind `call` shares with its `result`.
+    - `place` identifies the start of the program, and gives the row's number in its output. A node
+      that takes over a running program uses it to log no row twice.
     """
 
     kind: Literal["text", "call", "result", "note"]
@@ -145,10 +161,13 @@ class Output(_Row, frozen=True, kw_only=True, tag="output"):
 
 
 class End(_Row, frozen=True, kw_only=True, tag="end"):
-    """Ends the turn. If it was stopped or abandoned, `answer` is None.
+    """Ends the turn.
 
-    `work` is the node's own line about the turn's checkout, and `verdict` that of its check.
-    `short_work` stands above a posted answer in place of `work`, if it is not empty."""
+    - `answer` is None if the turn was stopped or abandoned.
+    - `work` is the node's own line about the turn's git checkout.
+    - `verdict` is the result of the check of that work, such as `passed`.
+    - `short_work` stands above a posted answer in place of `work`, if it is not empty.
+    """
 
     answer: str | None
     work: str = ""

@@ -326,6 +326,7 @@ def _requested() -> tuple[str, ...]:
 
 
 def main(text: str, *argv: str) -> int:
+    """Run the program `argv`, and return its exit code. `text` is the SETTINGS described above."""
     *numbers, start, forwards, path = text.split(",", 5)
     port, memory_mb, processes = map(int, numbers)
     variables = dict(os.environ)

@@ -118,7 +118,7 @@ class ModelChain:
         return found
 
     async def available(self) -> ModelError | None:
-        """Probe the models without a turn. None means that one of them may answer."""
+        """Probe the models without a turn. Return None if one of them may answer."""
         errors = []
         for model in self._models:
             if (error := await model.available()) is None:
@@ -136,7 +136,11 @@ class ModelChain:
         final: bool,
         audience: Audience | None,
     ) -> ModelReply | ModelError:
-        """Try the models in order, and return the first answer or error that ends the search."""
+        """Try the models in order, and return the first answer or error that ends the search.
+
+        A model that has failed is *benched*: it is skipped for a while, and its last error stands
+        in for its answer.
+        """
         clock = asyncio.get_running_loop().time
         skipped = {model: one for model, one in self._benched.items() if one.until > clock()}
         if len(skipped) == len(self._models):

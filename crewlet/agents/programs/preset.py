@@ -23,13 +23,16 @@ Gemini CLI itself reports success then, with no warning.
 
 
 class Job(Struct, frozen=True, kw_only=True):
-    """One run of a program.
+    """One run of an agent program, such as Claude Code.
 
-    `session_id` names the session to resume, or else to create. `model_url` and `mcp_url` lead
-    to the gateway. `access` says which of its own tools the program gets: `none`, those that
-    `edit` the workspace, or also a `shell`, because a sandbox confines it. `git_folders` are those
-    that a commit and a push write to. `notes_command` is a shell line for the hook that fetches
-    people's notes.
+    - `session_id` names the session to resume if `resume` is set, or else the one to create.
+    - `model_url` and `mcp_url` lead to the node's gateway, which serves the model and the seat's
+      tools.
+    - `notes_command` is a shell line for the hook that fetches people's messages to the running
+      turn.
+    - `access` says which of its own tools the program gets: `none`, those that `edit` the
+      workspace, or also a `shell`, because a sandbox confines it.
+    - `git_folders` are the folders that a commit and a push write to.
     """
 
     spec: ProgramSpec

@@ -28,10 +28,11 @@ class Git(Protocol):
 
 
 class Pointer(Struct, frozen=True):
-    """The `commit` that the parent's index records for the submodule `name`.
+    """The commit that the parent's index records for a submodule.
 
-    `is_staged` means that HEAD records another. `is_unclear` means that it is not known whether the
-    pointer or the submodule moved last.
+    - `name` is the submodule's path.
+    - `is_staged` means that the parent's HEAD records another commit.
+    - `is_unclear` means that it is not known whether the pointer or the submodule moved last.
     """
 
     name: str
@@ -57,7 +58,7 @@ def moved_last(
 
 
 async def moved_pointer(parent: Git, submodule: Git, name: str, commit: str) -> Pointer | None:
-    """Return the pointer `commit` of the parent's index if it may have moved after its submodule.
+    """Return a Pointer for the index's `commit` if it may have moved after its submodule.
 
     Return None if the submodule is at the pointer or moved last, so that it is safe to stage.
     """

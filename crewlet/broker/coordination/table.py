@@ -158,7 +158,7 @@ class StoreTable[T]:
         return Row(self.key_in(entry.key) or "", self._value(store, entry), entry.revision)
 
     def if_readable(self, store: Store, entry: Entry) -> Row[T] | None:
-        """Decode an entry of a watch. None for a deletion, another table's row or a bad value."""
+        """Decode a watch entry. Return None for a deletion, another table's row or a bad value."""
         if not entry.gone and (key := self.key_in(entry.key)) is not None:
             with suppress(UnreadableRow):
                 return Row(key, self._value(store, entry), entry.revision)

@@ -61,7 +61,10 @@ class Claim:
         return self._row.done
 
     async def take(self, steps: Collection[str]) -> bool:
-        """Wait until this node may migrate. False if another one has done all `steps` meanwhile."""
+        """Wait until this node may migrate. False if another one has done all `steps` meanwhile.
+
+        Another node's claim is taken over once its row has not changed for the row's `ttl_s`.
+        """
         loop = asyncio.get_running_loop()
         seen_revision = 0
         seen_at = log_at = loop.time()

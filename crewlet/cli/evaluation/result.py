@@ -19,10 +19,10 @@ class ToolError(Struct, frozen=True):
 
 
 class Result(Struct, frozen=True, kw_only=True):
-    """How one task went.
+    """How one task of an evaluation went.
 
-    `outcome`, `answer` and `work` are those of the last turn. `work` is the line in which the node
-    tells a person what the turn has pushed and checked.
+    - `outcome` and `answer` are those of the task's last turn.
+    - `work` is the line in which the node tells a person what that turn has pushed and checked.
     """
 
     task: str

@@ -50,9 +50,11 @@ _CI_WARNING: Final = (
 class Found(Struct, frozen=True):
     """What `init` has learned about a repository.
 
-    `base` is its base branch and `proposal` the commands for it. If it is on a forge, `address`
-    locates it there, and `account` and `email` are the token's. `problem` says why the server could
-    not be read.
+    - `base` is its base branch, such as `main`.
+    - `proposal` has the commands that set it up and check it.
+    - `address` locates it on its forge (GitHub or Gitea). It is None if no forge was found.
+    - `account` and `email` belong to the owner of the forge's token.
+    - `problem` says why the server could not be read, or is empty.
     """
 
     base: str = ""
@@ -64,6 +66,7 @@ class Found(Struct, frozen=True):
 
 
 NEW: Final = Found(NEW_BASE, FOR_NEW)
+"""Stands for a new repository, which has nothing to examine yet."""
 
 
 def examine(repo: str, folder: Path, token: str) -> Found:
@@ -108,6 +111,7 @@ def _is_valid(key: str, value: str) -> bool:
 
 
 async def _with_forge(found: Found, repo: str, token: str) -> Found:
+    """Return `found` with the forge's address and the token's account, if a forge is detected."""
     if (address := await detect(repo, token, SystemClock())) is None:
         return found
     async with connect(address, token, SystemClock()) as forge:
@@ -122,8 +126,8 @@ async def _with_forge(found: Found, repo: str, token: str) -> Found:
 def checked_login(found: Found, token: str, given: str) -> str:
     """Return the person's login: the `given` one, or else the token's.
 
-    Raises UsageError if the forge says that it may not push. It may be mistyped then, and would let
-    a stranger direct the agents.
+    Raises UsageError if the forge says that the given login may not push. It may be mistyped then,
+    and would let a stranger direct the agents.
     """
     login = given.strip().removeprefix("@") or found.account
     if found.address is None or login == found.account:
@@ -185,7 +189,7 @@ def _with_fix(failure: PostFailed) -> str:
 
 
 def summary(team: Team, found: Found) -> Iterator[str]:
-    """Yield the proposed keys, and all that they do not cover."""
+    """Yield the lines that show the proposed `workspace` keys, and what is left to the user."""
     if not team.repo:
         return
     yield ""

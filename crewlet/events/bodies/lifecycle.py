@@ -69,7 +69,10 @@ class ConfigRevisionApplied(Body, frozen=True, kw_only=True):
 
 
 def _act_has_failed(event: Event) -> bool:
-    """A write that meets a later change is no failure: its sender merges both, and writes again."""
+    """Whether the command was refused or has failed.
+
+    A write that meets a later change does not count: its sender merges both, and writes again.
+    """
     is_outdated = text_of(event, "refusal") == "version_mismatch"
     return text_of(event, "outcome") in ("refused", "failed") and not is_outdated
 
@@ -78,9 +81,11 @@ def _act_has_failed(event: Event) -> bool:
 class OperatorActed(Body, frozen=True, kw_only=True):
     """An operator ran a command on a node. Records who, the verb and the target, never arguments.
 
-    `via` is the node whose socket received the command, if that was another node. `actor` is the
-    name of the token, else of the person or the user. `transport` is `socket`, `http` or `mcp`, and
-    `tool` is what an assistant called. A write to a state log has its `op_id` and `position`.
+    - `actor` is the name of the API token, or else of the person or the user.
+    - `via` is the node whose socket received the command, if that was another node.
+    - `transport` is `socket`, `http` or `mcp`.
+    - `tool` is the tool that an assistant called.
+    - `op_id` and `position` are set for a write to a state log.
     """
 
     actor: str

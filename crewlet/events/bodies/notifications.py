@@ -129,11 +129,13 @@ class NotificationsCoalesced(Body, frozen=True, kw_only=True):
 
 @event_type("dead_letter_stored", "system", failed=True)
 class DeadLetterStored(Body, frozen=True, kw_only=True):
-    """A message failed for good. `letter_id` is its id in `crewlet dlq`.
+    """A message failed for good.
 
-    `agent_role` is empty for a shared mailbox, and the event fields for a body that is no event.
-    `notified` is the seat that got a task about it, if any. `continues` has the earlier messages
-    whose answer waited for this one.
+    - `letter_id` is its id in `crewlet dlq`.
+    - `agent_role` is the seat whose mailbox had it, or empty for a shared mailbox.
+    - `event_id` and `event_type` are empty if the message is not an event.
+    - `notified` is the seat that got a task about it, if any.
+    - `continues` has the earlier messages whose answer waited for this one.
     """
 
     letter_id: str

@@ -18,11 +18,12 @@ _MARKER: Final = re.compile(r"<!-- crewlet:([\w-]+) -->\s*\Z")
 
 
 class Comment(Struct, frozen=True, kw_only=True):
-    """A post at a vendor.
+    """A post at a vendor, such as GitHub or Slack.
 
-    `author` has each spelling of the writer's account. `marker` is the hidden id that crewlet gives
-    its own posts, to find them again after a crash. `text` is in the vendor's markup. In a chat,
-    `shown` is what an agent reads: that text, with its attachments and files.
+    - `author` has each spelling of the writer's account.
+    - `marker` is the hidden id that crewlet gives its own posts, to find them again after a crash.
+    - `text` is in the vendor's markup.
+    - `shown` is what an agent reads of a post in a chat: the text, with its attachments and files.
     """
 
     id: str

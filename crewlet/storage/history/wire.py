@@ -1,4 +1,7 @@
-"""The messages between the asker and the other nodes. Times are microseconds since 1970."""
+"""The messages with which one node, the *asker*, reads the event stores of the other nodes.
+
+Times are microseconds since 1970.
+"""
 
 from __future__ import annotations
 
@@ -56,7 +59,14 @@ class Versioned(Struct, frozen=True):
 
 
 class Question(Struct, frozen=True, kw_only=True):
-    """What the asker wants from one store. `instant` is the asker's time, and is required."""
+    """What the asker wants from one node's event store.
+
+    - `name` is the kind of read, which decides which of the other fields are used.
+    - `instant` is the asker's time, and `days` is how far before it the read reaches.
+    - `before` and `limit` select a batch of rows, the newest first.
+    - `ids` name what is asked for, such as events, turns or conversations.
+    - `step_s` is the width of one bucket of a histogram.
+    """
 
     version: int = VERSION
     name: Name
@@ -71,6 +81,7 @@ class Question(Struct, frozen=True, kw_only=True):
 
     @property
     def floor(self) -> int:
+        """The earliest time that the read covers."""
         return self.instant - self.days * 86400 * SECOND
 
 
@@ -110,10 +121,14 @@ class ConversationShare(Struct, frozen=True, kw_only=True):
 
 
 class Reply(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """One node's reply, or with `code` and `error` the reason why it has none.
+    """One node's reply. Only the fields that fit the question are filled.
 
-    The node has returned everything at or above `stop`; None means that it has nothing older.
-    `covered` counts the leading `ids` that it has answered. `omitted` counts what it cut."""
+    - `code` and `error` say why the node has no answer, if it has none.
+    - `stop` is the key down to which the node has returned everything. It is None if the node has
+      nothing older.
+    - `covered` counts the leading `ids` of the question that the node has answered.
+    - `omitted` counts what it has left out.
+    """
 
     version: int
     code: Reason = ""

@@ -1,5 +1,10 @@
 """What a domain provides to the state log: tables, commands, questions and an apply function.
 
+A *domain* is one kind of data, such as the tracker. A *command* turns a write into a record on the
+log, `apply` turns each record into rows of a node's SQLite copy, and a *question* reads those rows.
+A *path*, such as `ENG/ID`, names a part of the data. A record that a node cannot apply, for example
+because a newer version wrote it, is *retained*: kept aside until the node can.
+
 A domain's functions get no clock, no randomness and no other domain, so that every node computes
 the same rows from the same records.
 """
@@ -59,10 +64,15 @@ class Deciding(Struct, frozen=True):
 
 
 class Draft(Struct, frozen=True, kw_only=True):
-    """The record that a command wants to append. Its subject is built from `kind` and `id`.
+    """The record that a command wants to append.
 
-    `rests_on` lists the paths whose state the decision used; the writer turns them into bases. A
-    draft without any never races."""
+    - `kind` and `id` name what it changes, such as one page. The broker's subject is built from
+      them.
+    - `scope` has the paths that the record may change.
+    - `rests_on` has the paths whose state the decision used. If another record on one of them comes
+      first, the command decides again. A draft without any never loses such a race.
+    - `v` is the lowest record version of the domain that reads all of `body`.
+    """
 
     kind: str
     id: str
@@ -79,10 +89,14 @@ class Unchanged(Struct, frozen=True):
 
 
 class Wake(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A change that concerns seats. `to` maps each handle to its strongest reason.
+    """A notification to seats about a change that concerns them.
 
-    `lead_of` names a project whose lead is woken if `to` is empty. `progress` means that the state
-    of the work changed, which resets the loop guard. Routes can filter by `metadata`."""
+    - `to` maps the handle of each seat to the strongest reason why it is notified.
+    - `lead_of` names a project whose lead is notified if `to` is empty.
+    - `progress` means that the state of the work changed. That resets the guard against agents that
+      wake each other in a loop.
+    - `metadata` has the values by which the company's routes can filter.
+    """
 
     conversation: str
     event_type: str
@@ -103,10 +117,14 @@ class Stored(Struct, frozen=True):
 
 
 class Applied(Struct, frozen=True):
-    """What a record did. The ledger keeps `result` and returns it to each repeat of the operation.
+    """What a record did, as `apply` returns it.
 
-    `deletes` lists the kinds and ids whose subjects get a permanent deletion mark, and
-    `forgets` the conversations whose stored wakes are deleted."""
+    - `result` is the answer to the write. It is stored, and returned to each repeat of the
+      operation.
+    - `wakes` are the notifications to send.
+    - `deletes` has the kind and the id of each subject that gets a permanent deletion mark.
+    - `forgets` has the conversations whose stored wakes are deleted.
+    """
 
     result: Mapping[str, Any]
     wakes: tuple[Wake, ...] = ()
@@ -130,14 +148,18 @@ class Command[A: Struct]:
 
 @dataclass(frozen=True)
 class Question[A: Struct, R]:
-    """A kind of read. `scope` returns the paths that it is about; none means the whole domain.
+    """A kind of read.
 
-    If a retained record meets the scope, a `point` read is refused and a set is marked incomplete.
-    A `light` question touches at most 100 rows and runs on the event loop.
-
-    In a domain with a corpus, `search` runs in place of `run`. A `ranked` question is only a
-    search: it is read at `stale` and carries no floor, because the index has no position.
-    `meaning` returns the text that `search` will look for, or '' to rank by words alone."""
+    - `scope` returns the paths that the read is about. An empty result means the whole domain.
+    - `run` reads the answer from the tables.
+    - `point` marks a read of one object. It is refused if a retained record meets its scope. Any
+      other read is answered then, and marked as incomplete.
+    - `light` marks a read that touches at most 100 rows, and so runs on the event loop.
+    - `search` runs in place of `run` in a domain with a search index (`Domain.corpus`).
+    - `ranked` marks a read that is only a search. The index has no position in the log, so the read
+      has the level `stale` and cannot demand a least position.
+    - `meaning` returns the text that `search` will look for, or '' to rank by words alone.
+    """
 
     domain: str
     name: str
@@ -154,12 +176,16 @@ class Question[A: Struct, R]:
 
 @dataclass(frozen=True, kw_only=True)
 class Domain:
-    """A domain that this build implements. `version` is the highest `v` that `apply` reads.
+    """A domain that this build implements.
 
-    `schema` creates its tables. `apply` may raise Rejected; its writes are then rolled back.
-    `gates` are the kinds that halt the applier, instead of being retained, if it cannot read them.
-    `migrate` changes how a copy stores its rows. It runs at each start,
-    and records may be applied wherever it yields.
+    - `version` is the highest record version (`Draft.v`) that `apply` reads.
+    - `schema` has the SQL statements that create its tables.
+    - `apply` writes the rows of one record. If it raises Rejected, its writes are rolled back.
+    - `gates` are the kinds of record that must not be retained. A node that cannot read one stops
+      applying the log.
+    - `corpus` describes the texts for the search index, if the domain has one.
+    - `migrate` changes how a copy stores its rows. It runs at each start, and records may be
+      applied wherever it yields.
     """
 
     name: str

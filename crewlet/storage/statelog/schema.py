@@ -78,12 +78,15 @@ class UnusableFile(CrewletError):
 
 
 class Checkpoint(Struct, frozen=True, kw_only=True):
-    """The last record in a copy, which is never a barrier, and the copy's state there.
+    """The last record in a copy, and the copy's state at that record.
 
-    `identity` is that of the log that the copy follows. `retained` counts the records that are kept
-    aside because this node cannot apply them, and `retained_because` gives the reason for the
-    first. `scope_unknown` says that one of them may affect any row. `wrong_stream` says why this
-    node takes the broker's log for another one, if it does.
+    - `identity` tells the log that the copy follows from an earlier log with the same name.
+    - `generation`, `seq` and `at_us` are the record's. It is never a barrier, the empty record with
+      which a read finds the log's end.
+    - `retained` counts the records that are kept aside because this node cannot apply them.
+    - `retained_because` gives the reason for the first of them, which is at `first_retained`.
+    - `scope_unknown` says that one of them may affect any row.
+    - `wrong_stream` says why this node takes the broker's log for another one, or is empty.
     """
 
     stream: str
@@ -121,10 +124,13 @@ class StoredWakes(Struct, frozen=True):
 
 
 class WakePage(Struct, frozen=True):
-    """Wakes in the log's order, read at `position`.
+    """One batch of wakes, the notifications for seats, in the log's order.
 
-    `first_retained` is the first retained record after the page's start, and `retained_at_us` its
-    time. It and later ones may still add wakes between these."""
+    - `position` is where the copy stood when they were read.
+    - `first_retained` is the first retained record after the batch's start. Once it and later
+      retained records are applied, they may add wakes between these.
+    - `retained_at_us` is the time of that record.
+    """
 
     rows: tuple[StoredWakes, ...]
     position: Position
@@ -239,12 +245,12 @@ def ledger(tables: Tables, op_id: str) -> LedgerEntry | None:
 
 
 def touched(tables: Tables, path: str) -> Mark:
-    """Return the last record that was based on this path. Appliers detect races by it."""
+    """Return the position of the last record that was based on this path, to detect races."""
     return tables.one("SELECT generation, seq FROM log_touched WHERE path = ?", (path,)) or NEVER
 
 
 def on_log(tables: Tables, subject: str) -> Mark:
-    """Return the last record of a subject.
+    """Return the position of the last record of a subject.
 
     A writer gives it to the broker as the one it expects.
     """
@@ -253,13 +259,13 @@ def on_log(tables: Tables, subject: str) -> Mark:
 
 
 def deleted_at(tables: Tables, subject: str) -> Mark | None:
-    """Return the record that deleted this subject for good, or None."""
+    """Return the position of the record that deleted this subject for good, or None."""
     sql = "SELECT generation, seq FROM log_deleted WHERE subject = ? ORDER BY 1, 2 LIMIT 1"
     return tables.one(sql, (subject,))
 
 
 def retained_at(tables: Tables, path: str) -> Mark | None:
-    """The first retained record that names exactly this path."""
+    """Return the position of the first retained record that names exactly this path, or None."""
     sql = "SELECT generation, seq FROM log_retained_paths WHERE path = ? ORDER BY 1, 2 LIMIT 1"
     return tables.one(sql, (path,))
 

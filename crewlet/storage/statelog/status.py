@@ -15,11 +15,16 @@ from crewlet.storage.statelog.surfaces import SURFACES
 
 
 class CopyStatus(Struct, frozen=True, kw_only=True):
-    """The state of one copy. `refusal` and `detail` say why a default read would fail, if so.
+    """The state of one copy.
 
-    `truncated` says why writes are refused although stale reads are not. `lag` is in records, None
-    if unknown. `bytes` is the log's size, and `ceiling` the size at which ordinary appends stop, 0
-    if unknown.
+    - `refusal` is the code with which a default read would fail, or empty. `detail` explains it.
+    - `truncated` says why writes are refused although stale reads are not, or is empty.
+    - `seq` is the sequence of the last record in the copy.
+    - `lag` is how many records the copy is behind the log, or None if that is unknown.
+    - `retained` counts the records that are kept aside because this node cannot apply them.
+    - `bytes` is the log's size.
+    - `ceiling` is the size at which ordinary appends stop, or 0 if that is unknown.
+    - `unsaved` says that some trimmed records are in only one copy, and in no backup.
     """
 
     domain: str

@@ -6,6 +6,13 @@ The *floor* is the position below which records may be gone. Each reason to keep
 The caller publishes the floor, reads the nodes' positions and holds again, and only then purges. A
 new node first stores its position, and then reads the floor. So either the node sees the floor, or
 the purge sees the node.
+
+- A *copy* is a data node's SQLite file with the log's records applied. Its *checkpoint* is the
+  position of the last record in it.
+- A *retained* record is one that a node has kept aside, because it cannot apply it.
+- A *barrier* is an empty record that a read appends to find the log's end.
+- A log's *identity* tells it from an earlier log with the same name.
+- An *evicted* node is one for which no records are kept any more.
 """
 
 from __future__ import annotations
@@ -71,7 +78,10 @@ class Floor(Struct, frozen=True, kw_only=True):
 
 
 class Term(Struct, frozen=True):
-    """A reason to keep the records from `keep_from` on. None: the term could not be read."""
+    """A reason to keep the records from the sequence `keep_from` on.
+
+    `keep_from` is None if the term could not be read.
+    """
 
     name: str
     keep_from: int | None
@@ -85,13 +95,13 @@ def mark_term(name: str, mark: Mark, generation: int) -> Term:
 
 
 def furthest(positions: Sequence[NodePosition], identity: str) -> NodePosition | None:
-    """Return the healthy copy that has applied most of this log. It knows best who is evicted."""
+    """Return the report of the healthy copy that is furthest. It knows best who is evicted."""
     sound = (row for row in positions if row.identity == identity and not row.finding)
     return max(sound, key=lambda row: (row.generation, row.seq), default=None)
 
 
 def only_copy(positions: Sequence[NodePosition], identity: str) -> NodePosition | None:
-    """Return the log's only healthy copy, or None if it has none or several."""
+    """Return the report of the log's only healthy copy, or None if it has none or several."""
     if (newest := furthest(positions, identity)) is None:
         return None
     others = [row for row in positions if row is not newest and row.node not in newest.evicted]

@@ -57,9 +57,11 @@ TAKEN: Final = Result("ack", reason="taken as the answer to a question")
 class Worked(Struct, frozen=True, omit_defaults=True):
     """A row of the ledger: which turn handled an event, and when.
 
-    `event_id` may also be a `message_key` or a `resumed_key`. The row of a *named* task, one whose
-    sender gave it an id, has the turn's `result`. If several tasks share a result, one row has it,
-    and the others have that row's `event_id` in `result_in`.
+    - `event_id` is the event's id. It may also be a `message_key` or a `resumed_key`.
+    - `result` is the turn's result. Only the row of a *named* task, one whose sender gave it an id,
+      has it.
+    - `result_in` is used if several tasks share a result. One row then has the result, and the
+      others have that row's `event_id` here.
     """
 
     turn_id: str

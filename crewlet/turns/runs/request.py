@@ -16,10 +16,12 @@ Kind: TypeAlias = Literal["approval", "question", "loop"]
 
 
 class Verdict(Struct, frozen=True, kw_only=True):
-    """The answer to a request. `by` is a human seat or an operator; empty if the request expired.
+    """The answer to a request to a person. It is not the verdict of a check.
 
-    `event_id` is the message that gave the answer, if any. `is_withdrawal`: `by` did not answer the
-    question, but ended the work that it was about.
+    - `by` is the human seat or the operator who answered. It is empty if the request expired.
+    - `event_id` is the message that gave the answer, if any.
+    - `is_withdrawal` means that `by` did not answer the question, but ended the work that it was
+      about.
     """
 
     answer: Literal["yes", "no", "text", "expired"]

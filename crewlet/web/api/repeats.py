@@ -1,7 +1,11 @@
-"""Runs an act with an `op_id` once, and gives each repeat the first answer, on any node.
+"""Runs an API request that has an `op_id` once, and gives each repeat the first answer.
 
-The writes of state logs need this only if they answer with a secret: their logs know their
-operation ids."""
+An *act* is a request that changes something, such as the cancel of a task. A client that has lost
+the answer sends it again with the same `op_id`, perhaps to another node.
+
+A write to a state log needs this only if its answer has a secret, because the log itself recognises
+a repeated operation id.
+"""
 
 from __future__ import annotations
 
@@ -29,15 +33,19 @@ from crewlet.storage.event_store.scope import Scope
 POLL_S: Final = 0.1
 
 _STRING: Final = re.compile(r'"(?:[^"\\]|\\.)*+"')
+"""A JSON string, with its quotes."""
 
 NO_EFFECT: Final = (2, 3)
 """The exit codes of refusals. After any other failure the act may have taken effect."""
 
 
 class Attempt(Struct, frozen=True):
-    """Without an `answer`, it runs until `ends` at the latest.
+    """The stored state of the first request with an `op_id`.
 
-    An empty answer was a secret, or is erased."""
+    - `ends` is the time by which the act must have ended, or at which it did.
+    - `answer` is the JSON that the act returned. It is None while the act runs, and after a failure
+      that may have taken effect. It is empty if the answer was a secret, or has been erased.
+    """
 
     ends: datetime
     answer: str | None = None
@@ -46,11 +54,14 @@ class Attempt(Struct, frozen=True):
 ACTS: Final = StoreTable(
     Bucket("acts", age_s=7 * 24 * 3600.0, log=OWNERSHIP), "{digest}", Attempt, erasure="redact"
 )
-"""By the SHA-256 of the caller, the id and the arguments."""
+"""The attempts. A key is the SHA-256 of the caller, the verb, the id and the arguments."""
 
 
 class ActEraser(Eraser):
-    """The stored answer to a cancel or a retry has the task's answer or its error."""
+    """Blanks the stored answers that are about an erased conversation.
+
+    The answer to a cancel or a retry quotes the task's answer or its error.
+    """
 
     tables = (ACTS,)
 
@@ -80,9 +91,14 @@ class Repeats:
     async def once(
         self, call: object, act: Callable[[], Awaitable[bytes]], *, within_s: float, secret: bool
     ) -> bytes:
-        """`call` is any JSON that only a repeat shares. A `secret` answer is not stored.
+        """Run `act` and return its answer, or return the stored answer if this is a repeat.
 
-        Raises what `act` raises, Refused, and StoreUnavailable if the act has not run."""
+        - `call` identifies the request. It is any JSON value that only a repeat shares.
+        - `within_s` is the longest that the act may take. A repeat waits that long for its answer.
+        - `secret` says that the answer must not be stored, so a repeat is refused.
+
+        Raises what `act` raises, Refused, and StoreUnavailable if the act has not run.
+        """
         key = hashlib.sha256(msgspec.json.encode(call, order="sorted")).hexdigest()
         while True:
             begun = Attempt(self._clock.now() + timedelta(seconds=within_s))
@@ -102,6 +118,7 @@ class Repeats:
         return Attempt(self._clock.now(), answer)
 
     async def _end(self, key: str, attempt: Attempt | None) -> None:
+        """Store how the act ended. With None, delete its row, so that a repeat runs it anew."""
         with suppress(StoreUnavailable):  # a repeat is then told that the outcome is not known
             if attempt is None:
                 await ACTS.delete(self._store, key)
@@ -109,7 +126,7 @@ class Repeats:
                 await ACTS.put(self._store, key, attempt, check=False)
 
     async def _answer_of(self, key: str, *, secret: bool) -> bytes | None:
-        """Wait for the attempt that came first. None if it was refused."""
+        """Wait for the first attempt and return its answer, or None if it was refused."""
         while (attempt := await ACTS.get(self._store, key)) is not None:
             if attempt.answer:
                 return attempt.answer.encode()

@@ -38,9 +38,10 @@ _rows: Final = msgspec.json.Decoder(tuple[Raw, ...])
 class Label(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The first line of a segment. The rest is its rows as JSON under zlib, unless it has `parts`.
 
-    `first` and `last` are the positions of its rows in the log. `previous` and `parts` locate other
-    values in the bucket (see `Archive.place_of`). `at` is the turn's start, and `until` the
-    segment's expiry.
+    - `first` and `last` are the positions of its first and last row in the log.
+    - `at` is when the turn started, and `until` is when the segment expires.
+    - `previous` is the place of the log's segment before it, or 0 (see `Archive.place_of`).
+    - `parts` are the places of its parts, in order.
     """
 
     conversation: str
@@ -101,7 +102,7 @@ class Segments:
             segment = None if entry is None else segment_of(self._store, entry)
 
     async def rows_of(self, segment: Segment) -> Span | None:
-        """Return the segment's rows, or None if its parts have expired."""
+        """Return the segment's rows as a Span, or None if its parts have expired."""
         label = segment.label
         parts = [segment.data]
         for place in label.parts:
@@ -178,6 +179,7 @@ class Segments:
         return {place: one.label.until for one in segments for place in one.label.parts}
 
     async def _erasable_parts(self, own: Collection[int]) -> list[Entry]:
+        """Return the seat's oldest parts, up to the first one whose place is not in `own`."""
         erasable: list[Entry] = []
         if own:
             async for entry in self._values(self._parts_key):

@@ -144,6 +144,11 @@ async def _copy(api: Api, stream: str, path: Path, left_out: _LeftOut) -> int:
 
 
 async def _copy_once(api: Api, stream: str, path: Path, left_out: _LeftOut) -> int:
+    """Make one attempt to copy a stream to `path`, and return its number of messages.
+
+    The server's snapshot is used, unless the stream has subjects that must never be in a backup. It
+    is then copied message by message.
+    """
     await asyncio.to_thread(path.unlink, missing_ok=True)
     forget = left_out.not_restored
     for subject in left_out.never:

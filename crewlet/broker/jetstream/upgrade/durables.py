@@ -38,10 +38,13 @@ class DurableDeleted(Exception):
 
 
 class Durable(Struct, frozen=True, kw_only=True):
-    """The state of one durable consumer.
+    """The state of one durable JetStream consumer.
 
-    `start`, `floor` (all up to it are acked) and `delivered` (the last one) are positions in the
-    stream. `deliveries` counts all deliveries so far, and `pending` the messages in flight.
+    - `start` is the position in the stream at which it begins.
+    - `floor` is the position up to which all its messages are acked.
+    - `delivered` is the position of the last message that it has delivered.
+    - `deliveries` counts all deliveries so far.
+    - `pending` counts the messages in flight.
     """
 
     name: str

@@ -73,10 +73,11 @@ class SheetRow(Struct):
 
 
 class Sheet(Struct):
-    """The result of reading a file.
+    """The columns and rows that were read from a CSV or JSON file.
 
-    `notes` tells the user what was skipped or renamed. `guessed_key` names a column such as `ID`
-    that was taken for `id`. `respelled` maps an id such as `1` to what the file had, such as `1.0`.
+    - `notes` are sentences that tell the user what was skipped or renamed.
+    - `guessed_key` names a column such as `ID` that was taken for `id`, or is empty.
+    - `respelled` maps an id such as `1` to what the file had, such as `1.0`.
     """
 
     columns: Columns = field(default_factory=dict)
@@ -149,6 +150,7 @@ def _key_of(names: list[str], options: Options, sheet: Sheet) -> int | None:
 
 
 def _text_of(data: bytes, encoding: str) -> str:
+    """Decode a file, and remove a Markdown code fence around the whole of it. Raises Rejected."""
     if data.startswith(_NOT_TEXT):
         raise Rejected("bad_file", "this is a workbook or an archive; save the sheet as CSV")
     if len(data) > MAX_FILE_BYTES:
@@ -281,6 +283,8 @@ def _read_csv(text: str, options: Options, sheet: Sheet) -> None:
         row.id = _unescaped(id).strip(" ")
     cells.pop(ID, None)
     typed = {name: Column(one) for name, one in cells.items() if kinds.get(name) != "text"}
+    # `mark` is the decimal mark, and `order` that of day and month. If the user gave none, the
+    # columns' values decide.
     mark = options.decimal or _agreed([one.marks for one in typed.values()])
     mark = mark or _dot_by_default(grid.delimiter, typed)
     order = options.dates or _agreed([one.orders for one in typed.values()])

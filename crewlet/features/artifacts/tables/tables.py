@@ -32,10 +32,11 @@ _CELLS: Final = json.Decoder(list[Cell])
 
 
 class Store(Struct):
-    """One store, without its rows.
+    """The description of one store, a table of data, without its rows.
 
-    `rows` counts them, `size` is the bytes of their cells, and `last` is the highest `Entry.n` that
-    has been given out or skipped.
+    - `rows` is the number of its rows.
+    - `size` is the bytes of their cells.
+    - `last` is the highest row number (`Entry.n`) that has been given out or skipped.
     """
 
     name: str

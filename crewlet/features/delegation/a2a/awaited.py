@@ -19,7 +19,11 @@ from crewlet.turns.runs.state_machine import Run, RunState
 
 
 class AwaitedRequest(Todo, frozen=True, kw_only=True):
-    """`tasks` has the ids of the messages whose answer waits for it. None waits for a merge."""
+    """An open request to a person, such as an approval, with the messages that it holds up.
+
+    `tasks` has the ids of the messages whose answer waits for this request. It is empty for a
+    request to merge, because no answer waits for a merge.
+    """
 
     tasks: tuple[str, ...] = ()
 
@@ -39,10 +43,13 @@ async def awaited_requests(
 
 
 class _Search:
-    """Searches the runs that are `asking` a person.
+    """Finds, among the open requests to people, those that hold up a conversation or a message.
 
-    An *inquiry* is a seat's work that waits for colleagues' replies. Its `callers` are the messages
-    that get their answer when it ends.
+    - A *run* is the stored state of such a request. `asking` has all runs that wait for a person.
+    - A run's `triggers` are the ids of the messages whose turn made the request.
+    - A *channel* is one question from a seat to a colleague, with its answer.
+    - An *inquiry* is a seat's work that waits for colleagues' replies. Its `callers` are the
+      messages that get their answer when it ends.
     """
 
     def __init__(self, host: Host, asking: Sequence[Run]) -> None:
@@ -67,9 +74,10 @@ class _Search:
         return rows
 
     async def holding_up(self, handle: str, message: str) -> list[Run]:
-        """Return the requests that keep the seat from answering `message`, also its colleagues'.
+        """Return the runs that keep the seat from answering the message with the id `message`.
 
-        The recursion ends, because work can be handed on only a few times.
+        They include the runs of the colleagues that it has asked, and of those that they have
+        asked. The recursion ends, because work can be handed on only a few times.
         """
         inquiries = await self._open_inquiries(handle, [message])
         due = {message}.union(*(one.due for one in inquiries))

@@ -37,12 +37,15 @@ active revision catches up much sooner."""
 
 
 class Facts(Struct, frozen=True):
-    """What a sweep knows about a channel.
+    """What a sweep knows about a channel. The *target* is the seat that was asked.
 
-    `completed`: the answering turn is in the ledger. `dead`: why the question, or a reply that its
-    answer waits for, became a dead letter. `gone`: the target seat has left the company.
-    `worked_until`: when the target last had a long run or an open question of its own for it.
-    `is_queued`: the target is not paused, and its mailbox has a message that the answer needs.
+    - `completed` means that the turn that answered is recorded as complete.
+    - `dead` says why the question, or a reply that its answer waits for, became a dead letter.
+    - `gone` means that the target has left the company.
+    - `worked_until` is when the target last had a long run, or an open question of its own, for
+      this channel.
+    - `is_queued` means that the target is not paused, and that its mailbox has a message that the
+      answer needs.
     """
 
     now: datetime
@@ -68,7 +71,13 @@ Due: TypeAlias = Literal["nothing", "deliver", "announce", "forget"] | GiveUp
 
 
 def due(channel: Channel, facts: Facts, kept: timedelta = KEPT) -> Due:
-    """Decide what to do with the channel now."""
+    """Decide what to do with the channel now.
+
+    - `deliver`: send the stored answer to the asker.
+    - `announce`: publish that the channel has closed.
+    - `forget`: delete it, because it has been closed for `kept`.
+    - `GiveUp`: stop waiting for an answer.
+    """
     if channel.closed_at is not None:
         if facts.now - channel.closed_at >= kept:
             return "forget"

@@ -35,9 +35,11 @@ class Link(Struct, frozen=True, array_like=True):
 
 
 class Text(Struct, frozen=True, omit_defaults=True):
-    """Replaces the characters `start` to `end` of the body.
+    """An edit of a page's body: `new` replaces the characters from `start` to `end`.
 
-    `links` are all links of the new body, `mentions` the handles that it mentions anew."""
+    - `links` are all links of the new body.
+    - `mentions` are the handles that the new body mentions and the old one did not.
+    """
 
     start: int
     end: int
@@ -47,11 +49,14 @@ class Text(Struct, frozen=True, omit_defaults=True):
 
 
 class PageRecord(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """Changes the page from `version`, or creates it if that is 0.
+    """Creates or changes a page. A field that is None stays as it is, and '' clears it.
 
-    None leaves a field as it is, and an empty string clears it. `review_due` records that the
-    owner is woken for the current `review_by`. `reviewed` records that a person has read this
-    version."""
+    - `version` is the version that the record changes, or 0 if it creates the page.
+    - `follow` and `unfollow` name those who start or stop following the page.
+    - `review_due` records that the owner is woken for the current `review_by`.
+    - `reviewed` records that a person has read this version.
+    - `note` is the author's remark on the change, such as `back to version 3`.
+    """
 
     id: str
     version: int

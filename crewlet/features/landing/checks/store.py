@@ -28,9 +28,11 @@ _BRIEF: Final = replace(LANDINGS, age_s=MERGES.age_s)
 
 
 class Unmerged(Struct, frozen=True):
-    """An index entry for the row `id`, whose passed work no open item looks after.
+    """An index entry for work that has passed its check, and that no open item looks after.
 
-    If it `is_left`, its task has ended, and `at` says when. Otherwise `at` is the time of its pass.
+    - `id` is the id of the work's row.
+    - `is_left` means that its task has ended.
+    - `at` is when the task ended if `is_left`, and otherwise when the check passed.
     """
 
     id: str

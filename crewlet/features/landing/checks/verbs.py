@@ -125,6 +125,8 @@ async def decide(host: Host, args: Decision, caller: Caller) -> Rows:
     giver = await lineages.giver(caller, handle=args.handle) if args.automerge else None
     found = await _work_on(host, args.of)
     work = next((one for one in found if (one.seat, one.head) == (args.handle, args.commit)), None)
+    # Besides work that is ready, a person may stop work that has not been merged yet, and decide
+    # on work that is submitted to the forge. `verdict` is the person's answer, not a check's.
     is_stop = verdict.answer != "yes" and work is not None and work.merges and work.is_unmerged
     is_on_forge = work is not None and work.merges and work.state == "submitted"
     if work is None or not (work.mergeable or work.approved or is_stop or is_on_forge):
@@ -210,7 +212,7 @@ async def parts_diff(host: Host, args: PartsOf, caller: Caller) -> Rows:
 
 
 async def _span(host: Host, args: DiffOf) -> tuple[str, str, str]:
-    """Return the start and the end of the diff, and a branch's name or ''.
+    """Return the two ends of the diff, and the name of a branch or ''.
 
     The name is given if the end is not pushed yet, so that only that branch's checkout has it.
     """

@@ -18,9 +18,12 @@ _LOOK_BACK: Final = 500
 
 
 class Block(Struct, frozen=True):
-    """A paragraph, a table or code. `gap` parts it from the block before it in the same post.
+    """A paragraph, a table or a piece of code.
 
-    If `text` needs several posts, each has a part of `body` between `opening` and `closing`.
+    - `text` is the whole block.
+    - `gap` separates it from the block before it in the same post.
+    - `opening`, `body` and `closing` are used if `text` needs several posts. Each post then has a
+      part of `body` between the other two, which for code are its fences.
     """
 
     text: str

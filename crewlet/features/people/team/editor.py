@@ -99,6 +99,10 @@ class Editor:
         return await asyncio.shield(self._edit(edit, by))
 
     async def _edit(self, edit: Edit, by: str) -> Edited:
+        """Check an edit, activate it as a new revision, and write it back to the company file.
+
+        A dry run, and an edit that changes nothing, return after the check. Raises Refused.
+        """
         async with self._lock:
             old = await self._revisions.company_at(edit.revision)
             file = self.file

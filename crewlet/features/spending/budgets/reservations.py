@@ -69,7 +69,7 @@ log = structlog.get_logger(__name__)
 
 
 class Remaining(Struct, frozen=True):
-    """What is neither spent nor reserved in the tightest budget. None means no limit."""
+    """What is neither spent nor reserved in the tightest budget, or None without a limit."""
 
     tokens: int | None = None
     usd: float | None = None

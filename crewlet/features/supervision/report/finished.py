@@ -33,9 +33,14 @@ _SKIPPED: Final = {**_VERDICTS, "merged": "merged {}, not checked"}
 class Checked(Struct, frozen=True):
     """The last result of an item's check, and how often its work was sent back.
 
-    `failures` counts the returns by the check, `send_backs` those by people, and `rejections` those
-    by the reviewing agent. A failure may also be a merge conflict. That is known only of the last
-    one: `is_conflict`.
+    - `failures` counts the returns for a failed check or a merge conflict.
+    - `is_conflict` says that the last result was a conflict. For earlier failures that is not
+      known.
+    - `send_backs` counts the returns by people.
+    - `rejections` counts the returns by the reviewing agent.
+    - `skipped` means that the check was not run.
+    - `pull_request` is the URL of the work's pull request, or empty.
+    - `reason` says why the node merged the work.
     """
 
     verdict: str

@@ -49,11 +49,11 @@ class Remote(Struct, frozen=True, kw_only=True):
 
 
 class Synced(Struct, frozen=True, kw_only=True):
-    """One page at the last import or export.
+    """One page and its file, as they were at the last import or export.
 
-    `file` is the digest of the file's bytes, or '' for a folder without a file. `content` is the
-    digest of the page's `Content`. `place` is the path without a suffix, and the folder of the
-    pages below this one.
+    - `place` is `path` without its suffix. It is also the folder of the pages below this one.
+    - `file` is the digest of the file's bytes, or '' for a folder without a file.
+    - `content` is the digest of the page's `Content`.
     """
 
     path: str
