@@ -55,11 +55,13 @@ class Flushed(Struct, frozen=True):
 
 
 class AttachBox(Struct, frozen=True):
-    """Attach one of the sender's mailboxes.
+    """A consumer's command to attach one of its mailboxes.
 
-    `life` is the sender's incarnation. `reclaim`: first requeue the orphaned deliveries of a shared
-    mailbox. `patient`: retry until the broker answers, instead of replying `BoxRefused`. `lease`
-    is the seat lease, None if there is none. `retry` gives the limit of the fetched deliveries.
+    - `life` is the consumer's incarnation.
+    - `reclaim` says to requeue the orphaned deliveries of a shared mailbox first.
+    - `patient` says to retry until the broker answers, instead of replying `BoxRefused`.
+    - `lease` is the seat lease, or None if the mailbox is read without one.
+    - `retry` returns the policy that limits how often a fetched message is delivered.
     """
 
     box: str
@@ -73,8 +75,11 @@ class AttachBox(Struct, frozen=True):
 
 
 class BoxAttached(Struct, frozen=True):
-    """`ticket` names the attachment in later commands. `begin` is awaited before each turn; it is
-    None for epoch 0."""
+    """The reply to `AttachBox`: the mailbox is attached.
+
+    - `ticket` names the attachment in later commands.
+    - `begin` is awaited before each turn. It is None if the mailbox was attached with epoch 0.
+    """
 
     box: str
     life: int

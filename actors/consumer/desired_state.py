@@ -17,9 +17,15 @@ from actors.system import Address
 
 
 class DesiredMailbox(Struct):
-    """Desired state of one mailbox: `attached` is the goal, not the current state.
+    """What the consumer has been told to do with one mailbox.
 
-    `attached_reply_to` and `detached_reply_to` get a reply when the goal is reached."""
+    - `attached` says whether the mailbox should be attached. It is the goal, not the current state.
+    - `reclaim` says to requeue the orphaned deliveries of a shared mailbox first.
+    - `lease` is the seat lease under which the mailbox is read, if any.
+    - `holds` is an ordered set of the holds on the mailbox.
+    - `watcher` is called with each step of the mailbox's state machine.
+    - `attached_reply_to` and `detached_reply_to` get a reply when that goal is reached.
+    """
 
     consumed: ConsumerSpec | None = None
     attached: bool = False
@@ -34,10 +40,14 @@ class DesiredMailbox(Struct):
 
 
 class DesiredState(Struct):
-    """Desired state of one consumer; it survives the consumer's restarts.
+    """What one consumer has been told to do. It survives the consumer's restarts.
 
-    `established_reply_to` and `drained_reply_to` get a reply when that state is reached. `leaving`
-    is set from the start of a drain. `cancelled_turns` holds the keys of the turns it cancelled."""
+    - `boxes` has the desired state of each of its mailboxes.
+    - `incarnation` tells the runs of the consumer's actor apart.
+    - `leaving` is set from the start of a drain.
+    - `established_reply_to` and `drained_reply_to` get a reply when that state is reached.
+    - `cancelled_turns` has the keys of the turns that the consumer has cancelled.
+    """
 
     name: str
     boxes: dict[str, DesiredMailbox]

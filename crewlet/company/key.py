@@ -25,14 +25,26 @@ Shape: TypeAlias = Literal[
 
 
 class Key(Struct, frozen=True, kw_only=True):
-    """Shape, bounds and documentation of one key.
+    """Describes one key of a configuration file: which values it takes, and its documentation.
 
-    `of` names the section of a nested table, for which one of its `choices` may stand.
-    `spellings` are alternative names. `may_be_empty`
-    allows '' as a value. `removable` allows `none` in place of a named table. `instead` is
-    a word that may stand in place of a list, as its only entry. `takes_app` allows
-    `${github_apps.NAME}`, which the value's user replaces by a current token. `removed` has
-    each value that is no longer valid, with the edit that takes its place.
+    The file's reader checks values against it, and the JSON schema is generated from it.
+
+    - `shape` is the kind of value; see `Shape`.
+    - `about` is the key's description for users.
+    - `default` tells users what applies without the key. It is prose, such as "the company's".
+    - `example` is a valid value as YAML, such as `[python, work.py]`. Error messages show it.
+    - `required` makes it an error to leave the key out.
+    - `minimum` and `maximum` are the bounds of a number.
+    - `choices` are the only values allowed. For a `table`, they are words that may replace it.
+    - `removed` pairs each value that is no longer valid with advice on what to write now.
+    - `of` names the `Section` that has the keys of a nested table, such as `handler`.
+    - `spellings` are other names for the key, such as `children` for `units`.
+    - `may_be_empty` allows '' as a value.
+    - `removable` allows the word `none` in place of one of the tables of a `named` key.
+    - `instead` is a word that may stand in place of a list, as its only entry.
+    - `takes_app` allows `${github_apps.NAME}` in the value. The code that uses the value replaces
+      that with a current token of the GitHub App.
+    - `item` describes each value of a `mapping`.
     """
 
     shape: Shape = "line"
@@ -54,3 +66,4 @@ class Key(Struct, frozen=True, kw_only=True):
 
 
 Section: TypeAlias = Mapping[str, Key]
+"""The keys that one table of the file may have, by name."""

@@ -20,11 +20,14 @@ MAX_JITTER_S: Final = 3600
 
 
 class Schedule(Struct, frozen=True, kw_only=True, dict=True):
-    """A task text, its recipients and its cron rule.
+    """A task that is sent to some agents whenever a cron rule is due.
 
-    `scope` is the role's handle, or the unit path joined with `/`. `targets` are the agent handles
-    that `target` resolves to. `jitter_s` spreads schedules that are due together (see `shift_s`).
-    `line` is the line in the company file.
+    - `scope` says whose schedule it is: a role's handle, or a unit's path joined with `/`.
+    - `text` is the task, and `zone` is the time zone of `cron`.
+    - `target` says who in a unit gets the task: `each` of its agents, or its `lead`.
+    - `targets` are the handles of the agents that get it.
+    - `jitter_s` spreads out schedules that are due together; see `shift_s`.
+    - `line` is the schedule's line in the company file.
     """
 
     scope_type: Scope

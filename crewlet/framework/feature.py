@@ -61,13 +61,14 @@ Run: TypeAlias = Callable[[SeatLease], Coroutine[Any, Any, None]]
 
 @dataclass(frozen=True)
 class Singleton:
-    """A task that one node of the fleet runs, on a node with the role `workers`.
+    """A task that only one node of the fleet runs, by default one with the role `workers`.
 
-    One that `reads_logs` runs on a node with the role `data`, while the company uses a domain.
-    Its lease exists only for a company for which `when` holds.
-
-    With `every_s` it is a `Chore`, and `run` is one round. Otherwise `run` works until it is
-    cancelled, and is started again if it ends."""
+    - `run` works until it is cancelled, and is started again if it ends.
+    - `reads_logs` moves it to a node with the role `data`, while the company uses a domain.
+    - `when` says whether a company needs the task. If not, the task has no lease.
+    - `every_s` makes it a periodic `Chore`. `run` is then one round, and `first_s` is the wait
+      before the first.
+    """
 
     name: str
     run: Run
@@ -258,7 +259,7 @@ class Revisions(Protocol):
         """The revision whose changes a start since then has undone, until the next is applied."""
 
     async def text_of(self, number: int | None) -> str:
-        """None is the active revision."""
+        """Return the text of the revision `number`, or of the active one if that is None."""
 
     async def company_at(self, number: int) -> Company:
         """Return the active company, if it has this number."""

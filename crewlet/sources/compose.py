@@ -31,14 +31,20 @@ _KIND_OF: Final[Mapping[type, str]] = {
 
 
 class VendorReading(Struct, frozen=True, kw_only=True):
-    """The fields that a vendor's rules extract from a payload.
+    """What a vendor's parser has extracted from one payload. `compose` makes a Notification of it.
 
-    `identity` and `occurrence` have no source prefix; `identity` is '' if the payload names no
-    conversation. `sender` lists all names of the acting user, display name first. `addressed` may
-    include the sender. `notify_followers`: followers are woken. `lookup`: the event belongs to a
-    conversation that the payload does not name. `superseded`: a later event of the conversation
-    makes the body stale. `happening` describes the event in one sentence. `involved`, `aliases`
-    and `description` are as in Notification. `previous_identity` has no source prefix.
+    - `identity` names the conversation, such as `OWNER/REPO#7`. It is '' if the payload names none.
+    - `sender` lists all names of the acting user, the display name first.
+    - `addressed` are the users that the event is meant for. It may include the sender.
+    - `notify_followers` says to wake the conversation's followers, even if nobody is addressed.
+    - `lookup` says that the event belongs to a conversation that the payload does not name.
+    - `superseded` says that a later event of the conversation makes the `body` stale.
+    - `occurrence` is the same in all deliveries of one event, so that duplicates can be dropped.
+    - `happening` describes the event in one sentence. It stands in for an empty or stale `body`.
+    - `previous_identity` is the conversation's `identity` before it was renamed.
+    - `involved`, `aliases` and `description` are as in Notification.
+
+    `compose` puts the source, such as `github:`, before both identities and the `occurrence`.
     """
 
     event_type: str
@@ -116,6 +122,10 @@ def refused(source: str, event_type: str, detail: str) -> Skip:
 
 
 def _verdict(reading: VendorReading, others: tuple[str, ...], key: str) -> Verdict:
+    """Return what the router should do with the event.
+
+    `others` are the addressed names without the sender, and `key` is the conversation or ''.
+    """
     if reading.lookup and not key:
         return "lookup"
     if others:

@@ -11,10 +11,10 @@ from msgspec import Struct
 
 
 class RunningReflection(Struct):
-    """A reflection on the turn `turn_id`.
+    """A reflection in progress, which looks back on the finished turn `turn_id`.
 
-    `function` is the name of the user's function, once that runs. `is_overdue`: the reflection has
-    passed its time limit and cannot be stopped.
+    - `function` is the name of the user's function, once that runs.
+    - `is_overdue` says that the reflection has passed its time limit, and cannot be stopped.
     """
 
     seat: str

@@ -14,10 +14,13 @@ from crewlet.agents.processes.stderr import Lines
 
 
 class Ended(Struct, frozen=True, kw_only=True):
-    """How a process has ended. `code` is None if it was stopped.
+    """How a process has ended, and what was kept of its output.
 
-    Its output is `stdout`, then `dropped` bytes that were not kept, then `tail`. `stderr` has the
-    last lines of standard error, and `messages` the first ones too.
+    - `code` is its exit code, or None if it was stopped or ran out of time.
+    - `stdout` is the beginning of its standard output, and `tail` is the end.
+    - `dropped` counts the bytes between those two, which were not kept.
+    - `stderr` has the last lines of its standard error.
+    - `messages` has both the first and the last lines of its standard error.
     """
 
     code: int | None
@@ -29,7 +32,7 @@ class Ended(Struct, frozen=True, kw_only=True):
 
 
 class KeptChild(ChildProcess):
-    """Keeps the first `head` and the last `tail` bytes of its output."""
+    """A child process of whose output only the first `head` and last `tail` bytes are kept."""
 
     def __init__(self, head: int = 0, tail: int = 0) -> None:
         self._first_messages: list[str] = []
@@ -68,10 +71,12 @@ async def run_process(
     stop: asyncio.Future[None] | None = None,
     started: KeptChild | None = None,
 ) -> Ended:
-    """Keep the first `head` and the last `tail` bytes of stdout. The process's group ends with it.
+    """Run `argv` in `folder`, until it exits, `timeout_s` has passed or `stop` is done.
 
-    `started` is that process, if it runs already and waits for its `stdin`. Raises OSError or
-    ValueError if it cannot start.
+    The first `head` and the last `tail` bytes of its standard output are kept. Its process group
+    ends with it. Pass `started` if the process runs already, and waits for its `stdin`.
+
+    Raises OSError or ValueError if it cannot start.
     """
     child = started or KeptChild()
     child.keep(head, tail)

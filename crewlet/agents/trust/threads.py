@@ -17,9 +17,10 @@ from crewlet.turns.contract.turn import Turn
 class Post(Struct, frozen=True):
     """One earlier message of a chat, or one comment on an item.
 
-    `id` is set for a chat's post and for a comment on the turn's own item. `is_own` says that the
-    seat itself wrote it. For a comment on the turn's own item, `typed` is its text as the author
-    typed it, without what the node adds to `text`.
+    - `id` is set for a chat's message, and for a comment on the turn's own item.
+    - `is_own` says that the seat itself wrote it.
+    - `typed` is set for a comment on the turn's own item. It is the text as its author typed it,
+      without what the node adds to `text`.
     """
 
     by: str

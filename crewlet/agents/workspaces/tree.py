@@ -70,10 +70,13 @@ class Damaged(Exception):
 
 
 class Tree(Struct, frozen=True, kw_only=True):
-    """A checkout or one of its submodules. `env` has the credentials for `url`.
+    """A git working tree: a checkout, or one of its submodules.
 
-    `name` and `email` are the author of its commits. With `one_host`, LFS talks only to the server
-    of `url`, even if a file of the tree names another.
+    - `url` is its remote, and `env` has the credentials for that.
+    - `name` and `email` are the author of its commits.
+    - `hash` is git's object format, such as `sha1`.
+    - `one_host` makes Git LFS talk only to the server of `url`, even if a file of the tree names
+      another.
     """
 
     path: Path

@@ -37,10 +37,13 @@ class Ordered(Protocol):
 
 
 class Rule[T](Struct, frozen=True):
-    """Says when a row of `table` has ended. The table must have its bucket to itself.
+    """Says when a row of a table has ended, and may be erased.
 
-    A row lasts for `kept` from its `time_of`, and then for as long as it `is_needed`. One without a
-    time is erased together with the ended rows after it.
+    - `table` must have its bucket to itself.
+    - `time_of` returns the time from which a row's age is counted. A row for which it returns None
+      is erased together with the ended rows after it.
+    - `kept` is the age up to which every row stays.
+    - `is_needed` says whether an older row must stay all the same.
     """
 
     table: StoreTable[T]

@@ -27,11 +27,14 @@ columns wrap."""
 
 @dataclass(frozen=True)
 class Column:
-    """A column that shows the row's `key` under `header` (by default the key).
+    """One column of a table.
 
-    `least` is its width in a stream, where later rows are unknown. `free` marks text of any length,
-    which only a terminal truncates. A narrow terminal hides `spare` columns, the highest first.
-    A table leaves out a column whose cells are all `usual`.
+    - `key` selects the value of each row that the column shows.
+    - `header` is its title. By default that is the key.
+    - `least` is its width when rows are printed as they arrive, so that later ones are unknown.
+    - `free` marks text of any length. It is truncated in a terminal, and nowhere else.
+    - `spare`, if above 0, lets a narrow terminal hide the column. The highest is hidden first.
+    - `usual` lists unremarkable values. The column is left out if all its cells are among them.
     """
 
     key: str
@@ -53,7 +56,11 @@ class Column:
 
 
 def columns_of(keys: str, *, free: str = "", spare: str = "") -> tuple[Column, ...]:
-    """Each word of `keys` is `KEY` or `KEY:HEADER`. The last key of `spare` is hidden first."""
+    """Build columns from a short description, such as `"id handle:seat text"`.
+
+    Each word of `keys` is `KEY` or `KEY:HEADER`. `free` is the key of the column with text of any
+    length. `spare` lists the keys that a narrow terminal may hide; the last is hidden first.
+    """
     ranks = {key: rank for rank, key in enumerate(spare.split(), 1)}
     named = (word.partition(":") for word in keys.split())
     return tuple(Column(k, header, 0, k == free, ranks.get(k, 0)) for k, _, header in named)

@@ -25,10 +25,12 @@ OWN_FIELDS: Final = ("model", "messages", "input", "tools", "stream")
 
 
 class ModelEndpoint(Struct, frozen=True, kw_only=True):
-    """A model and the endpoint that serves it. Without `key`, requests carry no credentials.
+    """A model, and the endpoint that serves it.
 
-    `rounds` limits the model requests of one turn; `request_timeout_s` limits a request's silence.
-    `extra_body` is the text of a JSON object, or empty.
+    - `key` is the API key. Without one, requests carry no credentials.
+    - `request_timeout_s` limits how long the server may be silent during a request.
+    - `rounds` limits the model requests of one turn.
+    - `extra_body` has further fields for each request, as the text of a JSON object, or is empty.
     """
 
     model: str

@@ -19,12 +19,16 @@ _COMMANDS: Final = ("slash_command", "shortcut", "view_submission")
 
 
 class Place(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A conversation at a vendor. `item` is its identity without the vendor, or a chat's channel.
+    """Where a post goes: a conversation at a vendor, and perhaps a thread in it.
 
-    `thread` is the thread or comment that is answered. `kind` is `pull` or `discussion` at GitHub.
-    `internal` marks a comment that only staff may read. `site` is the host in the events' links: it
-    is compared with the configured server, and is never connected to. `asker` is the account that
-    has sent a command. It gets a direct message if the seat cannot post in the channel.
+    - `item` is the conversation without the vendor, such as `OWNER/REPO#7`, or a chat's channel.
+    - `thread` is the thread or comment that is answered.
+    - `kind` is `pull` or `discussion` for those at GitHub, and otherwise empty.
+    - `internal` marks a comment that only staff may read.
+    - `site` is the host in the events' links. It is only compared with the configured server, and
+      is never connected to.
+    - `asker` is the account that has sent a chat command. It gets a direct message if the seat
+      cannot post in the channel.
     """
 
     vendor: str

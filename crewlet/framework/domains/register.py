@@ -29,11 +29,18 @@ def log_spec(name: str, stream: str, no_barrier: str = "") -> DomainSpec:
 
 @dataclass(frozen=True, kw_only=True)
 class StateLog:
-    """A feature's domain. The node imports its `parts`, and runs its log, only if it has `areas`.
+    """Declares a feature's domain: data that is replicated to the nodes through a log.
 
-    Its verbs are named `word.*` and its routes lie below `path`. `example` is the line of the
-    company file that turns it on. `tool_settings` returns the values of the key `tools_key` that
-    are not the default."""
+    - `spec` names the domain and its stream.
+    - `parts` imports and returns its verbs and tools.
+    - `word` begins the names of its verbs, as `work` does in `work.ls`.
+    - `path` is the URL path below which its routes lie.
+    - `areas` returns what a company has of it, such as the tracker's projects. If that is empty,
+      the domain is off: the node neither imports its `parts` nor runs its log.
+    - `example` is a line of the company file that turns it on.
+    - `tools_key` is the key of the company file that sets what seats may do with its tools.
+    - `tool_settings` returns the values of that key that are not the default.
+    """
 
     spec: DomainSpec
     parts: Callable[[], DomainParts]

@@ -1,8 +1,17 @@
-"""Does this node's share of each erasure. `crewlet.node.erasure` describes the stages.
+"""Does this node's share of each erasure of a conversation.
 
-A `Scope` lists what belongs to the erased conversation. The leading node's `Survey` searches for
-more. Each find makes all nodes stop their work on the larger scope. The deleting begins only when a
-search that started after they all stopped has found nothing new.
+An erasure is a stored row (`Progress`) that all nodes watch. It goes through three stages:
+
+1. `running`: each node stops the conversation's turns, and then adds itself to the row's `quiet`.
+   One node, the *leader*, searches for more of the conversation (a `Survey`). Each find makes all
+   nodes stop their work on that too. When a search that started after they all stopped has found
+   nothing new, the leader deletes the conversation from the broker.
+2. `waiting`: each node in the row's `pending` erases the conversation from its own files.
+3. `done`: the stored ids are deleted, and the row expires a day later.
+
+The ids of the conversation's messages, turns and logs are its *parts*, and a `Scope` is the set of
+them. They are stored apart from the row, in batches called *pages*, which have nothing to do with
+the knowledge base. `row.pages` names the batches, so it changes whenever more parts are found.
 """
 
 from __future__ import annotations
@@ -64,7 +73,7 @@ class Erasures:
         self._rows: dict[str, Progress] = {}
         """The erasures in which this node has something left to do."""
         self._scopes: dict[str, tuple[tuple[str, ...], Scope]] = {}
-        """The scope of each, with the pages that it was read from."""
+        """The cached scope of each of those, with the names of the pages that it was read from."""
         self._surveys: dict[str, Survey] = {}
         self._erased_turns: deque[set[str]] = deque(maxlen=REMEMBERED)
         self._watch: Watch | None = None
@@ -82,8 +91,8 @@ class Erasures:
         if (heard := ROWS.if_readable(self.host.tasks.store, entry)) is None:
             return
         row = heard.value
-        is_untidy = row.stage == "done" and row.pages
-        if row.stage == "running" or self._node in row.pending or is_untidy:
+        has_pages_to_delete = row.stage == "done" and row.pages
+        if row.stage == "running" or self._node in row.pending or has_pages_to_delete:
             self._rows[row.key] = row
             self.chore.wake.set()
         else:
@@ -138,6 +147,7 @@ class Erasures:
         if row.stage == "waiting":
             await self._erase_here(row, scope)
             return
+        # The stage is `running`. A node stops its own work before it leads or takes over.
         if self._node not in row.quiet and await self._stop_work(row, scope):
             await self._store.change(row, partial(_quiet_on, self._node))
         elif row.leader == self._node:
@@ -146,6 +156,7 @@ class Erasures:
             await self._store.change(row, partial(structs.replace, leader=self._node))
 
     async def _scope_of(self, row: Progress) -> Scope:
+        """Return the erasure's scope. It is read from the store only if its pages have changed."""
         pages, scope = self._scopes.get(row.key, (None, None))
         if scope is None or pages != row.pages:
             scope = await self._store.scope_of(row)
@@ -165,15 +176,16 @@ class Erasures:
         return self._transcripts.freeze(_logs_of(scope))
 
     async def _lead(self, row: Progress, scope: Scope, alive: Sequence[str]) -> None:
-        """Search for further parts, or erase the broker's data if there can be no more.
+        """Do the leader's next step: search for more parts, or erase the broker's data.
 
-        That is so only if all running nodes had stopped their work before the search began. New
-        parts are stored, and clear `quiet`, so that each node stops its work on them too.
+        A running turn can still add to the conversation. So the erasing begins only if all `alive`
+        nodes had stopped their work before this search began, and it finds nothing new. New parts
+        are stored instead. That clears `quiet`, so that each node stops its work on them too.
         """
         is_quiet = set(alive) <= set(row.quiet)
         survey = self._survey_of(row, scope)
         if survey.pages == row.pages and not is_quiet:
-            return
+            return  # these parts were searched already; search again once all nodes have stopped
         await survey.find_work(partial(self._report, row, survey))
         survey.pages = row.pages
         if new := survey.scope.parts - scope.parts:
@@ -215,7 +227,8 @@ class Erasures:
                 await broker.erase_mail(mailbox, partial(survey.has_mail, handle))
         await survey.read_events()  # the erasers have announced the ends of tasks
         await broker.erase_events(survey.events)
-        # Only a node with a data folder has a seal. One without keeps nothing once it is off.
+        # Wait for the running nodes, and for those that are off but have files. Only a node with a
+        # data folder publishes a `seal` in its session; any other keeps nothing once it is off.
         with_files = {one.node for one in host.sessions() if "seal" in one.about}
         pending = tuple(sorted(with_files.union(await host.alive())))
         await self._store.change(row, lambda now: now.waiting_for(pending))
@@ -240,10 +253,12 @@ class Erasures:
 
 
 def _logs_of(scope: Scope) -> set[str]:
+    """Return the transcript keys of the conversation logs in the scope."""
     return {key_of(handle, name) for handle, name in scope.of("log")}
 
 
 def _quiet_on(node: str, row: Progress) -> Progress:
+    """Return the row with `node` added to the nodes that have stopped their work."""
     return structs.replace(row, quiet=tuple(sorted({*row.quiet, node})))
 
 

@@ -223,12 +223,14 @@ async def progress(node: NodeParts, args: SetProgress, caller: Caller) -> Rows:
 
 
 async def _check_seat(node: NodeParts, handle: str) -> None:
+    """Refuse a handle that has no tasks and is not an agent of the company."""
     if not await node.tasks.has_tasks(handle):
         agent_of(node.company, handle)
 
 
 @contextmanager
 def _refusing() -> Iterator[None]:
+    """Turn the errors of the task service into refusals with an exit code."""
     try:
         yield
     except NoOwner as error:

@@ -44,11 +44,16 @@ _PREVIEW: Final = ("site_name", "title", "description")
 
 
 class PostReading(Struct, frozen=True, kw_only=True):
-    """A post or an event about a post. `from_human` is true for a message that a person wrote.
+    """What was read from a Mattermost post, or from an event about a post.
 
-    `fault` says why the post could not be read. `facts` is its metadata. `attached` is the text of
-    the blocks and attachments of a person's post. `occurrence` identifies the event, so that
-    duplicates are dropped, and `involved` has the author of the thread.
+    - `from_human` is true for a person's message, or their reaction to an agent's post.
+    - `fault` says why the post could not be read, and is otherwise empty.
+    - `facts` is the post's metadata, such as its channel's name.
+    - `forwarded` has the quoted text of each post that this one forwards or links to.
+    - `attached` is the text of the blocks and attachments of a person's post.
+    - `occurrence` identifies the event, so that duplicates are dropped.
+    - `involved` has the author of the thread's first post.
+    - `sender_follows` says that the sender becomes a follower of the conversation.
     """
 
     place: ChatPlace

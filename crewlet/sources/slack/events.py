@@ -47,11 +47,14 @@ _STAMP: Final = re.compile(r"[0-9]{1,20}(\.[0-9]{1,12})?")
 
 
 class SlackReading(Struct, frozen=True, kw_only=True):
-    """What was read from one event. `content` is its message, and `facts` its metadata.
+    """What was read from one Slack event.
 
-    `from_human` is true for a person's message or edit. `involved` has the author of the thread.
-    `occurrence` identifies the event, so that duplicates are dropped: it is equal for all apps that
-    receive the event, and for the `message` and the `app_mention` of one post.
+    - `from_human` is true for a person's message or edit.
+    - `content` is the event's message, and `facts` is its metadata.
+    - `occurrence` identifies the event, so that duplicates are dropped. It is equal for all apps
+      that receive the event, and for the `message` and the `app_mention` of one post.
+    - `involved` has the author of the thread.
+    - `sender_follows` says that the sender becomes a follower of the conversation.
     """
 
     place: ChatPlace

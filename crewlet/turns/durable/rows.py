@@ -67,10 +67,13 @@ _MICROSECOND: Final = timedelta(microseconds=1)
 
 
 class StepRow(Struct, frozen=True, omit_defaults=True):
-    """A finished step, a part of a large value, or the row `begun`.
+    """A stored row: a finished step, a part of a large value, or the row `begun`.
 
-    `task` is the id of the task's event, and `at` the time of the write. Only a step has a `name`.
-    Its JSON is in `value`. If that is too large, `parts` names the rows whose `data` has it.
+    - `task` is the id of the task's event, and `at` is the time of the write.
+    - `name`, `turn_id` and `duration_s` are set only for a finished step.
+    - `value` is the step's result as JSON, if that has at most INLINE_BYTES.
+    - `parts` names, in order, the rows that hold a larger result.
+    - `data` is set only in such a row, and is its piece of the JSON.
     """
 
     task: str

@@ -60,13 +60,16 @@ def holder_of(person: Person) -> Holder:
 
 
 class Grant(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What a secret allows, and until when.
+    """What a secret allows, and until when. The secret is a token, a login link or a session.
 
-    The stored row has no `seat`, and its `role` is only a ceiling: `Bindings.resolve` finds both
-    for each request. The session of an `invited` person is renewed when it is used.
-
-    `makers` is the chain of tokens that led to this one, by `id`, with its direct maker last. The
-    grant ends when any of them does. An unused link also ends with the logins of its `inviter`.
+    - `digest` is the SHA-256 of the secret, which is itself never stored.
+    - `role` is only a ceiling in the stored row, and `seat` is empty there. `Bindings.resolve`
+      finds the real values for each request.
+    - `person`, `person_id` and `epoch` say whom the grant belongs to; see `Holder`.
+    - `invited` marks the login of an invited person. Such a session is renewed when it is used.
+    - `makers` is the chain of tokens that led to this grant, by `id`, with its direct maker last.
+      The grant ends when any of them does.
+    - `inviter` is who has made an invitation link. The unused link ends with that person's logins.
     """
 
     name: str

@@ -35,9 +35,14 @@ Timing: TypeAlias = Literal["timely", "late", "before_reopening"]
 
 
 class Ages(Struct, frozen=True):
-    """`now` is the node's time, and the clock of `vendor` is `skew` ahead of it.
+    """Judges the age of a forge's events and posts at one moment.
 
-    Each float is a time of that forge, in seconds."""
+    - `now` is that moment, by the node's clock.
+    - `skew` is how far the forge's clock is ahead of the node's.
+    - `vendor` names the forge, such as `github`.
+
+    Each float that the methods take or return is a time by the forge's clock, in epoch seconds.
+    """
 
     now: datetime
     skew: timedelta

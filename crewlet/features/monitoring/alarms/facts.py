@@ -20,8 +20,10 @@ from crewlet.turns.running_reflection import RunningReflection
 class Backlog(Struct, frozen=True, kw_only=True):
     """A mailbox that has messages.
 
-    `seat` is empty for the router's mailbox. `state` is the seat's state, as `crewlet why` names
-    it. `oldest` is when its oldest message was stored, or None if that was not read.
+    - `seat` is the handle of the mailbox's seat. It is empty for the router's mailbox.
+    - `waiting` and `in_flight` count the messages that wait, and those that are being handled.
+    - `state` is the seat's state, as `crewlet why` names it.
+    - `oldest` is when the oldest message was stored, or None if that was not read.
     """
 
     seat: str
@@ -46,8 +48,10 @@ class Refusal(Struct, frozen=True, kw_only=True):
 class DeadLetters(Struct, frozen=True, kw_only=True):
     """A summary of the stored dead letters.
 
-    `id` and `reason` are from the newest. In `seats`, '' stands for shared mailboxes. `causes` has
-    a key for each different failure among the newest, so that a person is told of each once.
+    - `seats` are the seats that have any. '' stands for the shared mailboxes.
+    - `id` and `reason` are those of the newest dead letter.
+    - `causes` has a key for each different failure among the newest dead letters, so that a person
+      is told of each failure once.
     """
 
     count: int
@@ -59,11 +63,12 @@ class DeadLetters(Struct, frozen=True, kw_only=True):
 
 
 class Absent(Struct, frozen=True, kw_only=True):
-    """A NATS server that is missing from its cluster. `server` is empty if its name is unknown.
+    """A NATS server that is missing from its cluster.
 
-    `holders` are the servers that have current copies. `gone` says that the missing server's node
-    has no session either. `surplus` says that more servers have joined the cluster than the node
-    file lists.
+    - `server` is its name, or empty if that is unknown.
+    - `holders` are the servers that have current copies of the data.
+    - `gone` says that the missing server's node has no session either.
+    - `surplus` says that more servers have joined the cluster than the node file lists.
     """
 
     server: str
@@ -76,9 +81,15 @@ class Absent(Struct, frozen=True, kw_only=True):
 class NodeFacts(Struct, frozen=True, kw_only=True):
     """The facts about one node and the seats that it runs.
 
-    `backlogs` is None if the broker does not answer. `reads` counts the node's history reads of the
-    last five minutes, `partial_reads` those that lacked a node, and `missing` names such nodes.
-    `unposted` has the recent events of answers that did not reach their conversation, newest first.
+    - `behind` is empty unless the node runs an older revision of the company. It then says why.
+    - `turns` and `reflections` are those that run on the node now.
+    - `backlogs` are the mailboxes that have messages, or None if the broker does not answer.
+    - `unposted` has the recent events of answers that did not reach their conversation, newest
+      first.
+    - `record` is the health of the node's event store.
+    - `reads` counts the node's reads of the fleet's history in the last five minutes.
+    - `partial_reads` counts those that lacked a node's answer, and `missing` names such nodes.
+    - `copies` has the state of the node's copy of each state log.
     """
 
     node: str
@@ -104,9 +115,11 @@ class NodeFacts(Struct, frozen=True, kw_only=True):
 class FleetFacts(Struct, frozen=True, kw_only=True):
     """The facts that are the same on every node.
 
-    `unplaceable` maps each seat that no node may run to the reason. `backlogs` has the router's
-    mailbox and those of seats without a node. `silent` are the nodes whose session has run out, and
-    `missed` those that have died. `absent` may name a server twice.
+    - `silent` are the nodes whose session has run out.
+    - `missed` are the nodes that have died, and are expected to return.
+    - `absent` are the NATS servers that the cluster lacks. It may name a server twice.
+    - `unplaceable` maps each seat that no node may run to the reason.
+    - `backlogs` has the router's mailbox, and those of the seats without a node.
     """
 
     now: datetime

@@ -21,12 +21,15 @@ def name_of(author: Author) -> str:
 
 @dataclass
 class Change:
-    """What one record of the log did to one item.
+    """What one record of the tracker's log did to one item.
 
-    `fields` maps a field to its old and new text. For a list, such as the labels, these are the
-    removed and the added values. `number` is the number of the new `comment`, and `asker` is the
-    seat whose question it answers. `unblocked` has the other items that now wait for nothing, and
-    `freed` says the same of this item.
+    - `stored` is that record, with its position and time.
+    - `fields` maps each changed field to its old and new text, as in `{"state": ("todo",
+      "doing")}`. For a list, such as the labels, the two are the removed and the added values.
+    - `comment` is the new comment, if any, and `number` is its number.
+    - `asker` is the seat whose question that comment answers.
+    - `unblocked` has the other items that no longer wait for any item.
+    - `freed` says that this item itself no longer waits for any.
     """
 
     item: Item
@@ -45,6 +48,7 @@ class Change:
         return self.stored.record.by
 
     def note(self, name: str, old: str, new: str) -> None:
+        """Record that the field `name` went from `old` to `new`, unless they are equal."""
         if old != new:
             self.fields[name] = (old, new)
 

@@ -36,11 +36,14 @@ PARTS: Final = (
 
 
 class Item(Struct):
-    """A row of the table `item`.
+    """A work item, as a row of the table `item`. The fields are in the order of its columns.
 
-    `home` is the project in which the item was filed, and `parent` is its parent's id. `rank` is an
-    index into PRIORITIES. `opened` and `changed` are positions in the log (see `schema.packed`).
-    Fields that end in `_us` are times in microseconds.
+    - `id` never changes. `key` is the name that people use, such as `ENG-7`.
+    - `home` is the project in which the item was filed, and `project` the one that it is in now.
+    - `parent` is the id of its parent item, or empty.
+    - `rank` is its priority, as an index into PRIORITIES.
+    - `opened` and `changed` are positions in the log (see `schema.packed`).
+    - Fields that end in `_us` are times in microseconds.
     """
 
     id: str

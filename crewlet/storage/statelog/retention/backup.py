@@ -69,10 +69,13 @@ class BackedUpSchedule(Struct, frozen=True):
 
 
 class Manifest(Struct, frozen=True, kw_only=True):
-    """Lists a backup's files. Each was copied at some moment between `began` and `created`.
+    """Lists the files of a backup.
 
-    A backup of version 0.2 has no streams. `missing` says why each damaged part was left out.
-    `logins` has a seat and a tool server for each login that a restore needs.
+    - `began` and `created` are its start and end. Each file was copied at some moment in between.
+    - `streams` is empty in a backup of version 0.2.
+    - `days` are the files of the node's event store, one for each day.
+    - `missing` says why each damaged part was left out.
+    - `logins` has a seat and a tool server for each login that a restore needs.
     """
 
     format: int = FORMAT

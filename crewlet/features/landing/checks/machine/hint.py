@@ -35,11 +35,13 @@ READ_LATE: Final = timedelta(days=1)
 
 
 class Hint(Struct, frozen=True):
-    """A reply that says what would merge the work, for the place where `post` was written.
+    """A reply that tells a person what would merge the work.
 
-    `text` is the whole reply, and `way` its last sentence, with the action. The same `way` is
-    posted only once after `since`, which is when the commit passed or last had a yes, valid or not.
-    With `follows_words`, the agent is going to reply to the post too.
+    - `post` is what the person wrote. The reply goes to the same place.
+    - `text` is the whole reply, and `way` is its last sentence, which says what to do.
+    - `since` is when the commit passed or last had a yes, valid or not. The same `way` is posted
+      only once after that time.
+    - `follows_words` says that the agent is going to reply to the post too.
     """
 
     post: Post

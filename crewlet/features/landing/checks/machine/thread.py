@@ -62,9 +62,11 @@ class Post(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Asked(Struct, frozen=True, kw_only=True):
-    """A request that was open to the people `of` from `since`, and has ended at `until` if at all.
+    """A request that has asked people to approve the work.
 
-    `is_here` is False if it was posted in another conversation than this thread.
+    - `run_id` names the request, and `of` are the people who were asked.
+    - `since` is when it was opened. `until` is when it ended, or None if it is still open.
+    - `is_here` is False if it was posted in another conversation than this thread.
     """
 
     run_id: str
