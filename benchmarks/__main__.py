@@ -32,6 +32,7 @@ QUESTIONS: Final[Mapping[str, str]] = {
     "busy_seat": "twelve items and a chat on an agent with five turns at once, beside the ideal",
     "cache": "the share of a request that a provider's prompt cache can serve",
     "task": "downloads and waiting of a coding task with pip, uv and npm, beside a shell",
+    "task_nights": "CPU time of an item in a node's second night and in its tenth",
     "lineage": "time and requests of a merge, with a long chat and with a goal of many parts",
     "runs": "what the gateway of a sandbox adds to a request, and its memory during a push",
     "record": "the event store: its write rate, its cost in a publish and a turn, and a page",

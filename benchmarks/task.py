@@ -12,7 +12,6 @@ import subprocess
 import sys
 import time
 from dataclasses import dataclass
-from itertools import pairwise
 from pathlib import Path
 from statistics import mean, median
 from tempfile import TemporaryDirectory
@@ -24,7 +23,6 @@ from benchmarks.report import Report
 from benchmarks.task_company import WITHIN_S, Plan, finish_item, running
 from benchmarks.task_counts import count_checks, measure_flushes, started
 from benchmarks.task_large import measure_large
-from benchmarks.task_nights import measure_nights
 from benchmarks.task_projects import Project, Registry, projects, serving, sh
 from crewlet import Node
 from crewlet.agents.models.scripted import Step
@@ -33,6 +31,7 @@ from crewlet.framework.feature import Host, Parts
 from crewlet.testing.local_company import LocalCompany
 
 ROUNDS: Final = 15
+THINK_S: Final = 0.3
 
 _BWRAP: Final = "bwrap --ro-bind / / --dev /dev --proc /proc --unshare-all bash -c true"
 
@@ -88,18 +87,23 @@ async def _item(company: LocalCompany, plan: Plan, project: Project, number: int
     return Times(plan.asked_at[0] - began, time.perf_counter() - began)
 
 
-async def _rounds(report: Report, name: str, node: Node, plan: Plan) -> None:
-    """The limit's round calls the tool of the benchmark `agents` that does nothing."""
+async def _command_s(node: Node, plan: Plan, think_s: float) -> float:
+    """Return how much longer a round with an empty command takes than one with an empty tool."""
     steps = []
     for number in range(ROUNDS):
-        steps.append(Step("workspace_run", {"command": f"true {number}"}))
+        steps.append(Step("workspace_run", {"command": f"true {think_s} {number}"}))
         steps.append(Step(LOCAL, {"text": f"step {number}"}))
-    plan.follow(*steps)
+    plan.follow(*steps, think_s=think_s)
     await node.request("dev", "Run nothing", timeout_s=WITHIN_S)
-    took = [later - earlier for earlier, later in pairwise(plan.asked_at)][: len(steps)]
-    limit = median(took[1::2]) + median(_bare_command_s() for _ in range(ROUNDS))
-    ours = median(took[::2])
-    report.add(name, "a round with an empty command", "ms", ours * 1000, ours / limit)
+    took = [plan.asked_at[at + 1] - plan.answered_at[at] for at in range(len(steps))]
+    return median(took[::2]) - median(took[1::2])
+
+
+async def _empty_commands(report: Report, name: str, node: Node, plan: Plan) -> None:
+    for metric, think_s in (("an empty command", THINK_S), ("the same, back to back", 0.0)):
+        ours = await _command_s(node, plan, think_s)
+        bare = median(_bare_command_s() for _ in range(ROUNDS))
+        report.add(name, metric, "ms", ours * 1000, ours / bare)
 
 
 def _bare_command_s() -> float:
@@ -132,7 +136,7 @@ async def _measure(
             if number == 1:
                 downloads = registry.sent.count(max(registry.sent))
             pairs.append((times, await asyncio.to_thread(person.work, f"item{number}")))
-        await _rounds(report, name, company.node, plan)
+        await _empty_commands(report, name, company.node, plan)
     report.add(name, "downloads of a package by the first task", "times", downloads)
     report.add(name, "git commands of a later task", "commands", median(gits[1:]))
     report.add(name, "downloaded by the first task", "KB", sent[0] / 1000)
@@ -165,6 +169,4 @@ def run(*, quick: bool) -> Report:
         asyncio.run(count_checks(report, Path(folder, "ask")))
         asyncio.run(measure_flushes(report, Path(folder, "flushes"), pairs=1 if quick else 40))
         asyncio.run(measure_large(report, Path(folder, "large"), items=1 if quick else 15))
-        nights, items = (3, 1) if quick else (10, 30)
-        measure_nights(report, Path(folder), nights, items)
     return report

@@ -20,19 +20,25 @@ WITHIN_S: Final = 3600.0
 
 
 class Plan:
-    """The model. It notes when it is asked."""
+    """The model. It notes when it is asked and when it answers, which is `think_s` later."""
 
     def __init__(self) -> None:
         self.steps: list[Step] = []
+        self.think_s = 0.0
         self.asked_at: list[float] = []
+        self.answered_at: list[float] = []
 
-    def __call__(self, request: ModelRequest) -> str | Step:
+    async def __call__(self, request: ModelRequest) -> str | Step:
         self.asked_at.append(time.perf_counter())
+        await asyncio.sleep(self.think_s)
+        self.answered_at.append(time.perf_counter())
         return self.steps.pop(0) if self.steps else "Done."
 
-    def follow(self, *steps: Step) -> None:
+    def follow(self, *steps: Step, think_s: float = 0.0) -> None:
         self.steps = list(steps)
+        self.think_s = think_s
         self.asked_at = []
+        self.answered_at = []
 
 
 @asynccontextmanager

@@ -9,12 +9,14 @@ from __future__ import annotations
 import asyncio
 import multiprocessing
 import os
+import shutil
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from itertools import count
 from multiprocessing.connection import Connection
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Final
 from unittest.mock import patch
 
@@ -24,10 +26,22 @@ from benchmarks.task_company import running
 from benchmarks.task_counts import NAME, merge_item, new_workspace
 from benchmarks.task_projects import sh
 from crewlet import logs
+from crewlet.agents.workspaces.sandbox.confinement import why_unavailable
 from crewlet.features.landing.checks import closed
 
 FREE_S: Final = 3.0
 """A night here takes about a minute, and must pay for freeing its own checkouts."""
+
+
+def run(*, quick: bool) -> Report:
+    report = Report("task_nights")
+    if not shutil.which("bwrap") or why_unavailable():
+        report.missing("crewlet", "bwrap does not work here")
+        return report
+    nights, items = (3, 1) if quick else (10, 30)
+    with TemporaryDirectory() as folder:
+        measure_nights(report, Path(folder), nights, items)
+    return report
 
 
 def measure_nights(report: Report, folder: Path, nights: int, items: int) -> None:
