@@ -68,6 +68,11 @@ class LangGraph(Adapter):
         self._config = config
 
     async def drive(self, run: FrameworkRun) -> object:
+        """Run the graph on the conversation, and log each message that it adds.
+
+        Return the graph's `structured_response` if it has one. Otherwise return the text of its
+        last new message that is not a human's, or None if there is none.
+        """
         messages = [lc.SystemMessage(run.instructions), *map(_message, run.history())]
         for one in messages:
             one.id = one.id or str(uuid.uuid4())

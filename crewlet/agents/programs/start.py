@@ -22,11 +22,16 @@ PROTOCOLS: Final = (1,)
 
 
 class Stage(Struct, frozen=True, kw_only=True):
-    """Why the program was started, and with which session.
+    """Why an agent program was started, and with which session. A turn may start it repeatedly.
 
-    `note` is the log's note of the session before the turn. `answer` is that of the turn's `work`,
-    which stands if a later stage fails. `system` is `Job.system`. `told` are the ids of the
-    operator's notes in its text.
+    - `name` is the reason. `work` gives it the turn's mail, and `probe` tests the set-up without
+      any. After it has answered, `tell` gives it an operator's unread notes, and `remind` tells it
+      that it has written nothing where people wait.
+    - `resume` says that it continues `session`, instead of beginning it.
+    - `note` is what the conversation log had recorded about the session before the turn.
+    - `answer` is the turn's answer so far, which stands if this stage fails.
+    - `system` is added to the program's system prompt; see `Job.system`.
+    - `told` are the ids of the operator's notes that this stage delivers.
     """
 
     name: Literal["work", "probe", "tell", "remind"]

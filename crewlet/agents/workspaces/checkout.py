@@ -201,9 +201,11 @@ class Checkout:
     async def _follow(
         self, fetched: Fetched, seen: str = "", *, is_empty: bool = False
     ) -> list[str]:
-        """Move the checkout to what it should follow, and return the notes for the turn.
+        """Bring the checkout up to date with the remote, and return what to tell the agent about
+        it.
 
-        The tree must have been reclaimed. `seen` is the remote branch as the last turn left it.
+        The tree must have been reclaimed. `seen` is the remote branch's commit as the last turn
+        left it. `is_empty` says that nothing is checked out yet.
         """
         tree = self._tree
         branch = self.origin.branch
@@ -217,6 +219,7 @@ class Checkout:
         work = self._merged_work(fetched)
         copy = ""
         if work and found.on == branch and await work.outdates(found.head):
+            # The branch's work has been merged, so the checkout leaves those commits behind.
             if await work.was_rewritten(found.head, f"--glob={PUSHED}*"):
                 copy = copy_name(branch, found.head)
                 await tree.git("update-ref", HEADS + copy, found.head)

@@ -136,12 +136,16 @@ class History:
         wait_s: float = WAIT_S,
         max_bytes: int = PAGE_BYTES,
     ) -> tuple[list[Stored], int]:
-        """Up to `most` matching messages from `start` on, and how many match after them."""
+        """Return up to `most` matching messages from `start` on, and how many match after them.
+
+        Raises Unavailable if the read is interrupted, or takes longer than `wait_s`.
+        """
         page: list[Stored] = []
         loop = asyncio.get_running_loop()
         done: asyncio.Future[int] = loop.create_future()
 
         def end(left: int) -> None:
+            """End the read. `left` is how many more messages match, or -1 for a failure."""
             if not done.done():
                 done.set_result(left)
 

@@ -166,7 +166,12 @@ def _no_request(id: str) -> Failed:
 
 
 def settle(row: Row, text: str, data: Path, *, automerge: bool = False) -> list[Row]:
-    """Give the answer with the call that the row's kind needs."""
+    """Answer one thing that waits for a person, and return the rows to print.
+
+    `row` describes it. Its `kind` decides what `text` means, and which verb of the node is called.
+    For a `failed` message, for example, a yes replays it and a no drops it. For an `unassigned`
+    item, `text` is the assignee. Raises Failed if an answer cannot settle it.
+    """
     id = row["id"]
     flag = _flag(automerge)
     if automerge and row["kind"] in ("lesson", "failed", "held", "alarm"):

@@ -14,9 +14,11 @@ from crewlet.events.event_type import Body, event_type
 class A2ARequest(Body, frozen=True, kw_only=True):
     """A question in the inbox of the asked seat. The final text of its turn is the answer.
 
-    `work_item` is the work item of the asking turn. With `for_chat`, a chat waits for the answer.
-    With `outsider`, the question serves an outsider's task. `root` is the conversation in which
-    the first question was asked, as `HANDLE/CONVERSATION`.
+    - `work_item` is the work item of the asking turn.
+    - `for_chat` says that a chat waits for the answer.
+    - `outsider` says that the question serves an outsider's task.
+    - `root` is the conversation in which the first question was asked, as `HANDLE/CONVERSATION`. If
+      A asks B, and B then asks C, both questions have A's conversation.
     """
 
     channel_id: str
@@ -35,11 +37,12 @@ class A2ARequest(Body, frozen=True, kw_only=True):
     not_stored="`a2a_message_sent` has the answer, and `a2a_channel_closed` a failure",
 )
 class A2AMessage(Body, frozen=True, kw_only=True):
-    """The answer in the inbox of the asking seat or, if `failed`, the reason why none will come.
+    """The answer to a question, in the inbox of the seat that asked.
 
-    A failure has no sender. `question` and `asked_in` (the asking turn's conversation) give
-    context, because the seat may have run other turns since. `for_chat`, `outsider` and `root`
-    are the question's.
+    - `failed` says that no answer will come. `text` is then the reason, and `sender` is empty.
+    - `question` repeats the question, and `asked_in` is the asking turn's conversation. They give
+      context, because the seat may have run other turns since.
+    - `for_chat`, `outsider` and `root` are copied from the `A2ARequest`.
     """
 
     channel_id: str

@@ -16,12 +16,17 @@ from crewlet.storage.history.answers import Coverage
 
 
 class LiveSeat(Struct, frozen=True, kw_only=True):
-    """An agent seat. `state` is a code of `crewlet why`, such as idle, working, paused or stuck.
+    """The current state of one agent seat.
 
-    `held`: it cannot take mail. `detail` says what it works on or what holds it, and `fix` is the
-    way out, which `remedies` has as verbs. `why` and `advice` are two parts of an outage's
-    `detail`. `since` is when the state began, None if that is not known. The counts are None while
-    the broker does not answer."""
+    - `state` is a code of `crewlet why`, such as idle, working, paused or stuck.
+    - `held` says that the seat cannot take mail.
+    - `detail` says what it works on, or what holds it.
+    - `fix` tells a person how to end the hold, and `remedies` has the verbs that do so.
+    - `why` and `advice` are the two parts of `detail` during an outage.
+    - `since` is when the state began, or None if that is not known.
+    - `waiting`, `in_flight` and `dead` count its messages. They are None while the broker does not
+      answer.
+    """
 
     handle: str
     name: str = ""
@@ -66,8 +71,12 @@ class Missed(Struct, frozen=True):
 
 
 class Snapshot(Struct, frozen=True, kw_only=True, tag="snapshot"):
-    """The whole state; it replaces all that the client has. `events` are newest first, `series`
-    oldest first. `spend` covers the last 24 hours, and is None if the history did not answer."""
+    """The whole state. It replaces all that the client has.
+
+    - `events` are newest first, and `series` is oldest first.
+    - `spend` covers the last 24 hours. It is None if the history did not answer.
+    - `missed` says what a slow client was not sent before this frame.
+    """
 
     seq: int
     at: datetime
@@ -86,9 +95,11 @@ class Snapshot(Struct, frozen=True, kw_only=True, tag="snapshot"):
 class Delta(Struct, frozen=True, kw_only=True, tag="delta"):
     """The changes since the frame `seq - 1`. A key that is absent has not changed.
 
-    `seats` replace those of the same handle and `series` the points of the same second. `events`
-    are the newest ones, newest first; `left_out` counts the others. `stepped` has the seats whose
-    transcripts have new entries."""
+    - `seats` replace the client's seats of the same handle.
+    - `stepped` names the seats whose transcripts have new entries.
+    - `events` are the newest events, newest first. `left_out` counts the other new ones.
+    - `series` replaces the client's points of the same second.
+    """
 
     seq: int
     at: datetime

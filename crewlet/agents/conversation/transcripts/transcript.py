@@ -148,6 +148,8 @@ class Transcript:
         self.last = known.last if known else folded.label.last if folded else 0
         has_only_open_rows = folded is None and known is None
         ended_at: datetime | None = None
+        # Read the open rows in order. `known` is what has been read so far, and `listed` has the
+        # positions that the store has listed, with which the loop gets past expired rows.
         while known or listed:
             key = f"{self.key}.{self.last + 1}"
             span = await self._open.read(key, span_decoder.decode)

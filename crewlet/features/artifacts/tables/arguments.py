@@ -48,9 +48,12 @@ class DataOp(Arguments, frozen=True, kw_only=True):
     release: Name | int | None = None
 
     def action(self) -> tuple[str, Any]:
-        """The kind and its argument. Raises ValueError unless there is exactly one.
+        """Return the name of the one action that is set, such as `delete`, and its argument.
 
-        A model may fill the fields that it does not use with empty values."""
+        A model may fill the fields that it does not use with empty values, so those are ignored. An
+        empty `append` or `claim` counts only if no other action is set. Raises ValueError unless
+        exactly one action remains.
+        """
         given = {name: getattr(self, name) for name in _ACTIONS}
         empties: list[tuple[object, ...]] = [(None, "", {}, Claim()), (None, "")]
         for empty in empties:

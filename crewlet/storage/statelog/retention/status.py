@@ -24,6 +24,7 @@ SILENT_US: Final = int(3 * trim.HEARTBEAT_S * 10**6)
 """A node that has not reported its position for this long is shown as `silent`."""
 
 READ_S: Final = 6.0
+"""The time limit for all reads of one status together."""
 
 
 class NodeCopy(Struct, frozen=True, kw_only=True):
@@ -141,6 +142,7 @@ def _copies(
 
 
 def _state(row: NodePosition, evicted: Sequence[str], now: int) -> str:
+    """Return `NodeCopy.state`. `row.finding` is the result of the copy's identity check."""
     if row.node in evicted:
         return "evicted"
     if now - row.at_us >= SILENT_US:

@@ -115,7 +115,12 @@ class ImportPlan:
         return ids
 
     def _step(self, local: Local) -> Step:
-        """Decide what to do with one file. Raises _Problem."""
+        """Decide whether one file creates a page, updates it, or is left alone.
+
+        `synced` records the file and its page as they were at the last import or export. Comparing
+        with it shows which of the two has changed since. Raises _Problem if the import would undo a
+        change of the page, unless it is forced, or if the file is not valid.
+        """
         id = self._ids.get(local.place, "")
         page = self._pages.get(id)
         synced = self._state.pages.get(id)

@@ -61,8 +61,12 @@ def hints(
 ) -> list[Hint]:
     """Return a hint for each place (item, issue, pull request) where a person has written.
 
+    `row` is the stored state of the branch that waits, and `thread` has what people wrote about it.
+    Each post has an *effect*: `yes`, `no`, `courtesy` (such as "Thanks!"), or `words`, which is any
+    other comment and may be an objection. `approvers`, `logins` and `has_several` are as in
+    `Audience`.
+
     The hint for the latest post is last. The list is empty if the work needs nothing from a person.
-    `approvers`, `logins` and `has_several` are as in `Audience`.
     """
     if thread.merge == "off" or not threads.is_waiting(row):
         return []
@@ -75,12 +79,14 @@ def hints(
         return []
     yeses = (post.at for post, effect in found if effect == "yes" or _has_failed(post, effect))
     since = max([threads.second_of(row.passed.at), *yeses])
+    # A recorded approval no longer counts if someone's later words or no have ended it.
     has_yes = bool(row.approved_by) and not _yeses_since_words(found)[1]
     is_held = row.has_pull and not has_yes
     objections = threads.objections_in(row, thread, found) if is_held else Objections()
     written = _latest_by_place(found)
     number = row.pull.number if row.pull and objections.by else 0
-    if number and all(post.place != number for post, _ in written):  # reviewers look there
+    # Reviewers who object look at the pull request. So it gets a hint even if nobody wrote there.
+    if number and all(post.place != number for post, _ in written):
         written = [(Post(by="", at=since, place=number), "courtesy"), *written]
     result = []
     for post, effect in written:
