@@ -71,8 +71,10 @@ def log() -> Any:
 class Service:
     """What the connections of an endpoint share.
 
-    `explain` turns a verb's exception into a failure for the client, or returns None for an
-    unexpected one. `calls` and `calls_bytes` count the running numbered calls and their arguments.
+    - `explain` turns a verb's exception into a failure for the client. It returns None for an
+      unexpected exception.
+    - `has_room_to_wait` says whether another client that may stay connected for long is admitted.
+    - `calls` counts the running numbered calls, and `calls_bytes` is the size of their arguments.
     """
 
     verbs: Mapping[str, AnyVerb]

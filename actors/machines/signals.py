@@ -49,10 +49,12 @@ class Attached(Struct, frozen=True):
 
 
 class Pulled(Struct, frozen=True):
-    """A pull ended at `now` (seconds). `letters` were decoded; `spoiled` could not be.
+    """A pull from the mailbox has ended at the time `now`, in seconds.
 
-    `backoff`, if given, replaces the attachment's. `head_starts` has the seconds by which waiting
-    conversations count as older; None keeps the last ones.
+    - `letters` are the messages that were decoded, and `spoiled` are those that could not be.
+    - `backoff`, if given, replaces the one from `Attached`.
+    - `head_starts` has the seconds by which waiting conversations count as older. If it is None,
+      the last ones stay.
     """
 
     letters: tuple[ReceivedMessage, ...]
@@ -99,6 +101,8 @@ class Hold(Struct, frozen=True):
 
 
 class Lift(Struct, frozen=True):
+    """Remove the named hold."""
+
     name: str
 
 
@@ -142,6 +146,8 @@ Brake: TypeAlias = Quiesce | Unquiesce | Hold | Lift | Pause
 
 
 class Pull(Struct, frozen=True):
+    """Fetch up to `most` messages, waiting up to `wait_s`. Answer `Pulled` or `PullFailed`."""
+
     most: int
     wait_s: float
 
@@ -157,6 +163,8 @@ class Discard(Struct, frozen=True):
 
 
 class Run(Struct, frozen=True):
+    """Run the handler on these messages. Answer `Ended` with the same `number`."""
+
     number: int
     partition: Partition
 

@@ -3,6 +3,10 @@
 What a handler asks for (a message, a timer, an effect) is first put in the dispatcher's outbox. If
 the handler raises, none of it happens. An outbox entry is `(address, message)`, or `(None,
 function)` for any other action.
+
+A *cell* holds an actor's address and inbox. An *incarnation* is one instance of the actor's class,
+which a restart replaces. A *turn* here is a run of messages of one cell, after which other cells
+get the dispatcher. An *effect* is a coroutine that a handler has started.
 """
 
 from __future__ import annotations

@@ -21,9 +21,13 @@ class Replica(Struct, frozen=True):
 
 
 class Replication(Struct, frozen=True, kw_only=True):
-    """`behind` are the replicas that are not current, and `holders` the servers with current ones.
+    """The state of the streams' copies in a cluster of brokers.
 
-    `voters` are the peer ids of all servers that ever joined. Only a member knows them."""
+    - `behind` has the replicas that are not current.
+    - `holders` has the servers with current replicas.
+    - `voters` has the peer ids of all servers that ever joined. Only a member of the cluster knows
+      them.
+    """
 
     behind: tuple[Replica, ...] = ()
     holders: tuple[str, ...] = ()

@@ -88,10 +88,14 @@ FIELDS: Final = {name: one for section in SECTIONS for name, one in section.fiel
 class Company(Struct, frozen=True, kw_only=True, dict=True):
     """A complete, validated company.
 
-    `seats` and `schedules` (of roles and of units) are in file order. `timezone` is the default
-    zone of schedules. `source_text` is the file with its `${NAME}` references unexpanded; a
-    revision stores this text. `work_tools` and `page_tools` hold the settings other than
-    `private`, by handle.
+    Most fields are the keys of the company file with the same name.
+
+    - `seats` and `schedules` (of roles and of units) are in file order.
+    - `timezone` is the default zone of schedules.
+    - `remembering` has the handles of the seats whose `memory` is on.
+    - `work_tools` and `page_tools` have each seat's setting by handle, unless it is `private`.
+    - `source_text` is the file with its `${NAME}` references unexpanded. A revision stores this
+      text.
     """
 
     name: str

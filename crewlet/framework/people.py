@@ -61,9 +61,12 @@ class Person(Struct, frozen=True, kw_only=True):
 
 
 class Visitor(Struct, frozen=True, kw_only=True):
-    """What a provider or a proxy has established. `email` is empty unless it is verified.
+    """Someone who signs in, as an identity provider or a proxy has identified them.
 
-    With `joins_as`, an unknown visitor becomes a person with that role."""
+    - `email` is empty unless it is verified.
+    - `subject` is the provider's issuer and its `sub` claim for the visitor.
+    - `joins_as`, if set, is the role with which an unknown visitor becomes a person.
+    """
 
     email: str = ""
     subject: str = ""

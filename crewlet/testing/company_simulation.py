@@ -153,11 +153,12 @@ class _Run:
         self._names = (f"node-{number}" for number in itertools.count(1))
         self._ending: list[asyncio.Task[None]] = []
         self._model_is_down = False
-        self._open: dict[str, str] = {}
-        self._ended: set[str] = set()
+        self._open: dict[str, str] = {}  # the seat of each task that was sent, by event id
+        self._ended: set[str] = set()  # the event ids of the tasks that have ended
         self._writes: Counter[str] = Counter()
 
     async def play(self, seconds: float, texts: Sequence[str]) -> None:
+        """Start the nodes, send tasks under faults for `seconds`, let them recover, and check."""
         clock = asyncio.get_running_loop().time
         with standing_in(ScriptedModel(self._choose)):
             try:

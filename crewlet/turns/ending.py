@@ -20,10 +20,11 @@ from crewlet.turns.messages.constituent import whatever_of
 
 
 class Ending(Struct, frozen=True, kw_only=True):
-    """How a turn has ended. `events` are its messages; with a Nak, they become dead letters.
+    """How a turn has ended.
 
-    `has_model`: the model loop or an agent program ran the turn. `goes_on`: a colleague's reply or
-    the end of a long run will continue its task.
+    - `events` are its messages. If `outcome` is a Nak, they become dead letters.
+    - `has_model` is true if the model loop or an agent program ran the turn.
+    - `goes_on` is true if a colleague's reply or the end of a long run will continue its task.
     """
 
     turn: Turn

@@ -48,10 +48,11 @@ class PostReceiver(Protocol):
 
 
 class NodeServices(Struct, frozen=True, kw_only=True):
-    """What a node adds to `PostReceiver`.
+    """What the feed needs from a node, besides a `PostReceiver`.
 
-    `store` keeps the position across restarts. `is_agent` tells whether a user id is an agent's.
-    `record_gap` writes a description of lost posts to the event history.
+    - `store` keeps the position of the last published post across restarts.
+    - `is_agent` tells whether a Mattermost user id is an agent's.
+    - `record_gap` writes a description of lost posts to the event history.
     """
 
     store: Store | None = None
@@ -60,10 +61,12 @@ class NodeServices(Struct, frozen=True, kw_only=True):
 
 
 class FeedStatus(Struct, kw_only=True):
-    """One account in `crewlet status`. `state` is connecting, connected, behind or disconnected.
+    """One Mattermost account, as `crewlet status` shows it.
 
-    `fetched` and `gaps` count since the account was configured on this node. `note` is the reason
-    for the state, and `last_gap` describes the latest gap.
+    - `state` is connecting, connected, behind or disconnected, and `note` is the reason for it.
+    - `fetched` counts the missed posts that were fetched, and `gaps` the reports of lost ones. Both
+      count from when the account was configured on this node.
+    - `last_gap` describes the latest gap.
     """
 
     account: str = ""

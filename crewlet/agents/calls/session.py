@@ -6,6 +6,11 @@ row before each write and a `Result` row after it. If a later attempt makes the 
 the logged result, or is told that the outcome is unknown.
 
 The session also decides which tools the turn may use, and asks for approval of a call.
+
+An *insider* is a seat, a schedule or an operator, and any other sender is an *outsider*. Some tools
+are *withheld* from a turn that an outsider has woken. A call is *parked* while it waits for a
+person. A *note* is a value that the log stores under a key. To *stage* a row is to append it in
+memory, so that the log's next write stores it.
 """
 
 from __future__ import annotations

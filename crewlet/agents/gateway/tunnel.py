@@ -40,6 +40,10 @@ class Tunnels:
             self._mirrors.setdefault(one.address, []).append(one)
 
     async def __call__(self, exchange: Exchange) -> None:
+        """Serve one request of the sandbox: open a tunnel for `CONNECT`, or forward plain HTTP.
+
+        Raises Refusal unless the host is listed, or is one of the user's allowed package mirrors.
+        """
         is_tunnel = exchange.method == "CONNECT"
         authority, _, path = exchange.target.removeprefix("http://").partition("/")
         try:

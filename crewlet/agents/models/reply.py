@@ -49,9 +49,11 @@ class Call(Struct, frozen=True):
 class ModelReply(Struct, frozen=True, kw_only=True):
     """An answer of the model.
 
-    `message` is the assistant message to append to the conversation unchanged: it holds what the
-    vendor needs back, such as its reasoning. `text` is the answer without reasoning.
-    `finish_reason` is `length` if the answer was cut off. `cost_usd` is what the provider reports.
+    - `message` is the assistant message, to be appended to the conversation unchanged. It holds
+      what the vendor needs back, such as its reasoning.
+    - `text` is the answer without reasoning.
+    - `finish_reason` is `length` if the answer was cut off.
+    - `cost_usd` is the cost that the provider reports, or None if it reports none.
     """
 
     message: Json
@@ -65,6 +67,8 @@ class ModelReply(Struct, frozen=True, kw_only=True):
 class ModelError(Struct, frozen=True):
     """A failed request. `fix` says what to correct, if that is known.
 
+    `kind` is one of:
+
     - `outage`: the same request may succeed later, after `retry_after_s` seconds.
     - `setup`: every request fails until the key, the credit or a setting is corrected.
     - `declined`: the model or a filter refuses this content.
@@ -72,12 +76,17 @@ class ModelError(Struct, frozen=True):
     - `broken`: the answer has ended, but its end does not say that it is whole.
     - `rejected`: any other failure of this request.
 
-    `category` is the vendor's word for why it declined. `timed_out`: the answer did not arrive
-    whole, so the vendor may still bill it. `context_tokens` is the context size that the error
-    states. `cause` says what a refusal points at; with `unknown`, `kind` is only a guess.
-    `try_smaller`: the request's size may be the cause, so shorten the conversation if possible,
-    then ask again. `secrets` name the keys that were refused. `is_invalid`: the provider has
-    rejected the request itself, with a status of 4xx.
+    The other fields:
+
+    - `category` is the vendor's word for why it declined.
+    - `timed_out` is true if the answer did not arrive whole, so that the vendor may still bill it.
+    - `cause` is the part of the request that a refusal points at. If it is `unknown`, `kind` is
+      only a guess.
+    - `context_tokens` is the context size that the error states.
+    - `try_smaller` is true if the request's size may be the cause. The caller should then shorten
+      the conversation if possible, and ask again.
+    - `secrets` has the names of the API keys that were refused.
+    - `is_invalid` is true if the provider has rejected the request itself, with a status of 4xx.
     """
 
     kind: ErrorKind

@@ -2,7 +2,7 @@
 
 If the server asks something, the question goes to a person and the turn is suspended. When the turn
 resumes, the same call is made again and is given the answer. The questions and answers are kept in
-a note of the conversation log, so that they outlast the attempt.
+a *note*, a value that the conversation log stores under a key, so that they outlast the attempt.
 
 The model is also told if the server was restarted since its last call.
 """
@@ -62,10 +62,12 @@ class _Answer(Struct, frozen=True):
 
 
 class _Dialogue(Struct):
-    """The questions of the call `key`, and the answers so far.
+    """The questions that a server has asked during one tool call, and the answers so far.
 
-    `form` is the open question. `run_id` is the run that waits for its answer, and `tries` counts
-    how often it was asked.
+    - `key` identifies the call: it is a digest of the turn's id, the tool and the arguments.
+    - `form` is the open question, if there is one.
+    - `run_id` is the long run that waits for a person's answer to it.
+    - `tries` counts how often it was asked.
     """
 
     key: str = ""
@@ -76,6 +78,7 @@ class _Dialogue(Struct):
 
 
 def scope_of(turn: Turn) -> Scope:
+    """Return where a turn's tool servers run: its conversation and, if any, its checkout."""
     conversation = conversation_in(turn) or turn.turn_id
     if turn.workspace is None:
         return Scope(turn.turn_id, conversation)

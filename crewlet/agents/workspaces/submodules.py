@@ -104,7 +104,7 @@ def _users_folder(parent: Tree, submodule: Submodule) -> Path | None:
 
 
 async def with_work(parent: Tree, depth: int = 1) -> int:
-    """Count the submodules that have changed files or unpushed commits, or that may have."""
+    """Return how many submodules have changed files or unpushed commits, or may have them."""
     count = 0
     for one in await registered(parent):
         if not (one.path / ".git").exists():

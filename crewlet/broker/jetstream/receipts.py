@@ -16,8 +16,10 @@ HAND_BACK: Final = b"-NAK"
 class Receipt(Struct, frozen=True):
     """What an ack subject says about its delivery.
 
-    `count` is how often the message was delivered, from 1. `sequence` is its position in the
-    stream. `turn` numbers the consumer's deliveries of all messages.
+    - `count` is how often the message was delivered, from 1.
+    - `sequence` is the message's position in the stream.
+    - `turn` is JetStream's consumer sequence, which numbers the consumer's deliveries of all
+      messages. It has nothing to do with an agent's turn.
     """
 
     count: int

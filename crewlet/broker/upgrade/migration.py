@@ -60,8 +60,10 @@ class Versioned(Protocol):
 class Migration:
     """The migration as one node runs it at its start.
 
-    `ttl_s` is the lifetime of a lease. `seal` identifies the node's data folder on this boot of its
-    host. `alone` says that no other node can reach the broker.
+    - `protocol` is this node's protocol number. The migration is refused while an older node runs.
+    - `ttl_s` is the lifetime of a lease.
+    - `seal` identifies the node's data folder on this boot of its host.
+    - `alone` is true if no other node can reach the broker.
     """
 
     broker: CompanyBroker
@@ -104,6 +106,10 @@ class Migration:
         return False
 
     async def _try(self, claim: Claim) -> None:
+        """Migrate if the data needs it, or wait while another node does.
+
+        If this node loses its claim on the way, it tries to take the claim again.
+        """
         if not await self.is_needed():
             return await self._refuse_older_nodes()
         if isinstance(self.broker, Versioned):

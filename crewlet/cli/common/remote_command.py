@@ -47,10 +47,16 @@ def _as_given(args: Args) -> Args:
 class RemoteCommand:
     """A command of the shell and of `crewlet` that maps to one verb of the node.
 
-    `words` joined by dots is the verb. Parameter names are the verb's argument names; those that
-    start with `_` are not sent. Without `columns` the reply is printed as one object. `prepared`
-    runs before the request and may prompt the user, `shown` converts a row for the table, and
-    `then` runs after the reply. A command that `is_slow` waits for its one row without a limit.
+    - `words` is the command, such as `seat pause`. Joined by dots, it is the verb: `seat.pause`.
+    - `about` is the first line of the help, and `more` is the rest.
+    - `examples` has one example on each line.
+    - `params` are named like the verb's arguments. Those that start with `_` are not sent.
+    - `columns` are those of the table. Without any, each row of the reply is printed as an object.
+    - `follows` is true if rows keep arriving, and are printed as they come.
+    - `is_slow` is true if the command waits for its one row without a time limit.
+    - `prepared` may change the arguments before the request, and may prompt the user.
+    - `shown` converts a row for the table.
+    - `then` runs after the reply.
     """
 
     words: str

@@ -27,6 +27,7 @@ from crewlet.turns.runs.publication import MERGE, publication_of
 EXAMPLE: Final = "approval-3f9c2a71d0"
 
 LONG_CALL_CHARS: Final = 100
+"""Longer arguments of a tool call are printed below the table, shortened to `CALL_BYTES`."""
 CALL_BYTES: Final = 400
 
 _SETTLED: Final = (Column("target"), Column("changed", usual=("yes",)), Column("note"))
@@ -84,9 +85,10 @@ def _quotes(data: Path) -> dict[str, list[str]]:
 
 
 def _title_and_words(data: Path, row: Row) -> Iterator[str]:
+    """Yield the title of a merge request's item, and the agent's own words about the work."""
     if item := row.get("item"):
         yield f"{item['key']}: {item['title']}"
-    with suppress(Failed):  # it has just ended
+    with suppress(Failed):  # the request has ended since it was listed
         of = {"handle": row["handle"], "run_id": row["id"]}
         (run,) = map(json.loads, ask(data, "run.show", of))
         if said := run.get("agent_said"):

@@ -26,10 +26,14 @@ _BUNDLE: Final = "bundle config set --local path vendor/bundle && bundle install
 
 
 class Tool(Struct, frozen=True):
-    """One build tool. It applies to a folder that has `file`, if that matches the regex `having`.
+    """One build tool, such as uv or Cargo.
 
-    `programs` names what must be installed. `setup` and `check` are commands, or functions that
-    derive them from the folder. A `check` function gives the candidates, the best one first.
+    - `file` is a name or a pattern, such as `uv.lock`. The tool applies to a folder that has it.
+    - `having`, if set, is a regular expression that the file's text must also match.
+    - `programs` names what must be installed, such as `mvn java`.
+    - `setup` is the command that installs packages, or a function that derives it from the folder.
+    - `check` is the command that runs the tests, or a function that gives the candidates for it,
+      the best one first.
     """
 
     file: str
@@ -56,15 +60,20 @@ class Tool(Struct, frozen=True):
 
 
 class Ecosystem(Struct, frozen=True, kw_only=True):
+    """A language or build system, such as Python or Make, and how its projects are recognised."""
+
     name: str
     manifests: tuple[str, ...]
     """A folder with one of these files is a project. The top folder needs only a tool's file."""
     tools: tuple[Tool, ...]
     """The first that applies is taken."""
     runner: str
-    """An expression for a script's line that runs such tests."""
+    """A regular expression that matches a script's line which runs this ecosystem's tests."""
     workspace: str | None = ""
-    """If its manifests have this expression, a project installs the projects below it."""
+    """If a project's manifests match this regular expression, it installs the projects below it.
+
+    With '' it always does, and with None it never does.
+    """
     tests_members: bool = True
     """Whether its check then runs their tests too."""
     tests: tuple[str, ...] = ()

@@ -112,9 +112,14 @@ class GitHubApp(Struct, frozen=True, kw_only=True):
 
 
 class Posting(Struct, frozen=True, kw_only=True):
-    """`seats` have `answers: post`, and `recording` have `answers: record`.
+    """Which seats post their answers, and what they need for it.
 
-    `tokens` is by handle and vendor, `urls` by vendor."""
+    - `seats` has the handles of the seats with `answers: post`.
+    - `recording` has the handles of those with `answers: record`.
+    - `tokens` has the API tokens by handle, and then by vendor, such as `github`.
+    - `urls` has the URLs that the company file gives, by vendor.
+    - `apps` has the entries of `github_apps`, by name.
+    """
 
     seats: frozenset[str] = frozenset()
     recording: frozenset[str] = frozenset()

@@ -78,13 +78,18 @@ class RunAnswered(_OfRun, frozen=True, kw_only=True):
 class RunEnded(_OfRun, frozen=True, kw_only=True):
     """A long run ended. `text` is its result or the failure reason.
 
-    The seat resumes under `turn_id`, the id of the suspended turn. `triggers` are that turn's
-    triggers so far, and `work_item` is what it is charged to. The run of a `program` ends with its
-    turn instead, and names up to 50 `commits` and 200 changed `files`. If a person has ended
-    a request with a reason or an answer, `words` has that text and `words_by` the person.
-    If work goes back, `advice` repeats the end of `text` in which the node says what to do.
-    With `for_chat`, a chat waits for the resumed turn. With `outsider`, that turn serves an
-    outsider's task. `root` is that of the colleague's question that it serves.
+    The seat resumes under `turn_id`, the id of the suspended turn. The run of a `program` is not
+    resumed: it ends with its turn.
+
+    - `triggers` are that turn's triggers so far, and `work_item` is what it is charged to.
+    - `commits` (up to 50) and changed `files` (up to 200) are the work of a `program`.
+    - `words` is the reason or answer with which a person has ended a request, and `words_by` is
+      that person.
+    - `advice` is set if work goes back to the agent. It repeats the end of `text`, in which the
+      node says what to do.
+    - `for_chat` is true if a chat waits for the resumed turn.
+    - `outsider` is true if the resumed turn serves an outsider's task.
+    - `root` is set if the turn serves a colleague's question, and is that question's `root`.
     """
 
     text: str

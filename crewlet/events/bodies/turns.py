@@ -55,10 +55,11 @@ def _started(event: Event, seat: str) -> str:
 class AgentTurnStarted(_OfTurn, frozen=True, kw_only=True):
     """A turn started. `triggers` are the ids of the events that it handles.
 
-    `woken_by` is the latest event's sender (a handle, if it is a seat) and `woken_as` its type at
-    the source. `resumed`: the turn was suspended under this id and its long run has ended.
-    `work_item` is what the turn is charged to, if known, and `work_item_basis` how it was chosen.
-    `root` is that of the colleague's question that it works on.
+    - `woken_by` is the sender of the latest of those events: a handle, if the sender is a seat.
+    - `woken_as` is the type that this event has at its source.
+    - `resumed` is true if the turn was suspended under this id, and its long run has ended.
+    - `work_item` is what the turn is charged to, if known. `work_item_basis` is how it was chosen.
+    - `root` is set if the turn works on a colleague's question, and is that question's `root`.
     """
 
     triggers: tuple[str, ...]
@@ -73,10 +74,14 @@ class AgentTurnStarted(_OfTurn, frozen=True, kw_only=True):
 
 
 class InquiryState(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What the `callers` of a seat that has asked colleagues get, in place of a turn's result.
+    """The state of an inquiry: the questions that a seat has asked colleagues to answer a task.
 
-    `outcome` is `suspend` while messages are `due`; `awaits` names the colleagues who owe them.
-    `answer` is absent if it is the turn's own.
+    The task's callers get this in place of the result of a single turn.
+
+    - `callers` are the event ids of the tasks that wait for the inquiry.
+    - `outcome` is `suspend` while replies are missing, and then the outcome of the whole inquiry.
+    - `due` has the ids of the missing replies, and `awaits` names the colleagues who owe them.
+    - `answer` is absent if it is the same as the turn's own answer.
     """
 
     callers: tuple[str, ...]
@@ -93,14 +98,17 @@ class InquiryState(Struct, frozen=True, kw_only=True, omit_defaults=True):
 class AgentTurnCompleted(_OfTurn, frozen=True, kw_only=True):
     """A turn ended. `outcome` is ack, nak, defer, suspend, unavailable, stopped or abandon.
 
-    A failed turn has a `reason`. An acked turn has its `answer`, and a `reason` if the answer did
-    not reach a waiting caller. `suspended` is the id of the long run that continues the turn.
-    `spend` has the totals of its phases, if it had any. If the handler raised, `traceback` has the
-    end of its traceback, without variables. `work` is the node's own line about the checkout of a
-    model or a program: what was pushed, what was not, or `no change`. `work_failed` is set if
-    that line tells of a failed check, or of work that may not be pushed. `continues` has the
-    triggers from before a suspension. `inquiries` says what callers get if the seat has asked
-    colleagues for them.
+    - `answer` is the answer of an acked turn.
+    - `reason` says why the turn failed. An acked turn has one if its answer did not reach a waiting
+      caller.
+    - `suspended` is the id of the long run that continues the turn.
+    - `spend` has the totals of the turn's phases, if it had any.
+    - `traceback` has the end of the traceback, without variables, if the handler raised.
+    - `work` is the node's own line about the checkout of a model or a program: what was pushed,
+      what was not, or `no change`.
+    - `work_failed` is set if that line tells of a failed check, or of work that may not be pushed.
+    - `continues` has the triggers from before a suspension.
+    - `inquiries` says what the callers get, if the seat has asked colleagues on their behalf.
     """
 
     triggers: tuple[str, ...]
@@ -211,11 +219,16 @@ class BudgetWindowFull(_OfTurn, frozen=True, kw_only=True):
 class TurnGuardBreach(_OfTurn, frozen=True, kw_only=True):
     """A turn was abandoned, broke or timed out.
 
-    `abandoned`: the handler gave it up for good. `panic`: the engine's code around the handler
-    failed, and the turn is given up too. `scheduled_timeout`: a scheduled turn exceeded its time
-    limit; its messages are retried as usual. `stall`: a model's call failed three times in the same
-    way. `max_iter`: a model used all its rounds, tokens or money. `depth_cap`: a question to a
-    colleague was refused at the delegation limit, and the turn went on.
+    `guard` says which:
+
+    - `abandoned`: the handler gave the turn up for good.
+    - `panic`: the engine's code around the handler failed, and the turn is given up too.
+    - `scheduled_timeout`: a scheduled turn exceeded its time limit. Its messages are retried as
+      usual.
+    - `stall`: a model's call failed three times in the same way.
+    - `max_iter`: a model used all its rounds, tokens or money.
+    - `depth_cap`: a question to a colleague was refused at the delegation limit, and the turn went
+      on.
     """
 
     triggers: tuple[str, ...]

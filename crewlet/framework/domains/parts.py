@@ -87,13 +87,16 @@ def write_verb(about: str, route: str, command: Command[Any]) -> Operation[Run]:
 
 @dataclass(frozen=True, kw_only=True)
 class DomainTool:
-    """A tool for seats and for an operator's assistant. `args` gives its JSON schema.
+    """A tool for seats and for an operator's assistant.
 
-    `offers` has the arguments that the model loop shows, each with a short description; empty
-    shows all. `area` is the argument that it also shows in a company with several areas.
-    `clears` has the fields that the argument `clear` erases, each with the value that does so.
-    `item_argument` is set for a tool with which a turn hands in its own item; see `Tool`.
-    `verbatim` has the fields, at any depth, in which a seat's secrets are not masked."""
+    - `args` is the type of its arguments, and gives its JSON schema.
+    - `clears` has the fields that the argument `clear` can erase, each with the value that does so.
+    - `offers` has the arguments that the model loop shows to a model, each with a short
+      description. If it is empty, all are shown.
+    - `area` names an argument that is also shown if the company has several projects or spaces.
+    - `item_argument` is set for a tool with which a turn hands in its own item; see `Tool`.
+    - `verbatim` has the fields, at any depth, in which a seat's secrets are not masked.
+    """
 
     name: str
     description: str
@@ -111,9 +114,9 @@ class DomainTool:
 class DomainParts:
     """A domain together with its verbs and its tools.
 
-    `declare` runs as the system when the node starts and after each revision. A verb is a write if
-    it `acts`. A read's `row` is the type of its value, and `If-Match` becomes the argument
-    `if_match`.
+    - `verbs` are by name. One that `acts` is a write, and any other is a read. The `row` of a read
+      is the type of its value. The HTTP header `If-Match` becomes the argument `if_match`.
+    - `declare` runs when the node starts and after each revision, with the system as its author.
     """
 
     domain: Domain

@@ -16,10 +16,12 @@ State: TypeAlias = Literal["applied", "behind", "stuck"]
 
 
 class RevisionStatus(Struct, frozen=True, kw_only=True):
-    """The revision that a node runs, and the one that it failed to apply.
+    """The revision of the company that a node runs, and the one that it failed to apply.
 
-    `number` and `digest` identify the running revision; 0 means a company that is not a revision.
-    `wanted` failed `tries` times for `reason`; it is 0 if nothing failed.
+    - `number` and `digest` identify the running revision. `number` is 0 if the node runs a company
+      that is not a revision.
+    - `wanted` is the number of the revision that failed, or 0 if none did.
+    - `tries` counts the failed tries to apply it, and `reason` says why the last one failed.
     """
 
     number: int = 0

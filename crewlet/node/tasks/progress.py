@@ -104,7 +104,8 @@ class TaskTracker:
     def in_inquiry(self, inquiry: InquiryState, turn: Progress) -> Progress:
         """Return the update for a task whose seat has asked colleagues.
 
-        The outcome and the answer come from the inquiry, and not from the single `turn`.
+        The *inquiry* is all those questions, up to the seat's final answer. The outcome and the
+        answer come from it, and not from the single `turn`.
         """
         self.messages.update(inquiry.due)
         self._due = set(inquiry.due)

@@ -61,8 +61,13 @@ LOOK_S: Final = 1.0
 """How long `status` waits for the owner. Without its reply, a running task reads `waiting`."""
 
 VIEW_S: Final = 3.0
+"""How long a listing of tasks waits for the owner."""
+
 ASK_S: Final = 6.0
+"""How long one try of a cancel, a retry or an expiry waits for the owner."""
+
 AGAIN_S: Final = 0.25
+"""The pause between two tries of a cancel or a retry."""
 
 
 class NoOwner(NodeRefused):
@@ -72,7 +77,14 @@ class NoOwner(NodeRefused):
 
 
 class Question(Struct, frozen=True):
-    """A request to the seat's owner. `by` is who cancels, and `at` when the task expires."""
+    """A request to the seat's owner about the task `id` of the seat `handle`. `verb` says what for:
+
+    - `look`: say what the task is doing now.
+    - `view`: say what the whole seat is doing and waiting for. `id` is empty.
+    - `cancel`: cancel the task. `by` is who asks for that.
+    - `retry`: run a failed task again.
+    - `expire`: end the task, whose time to start has run out at the time `at`.
+    """
 
     verb: Literal["look", "view", "cancel", "retry", "expire"]
     handle: str
@@ -82,10 +94,13 @@ class Question(Struct, frozen=True):
 
 
 class Answer(Struct, frozen=True):
-    """The owner's reply. Unless it `is_done`, the caller asks again.
+    """The reply of the seat's owner to a `Question`.
 
-    `may_have_acted`: the owner failed part of the way, or was silent. `note` is why a cancel or a
-    retry changed nothing.
+    - `is_done` is true if the owner has done what was asked. Otherwise the caller may ask again.
+    - `may_have_acted` is true if the owner failed part of the way or was silent, so that a cancel
+      or a retry may be stored although it is not confirmed.
+    - `activity` answers `look`, and `view` answers `view`.
+    - `note` says why a cancel or a retry changed nothing.
     """
 
     is_done: bool = False
@@ -96,10 +111,14 @@ class Answer(Struct, frozen=True):
 
 
 class Tasks:
-    """Joins the parts of this package.
+    """The calls about tasks that one node serves.
 
-    `owner` goes into the turns' services, `owner.attend` runs beside each seat, `run_timers`
-    under the scheduler's lease, and `sweeps.chore` on each node."""
+    The node must also connect these parts:
+
+    - `owner` is one of the services that turns get, and `owner.attend` runs beside each seat.
+    - `run_timers` runs on the one node that holds the scheduler's lease.
+    - `sweeps.chore` runs on each node.
+    """
 
     def __init__(self, host: TaskHost) -> None:
         self._host = host
@@ -143,7 +162,10 @@ class Tasks:
         return True
 
     async def _messages_for(self, handle: str) -> AsyncGenerator[Event]:
-        """The seat's delayed tasks, and then its inbox, which one of them may enter meanwhile."""
+        """Yield the seat's delayed tasks, and then the messages in its inbox.
+
+        In this order, a delayed task that enters the inbox meanwhile is not missed.
+        """
         for timer in await timer_rows.ROWS.values(self._host.store, key_of("due", handle, "")):
             yield timer.event
         async for _, event in messages_in(self._host.broker, topics.inbox_of(handle)):
@@ -267,6 +289,7 @@ class Tasks:
         check_id(id)
 
     async def _facts(self, handle: str, id: str) -> Facts:
+        """Read what is stored about a task: its row, its timer, and its result if it has one."""
         event_id = named_id(handle, id)
         row = await self._rows.get(event_id)
         if row is not None and await self._ids.is_forgotten(event_id, row, self._host.clock.now()):
@@ -305,6 +328,11 @@ class Tasks:
         )
 
     async def _ask(self, question: Question, within_s: float) -> Answer:
+        """Put the question to the seat's owner, which may be this node, and return its answer.
+
+        A removed seat has no owner, so this node answers for it. If any other seat has no owner, or
+        the owner does not reply within `within_s`, the answer is not `is_done`.
+        """
         host = self._host
         if (seat := self.owner.seat(question.handle)) is not None:
             return await self._answer(seat, question)

@@ -20,7 +20,13 @@ _IN_FEED: Final = " AND ".join(f"type != '{name}'" for name in types.NOT_IN_FEED
 
 
 class Conditions(Struct, frozen=True):
-    """`indexed` is what `index` answers alone; `rest` needs the rows. Both end with AND."""
+    """The parts of an SQL query for one filter.
+
+    - `index` names the index to use, such as `by_seat`.
+    - `indexed` is the condition that this index answers alone, such as `seat = :seat AND `.
+    - `rest` has the conditions that need the table's rows. Both are empty or end with AND.
+    - `values` has the parameters to bind, by name.
+    """
 
     index: str
     indexed: str

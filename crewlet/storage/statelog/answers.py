@@ -40,10 +40,14 @@ class Incomplete(Struct, frozen=True, kw_only=True):
 
 
 class Answer[R](Struct, frozen=True, kw_only=True):
-    """The result of a read, from the copy on `node` at `position`.
+    """The result `value` of a read, from the copy on `node` at `position`.
 
-    `lag` is None if it is unknown. `overruled` is the level that the caller asked for on a surface
-    that does not let it choose."""
+    - `level` is the freshness with which it was read.
+    - `lag` is how far that copy is behind the log, or None if that is unknown.
+    - `complete` is false if records that this node could not apply may change the value.
+      `incomplete` then describes them.
+    - `overruled` is the level that the caller asked for, if its `Surface` does not let it choose.
+    """
 
     value: R
     level: Level

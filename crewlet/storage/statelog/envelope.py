@@ -19,13 +19,18 @@ SYSTEM: Final = "system"
 class Author(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The writer of a record. `role` is SEAT, OPERATOR or SYSTEM.
 
-    `seat` is the handle that the author acts as, if any: an agent's own, or an operator's human
-    seat. `turn` is the id of an agent's turn, and `outsider` says that an outsider woke it.
-
-    `assistant`: an operator's assistant wrote it over MCP, so these are not a person's words.
-    `guest`: with `iam: true`, an operator who has no seat and is no admin.
-    `machine`: with `iam: true`, the token of no person.
-    `filed_in_a_row`: how many items agents have filed for one another up to this turn's."""
+    - `seat` is the handle that the author acts as, if any: an agent's own, or an operator's human
+      seat.
+    - `turn` is the id of the turn in which an agent wrote it.
+    - `outsider` is true if an outsider woke that turn.
+    - `assistant` is true if an operator's assistant wrote it over MCP, so that these are not a
+      person's words.
+    - `guest` is true for an operator who has no seat and is no admin, in a company with `iam:
+      true`.
+    - `machine` is true for an API token that belongs to no person, in a company with `iam: true`.
+    - `filed_in_a_row` counts the items that agents have filed for one another, up to the item of
+      this turn.
+    """
 
     name: str
     role: str
@@ -39,15 +44,17 @@ class Author(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Envelope(Struct, frozen=True, kw_only=True):
-    """One record.
+    """One record: the domain's `body`, and what every node needs to decide whether to apply it.
 
-    - `v`: the lowest record version of the domain that reads all of `body`.
-    - `scope`: the paths that the record may change; never empty.
-    - `op`: the operation id.
-    - `bases`: for each path that the decision rests on, the last mark that the writer saw.
-    - `gen`, `node`: the generation that the writer was in, and its node.
-    - `seen`: the writer's checkpoint when it decided.
-    - `request`: a digest of the command and its arguments, to tell a repeat from a reused id.
+    A *path* names a part of the domain's data. A *mark* is a record's generation and sequence.
+
+    - `v` is the lowest record version of the domain that reads all of `body`.
+    - `scope` has the paths that the record may change. It is never empty.
+    - `op` is the operation id.
+    - `bases` has, for each path that the writer's decision rests on, the last mark that it saw.
+    - `gen` is the generation of the log that the writer was in, and `node` is the writer's node.
+    - `seen` is the mark up to which the writer had applied the log when it decided.
+    - `request` is a digest of the command and its arguments, to tell a repeat from a reused id.
     """
 
     v: int

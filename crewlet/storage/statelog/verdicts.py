@@ -62,13 +62,20 @@ class LedgerEntry(Struct, frozen=True):
 
 
 class Facts(Struct, kw_only=True):
-    """What the applier looked up for one record.
+    """What the applier looked up for one record. A *mark* is a generation and a sequence.
 
-    - `admitted`: where the record's writer was last readmitted.
-    - `readable`: this build knows the record's version.
-    - `gate`: the record must not be retained for its version. `own_gate`: nor for its scope.
-    - `scope_unknown`: an earlier record is unreadable. It may be a gate, so no fact is certain.
-    - `touched`: the marks of the paths among its bases.
+    - `generation` and `at_us` are the log's generation and the time at the record's position.
+    - `admitted` is the mark at which the record's writer was last readmitted after an eviction.
+    - `readable` is true if this build knows the record's version.
+    - `gate` is true if the record decides whether later ones count. If this build cannot read it,
+      the applier stops instead of retaining it.
+    - `own_gate` is true for a gate of the log itself, such as an eviction. That is not retained
+      behind another record either.
+    - `meets_retained` is true if its `footprint` meets that of a retained record.
+    - `scope_unknown` is true if an earlier record is unreadable. That may be a gate, so no fact is
+      certain.
+    - `ledger` is the stored result of the record's operation, if there is one.
+    - `touched` has the current mark of each path among the record's `bases`.
     """
 
     generation: int

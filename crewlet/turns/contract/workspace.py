@@ -11,13 +11,15 @@ from msgspec import Struct, field
 class Workspace(Struct, frozen=True, kw_only=True):
     """An open checkout. `env` has the variables that its processes need, such as the git token.
 
-    `readable` and `writable` are the paths that git needs in a sandbox. `base` is the branch from
-    which it started. `notes` says in sentences what a turn must know, such as a force-push.
-    Its first `own_notes` lines quote nothing from the repository.
-    `cache` is the folder for the downloads of package managers. `stand_ins` has, for paths that
-    the sandbox hides, the part of the checkout to show there. `loss` is the note that a power cut
-    has taken the edits that were not pushed, or empty. `fetch_env` lets git in the sandbox fetch
-    from a repository on this machine, which the sandbox hides.
+    - `readable` and `writable` are the paths that git needs in a sandbox.
+    - `base` is the branch from which `branch` started, such as `main`.
+    - `notes` tells the agent what it must know about the checkout, such as a force-push.
+    - `own_notes` counts the first lines of `notes` that quote nothing from the repository.
+    - `cache` is the folder for the downloads of package managers.
+    - `stand_ins` maps a path that the sandbox hides to the part of the checkout to show there.
+    - `loss` tells the agent that a power cut has taken its unpushed edits, or is empty.
+    - `fetch_env` has the variables with which git in the sandbox can fetch from a repository on
+      this machine, which the sandbox hides.
     """
 
     path: Path

@@ -31,11 +31,14 @@ _ROUTING: Final = ("involved", "sender_follows", "aliases", "previous_identity")
 
 
 class Constituent(Struct, frozen=True, kw_only=True):
-    """One event of a trigger.
+    """One of the events that start a turn, in the form that all kinds of event share.
 
-    `salient_body` is the new part of the body, None if all of it is new. `lead` replaces the body
-    once a newer event supersedes it. `message` is the message's identity at its source, the same
-    for every delivery; it is empty if the source gives none.
+    - `salient_body` is the new part of `body`, or None if all of it is new.
+    - `lead` is shown in place of the body once a newer event supersedes this one.
+    - `message` identifies the message at its source, and is the same in every delivery of it. It is
+      empty if the source gives no identity.
+    - `recon` is true if the event is for information and needs no answer.
+    - `addressed` is false for a notification that reached the seat without being addressed to it.
     """
 
     id: str

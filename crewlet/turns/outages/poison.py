@@ -26,10 +26,13 @@ Blame: TypeAlias = Literal["provider", "message", "unclear"]
 
 
 class Suspect(Struct, frozen=True):
-    """A message that failed `failures` times in a row, last at `at` (monotonic seconds).
+    """A message whose turns keep failing at the provider.
 
-    `proven` counts the failures before which another turn had succeeded with the same provider, so
-    that the provider was up. `fresh` is true if the last failure was one of them.
+    - `failures` counts its failures in a row.
+    - `proven` counts those before which another turn had succeeded with the same provider, so that
+      the provider was up.
+    - `at` is the time of the last failure, in monotonic seconds.
+    - `fresh` is true if the last failure is one of the `proven` ones.
     """
 
     failures: int

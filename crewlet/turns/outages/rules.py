@@ -55,11 +55,16 @@ MOST_DOUBLINGS: Final = 20
 
 
 class Outage(Struct, frozen=True, kw_only=True):
-    """The provider outage of one seat.
+    """Why one seat cannot run turns since the time `since`, and when it tries again.
 
-    `at` is the time of the last failure and `wait_s` the backoff from then. `spent` counts the
-    failed turns, `probes` the failed probes since the last turn. `hold` is one of `HOLDS`, and
-    `fix` says how to correct a wrong set-up. `budget` names the one that holds the seat.
+    - `at` is the time of the last failure, and `reason` is its text.
+    - `wait_s` is the wait from `at` to the next try.
+    - `spent` counts the failed turns.
+    - `probes` counts the failed probes since the last turn. A probe tests the provider without
+      running a turn.
+    - `hold` is one of `HOLDS`, and says what kind of outage this is.
+    - `fix` says how to correct a wrong set-up.
+    - `budget` names the budget that holds the seat, if one does.
     """
 
     since: datetime

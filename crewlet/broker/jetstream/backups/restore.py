@@ -353,6 +353,7 @@ class Restore:
             await asyncio.sleep(LOOK_S)
 
     async def _send(self, inbox: str, piece: bytes) -> None:
+        """Send one piece of a snapshot to the server's subject `inbox`. Raise if it is refused."""
         if answer := (await self._api.connection.request(inbox, piece, wait_s=WAIT_S)).data:
             decoded(answer)
 

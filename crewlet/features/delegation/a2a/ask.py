@@ -1,4 +1,7 @@
-"""Validates a question from one seat to another, opens its channel and publishes it once."""
+"""Validates a question from one seat to another, opens its channel and publishes it once.
+
+A *channel* is the stored row of one question and its reply. The *brief* is the question's text.
+"""
 
 from __future__ import annotations
 

@@ -56,14 +56,18 @@ Source: TypeAlias = Literal["person", "agent", "unknown"]
 
 
 class Version(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """One text of a lesson, and its origin. The row gives it its `version`.
+    """One text of a lesson, and its origin. The `Lesson` gives it its number, `version`.
 
-    - `root`: the conversation that its turn served, also through questions, for an erasure.
-    - `event`: the id of the message that had the line `remember:`.
-    - `removes`: a proposal to remove the active lesson. `draft`: a proposal of a skill.
-    - `supersedes`: the keys of the lessons that a draft is made of.
-    - `made_from`: the turns and the roots of all that a draft is made of, for an erasure.
-    - `decided_at`: when a person last accepted, rejected or undid it.
+    - `root` is the conversation that its turn served, also through questions to colleagues. An
+      erasure finds the version by it.
+    - `event` is the id of the message that had the line `remember:`.
+    - `tool`, `skill` and `about` limit the lesson to a tool, a skill or a sender, such as
+      `github:ada`.
+    - `removes` is true for a proposal to remove the active lesson.
+    - `draft` is true for a proposal of a skill.
+    - `supersedes` has the keys of the lessons that a draft is made of.
+    - `made_from` has the turns and the roots of all that a draft is made of, for an erasure.
+    - `decided_at` is when a person last accepted, rejected or undid it.
     """
 
     version: int = 0
@@ -113,8 +117,10 @@ class Version(Struct, frozen=True, kw_only=True, omit_defaults=True):
 class Lesson(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """All that is stored under one key of a seat. Each change returns a new row.
 
-    `versions` are the decided ones, oldest first, and `count` is the highest number given.
-    `seen` has the turns that proposed the same text again.
+    - `count` is the highest number that a version was given.
+    - `versions` are the decided ones, oldest first.
+    - `proposal` is the version that waits for a person, if any.
+    - `seen` has the ids of the turns that proposed its text again.
     """
 
     handle: str

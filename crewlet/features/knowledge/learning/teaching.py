@@ -54,9 +54,9 @@ WITHOUT_BLOCK: Final = "is kept without the code block or quotation below it"
 class Paragraph(Struct, frozen=True):
     """One `remember:` paragraph of a message.
 
-    `to` has the mentions before `remember:`. `fault` says why the paragraph cannot be a lesson, and
-    is empty if it can. `loses_block` says that a code block or quotation follows, which is not
-    kept.
+    - `to` has the mentions before `remember:`, such as `@dev`, and `text` is what follows it.
+    - `fault` says why the paragraph cannot be a lesson, and is empty if it can.
+    - `loses_block` is true if a code block or a quotation follows, which the lesson does not keep.
     """
 
     to: str

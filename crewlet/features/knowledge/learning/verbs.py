@@ -30,6 +30,8 @@ from crewlet.framework.todo import Todo
 
 
 class Subject(NamedTuple):
+    """What each verb of this module works on: the node, and the stored lessons."""
+
     host: Host
     lessons: Lessons
 
@@ -154,6 +156,7 @@ def _current(lesson: Lesson) -> Iterator[Version]:
 
 
 async def _of_seats(subject: Subject, seat: str) -> list[Lesson]:
+    """Return the lessons of `seat`, or if it is '', those of all agents that have a memory."""
     company = subject.host.company()
     seats = [agent_of(company, seat)] if seat else company.agents()
     handles = [one.handle for one in seats if seat or one.handle in company.remembering]
@@ -212,6 +215,7 @@ def teacher(host: Host, handle: str, caller: Caller) -> str:
 
 
 async def _changed(subject: Subject, handle: str, key: str, change: Change, by: str) -> Done:
+    """Apply `change` to a lesson. Return a result that quotes the version which holds now."""
     row, changed = await subject.lessons.change(handle, key, change, by)
     note = f"active: {row.active.text}" if row.active else "not active"
     node = subject.host.node_id

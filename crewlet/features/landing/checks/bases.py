@@ -19,9 +19,11 @@ GRACE_S: Final = 30.0
 
 
 class Base(Struct):
-    """The locks for one base branch. `lands` names the branch whose turn it is.
+    """The locks for one base branch. A *turn* here is a branch's turn to merge, not an agent's.
 
-    `landing` is held during a branch's last check and its push, and `pushing` only during the push.
+    - `landing` is held during a branch's last check and its push.
+    - `pushing` is held only during the push.
+    - `lands` names the branch whose turn it is, or is empty.
     """
 
     landing: asyncio.Lock = field(default_factory=asyncio.Lock)

@@ -5,6 +5,10 @@ while the node has the seat.
 
 The branches' stored rows are its queue, so a restart needs no recovery. It calls no model, so it
 runs also while its seat is paused or has no budget.
+
+A *row* is a branch's `Landing`, and machine/row.py explains its states. The *keeper* stores the
+seat's rows and applies inputs to them. A *hold* is a reason why passed work must wait, such as an
+open question on its item. A *lineage* is all that people did on that item and above it.
 """
 
 from __future__ import annotations
@@ -136,7 +140,15 @@ class Lander:
                 task.cancel()  # the work was sent back, refused or ended, so its check is useless
 
     async def _look_at(self, row: Landing, *, is_full: bool) -> None:
-        """Do the next step for one branch, or start a task for its check and merge."""
+        """Do the next step for one branch. After its pending effects, the first case applies:
+
+        - Its workspace, its repository, its check or an item is gone: withdraw it.
+        - People have written since the yes: pass their words to the row.
+        - It waits for a person, or its request has expired: look for news in its lineage. A waiting
+          one is held instead, if an item holds it.
+        - It waits for the seat's reviewer: take the review's verdict, if there is one.
+        - It is due: start a task for its check and merge.
+        """
         keeper = self._keeper
         if row.effects:
             row = await keeper.apply(row)
@@ -195,7 +207,11 @@ class Lander:
         return hold is not None
 
     async def _is_due(self, row: Landing, *, is_full: bool) -> bool:
-        """Whether the lander should check or merge this branch now."""
+        """Whether the lander should check or merge this branch now.
+
+        An approved branch is due unless its turn merges it. Any other waits while a turn runs in
+        its conversation. A failed one is due only if the base was the cause.
+        """
         if row.state == "approved":
             return not row.in_turn
         turns = self._host.turns.all_of(self._seat)

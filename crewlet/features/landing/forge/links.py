@@ -1,6 +1,11 @@
-"""Stores which issue and pull request belong to an item.
+"""Stores which issue and pull request on GitHub or Gitea (the forge) belong to a tracker item.
 
-An item's `references` show the same to people. They do not count, because an agent can edit them.
+An item's `references` show the same to people. The node does not rely on those, because an agent
+can edit them.
+
+A *thread* is an issue or a pull request, and a *post* is a comment or a review in one. A *place* is
+a repository, named by `place_of`. A *writer* is a person who may push there, or has a role. The
+node copies the posts of writers to the item, and posts the agent's comments to the thread.
 """
 
 from __future__ import annotations
@@ -30,8 +35,9 @@ _FOR_A_YEAR: Final = Bucket(LINKS.name, age_s=365 * 86_400.0, log=OWNERSHIP)
 class Copy(Struct, frozen=True, array_like=True):
     """Where a comment on an item was copied from.
 
-    `position` is the copy's in the tracker's log. `at` is when the original was written, by the
-    forge's clock, and `review` is the id of its review, if any.
+    - `position` is the position of the copy in the tracker's log.
+    - `at` is when the original was written, by the forge's clock.
+    - `review` is the id of the review that the original belongs to, if any.
     """
 
     position: int
@@ -42,9 +48,11 @@ class Copy(Struct, frozen=True, array_like=True):
 
 
 class Quoted(Struct, frozen=True):
-    """The posts that a reopening is about to quote, by the number of their thread.
+    """The posts that the node is about to quote when it reopens an item.
 
-    The reopening gets a later position of the tracker than `after`."""
+    - `after` is a position in the tracker's log. The reopening will get a later one.
+    - `threads` has the posts, by the number of their thread.
+    """
 
     after: str
     threads: dict[int, Wordings]
@@ -77,8 +85,9 @@ class Link(Struct, frozen=True, kw_only=True, omit_defaults=True):
     uncopied: tuple[Post, ...] = ()
     """The latest approving reviews, and the posts of people whose right to push is unknown."""
     login: str = ""
+    """The node's account on the forge, at the last copy."""
     ahead_s: float = 0.0
-    """The node's account, and how far the forge's clock may be ahead, at the last copy."""
+    """How far the forge's clock may have been ahead of the node's, at the last copy."""
     told: tuple[str, ...] = ()
     """The markers of the latest hints that were posted, so that none is posted twice."""
     handed_by: str = ""
@@ -180,7 +189,7 @@ class Links:
         await POSTED.put(self._store, place_of(address), position)
 
     async def unposted(self, address: Address) -> list[results.Entry]:
-        """Return the agents' comments before that position whose threads have failed."""
+        """Return the agents' comments before `posted` that their threads have not taken."""
         return await UNPOSTED.get(self._store, place_of(address)) or []
 
     async def set_unposted(self, address: Address, comments: list[results.Entry]) -> None:

@@ -28,12 +28,16 @@ VERBS: Final = Verbs[Host]()
 
 
 class SeatState(Struct, frozen=True, kw_only=True):
-    """`state` is a code of `crewlet why`. `since`, `reason` and `fix` describe an outage."""
+    """What the seat `handle` is doing.
+
+    - `state` is a code of `crewlet why`, such as `paused`, or else `unknown`.
+    - `conversations` are those of its running turns.
+    - `since`, `reason` and `fix` describe the outage that holds it, if one does.
+    """
 
     handle: str
     state: str
     conversations: tuple[str, ...] = ()
-    """Those of its running turns."""
     since: datetime | None = None
     reason: str = ""
     fix: str = ""

@@ -56,10 +56,13 @@ class Unpublished(Struct, frozen=True):
 
 
 class Claim(Struct, frozen=True, omit_defaults=True):
-    """A stored reservation.
+    """A stored reservation of `amount` for one model request, in each of the `windows`.
 
-    One request has a claim in each account that covers it. If its node dies, only the claim with
-    `publishes` leads to an event, so that the history counts it once.
+    - `expires` is when it lapses, unless it was settled.
+    - `unfinished` is what an estimate of the request's cost is made from if its node dies.
+    - `publishes` is true for only one of the request's claims, of which there is one in each
+      account that covers it. If its node dies, only that claim leads to an event, so that the
+      history counts the request once.
     """
 
     amount: Amount

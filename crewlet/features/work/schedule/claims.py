@@ -25,12 +25,16 @@ _NOT_IN_KEYS: Final = re.compile(r"[^A-Za-z0-9_-]")
 
 
 class Claim(Struct, frozen=True, kw_only=True):
-    """The claim on one fire for one seat.
+    """The claim on one fire for the seat `target`, made by the node `node`.
 
-    `at` is when it was claimed, and is the time of every event that is published for it. `due` is
-    the time of the fire, with its jitter. Once the claim is `done`, `kept` says whether the seat
-    had an inbox. `passed` says that the scheduler's saved state is beyond this fire, so the claim
-    may expire.
+    - `key` and `revision` are those of its row in the store.
+    - `label` is the fire's local time, with its UTC offset.
+    - `at` is when it was claimed, and is the time of every event that is published for it.
+    - `due` is the time of the fire, with its jitter.
+    - `done` is true once its task and its event are stored.
+    - `kept` then says whether the seat had an inbox to keep the task.
+    - `passed` is true once the scheduler's saved state is beyond this fire, so that the claim may
+      expire.
     """
 
     key: str

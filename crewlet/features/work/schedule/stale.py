@@ -27,9 +27,11 @@ from crewlet.turns.outages.rules import Outage
 class WaitingFire(Struct, frozen=True):
     """A task that a schedule sent for the due time `at`, and that still waits in an inbox.
 
-    `schedules` has the current schedules that may have sent it. It is empty if the sender was
-    removed. `is_exact` says that the task's id is the one that `schedules[0]` gives to its task for
-    that due time, so the sender is certain.
+    - `event` is the message in the inbox, and `task` is its body.
+    - `schedules` has the current schedules that may have sent it. It is empty if the sender was
+      removed.
+    - `is_exact` is true if the sender is certain: `schedules[0]` gives its task for that due time
+      the same id as this one has.
     """
 
     event: Event

@@ -28,7 +28,13 @@ class SetEdit(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class CommentRecord(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A comment. `answers` is the number of the comment whose question it answers, or 0."""
+    """A comment on the item with the id `item`.
+
+    - `ask` is the handle of the seat that is asked, if the comment is a question.
+    - `options` are the answers that the question offers.
+    - `answers` is the number of the comment whose question this one answers, or 0.
+    - `choice` is the option that this answer has chosen, if any.
+    """
 
     item: str
     text: str

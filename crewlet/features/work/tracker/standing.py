@@ -80,12 +80,14 @@ class DroppedGoal(Struct, frozen=True):
 
 
 class Standing(Struct, frozen=True, kw_only=True):
-    """An item as it concerns `seat`.
+    """The facts about the item `key` that decide whether `seat` may work on it.
 
-    - `is_asked`: a question to the seat is open.
-    - `has_parent`: the item is a part of an open item of the seat.
-    - `worked_at`: when the seat's last turn on it ended with an answer or a question.
-    - `acts`: the latest changes of state and assignee, and those outside turns; the oldest first.
+    - `is_asked` is true if a question to the seat is open on the item.
+    - `has_parent` is true if the item's parent is open and is assigned to the seat.
+    - `worked_at` is when the seat's last turn on the item ended with an answer or a question.
+    - `acts` has the latest changes of state and assignee, and the latest changes outside turns. The
+      oldest is first.
+    - `is_for_outsider` is true if the item's text goes back to an outsider.
     """
 
     key: str

@@ -45,7 +45,14 @@ _REQUESTS: Final = {"approval": "approval", "question": "question", "loop": "loo
 
 
 class Reflecting(Struct, frozen=True, kw_only=True):
-    """The state of the seat's reflect mailbox. `turns` counts the `running` one too."""
+    """The state of the seat's reflect mailbox, where finished turns wait for reflection.
+
+    - `box` is the mailbox's state on this node, or None if the seat is not here.
+    - `running` is the reflection that runs now, and has run for `running_s`.
+    - `failure` says why the last reflection failed, or is empty.
+    - `turns` counts the turns in the mailbox, including the one that is being reflected on.
+    - `oldest_s` is the age of the oldest of them.
+    """
 
     box: BoxState | None = None
     running: RunningReflection | None = None
@@ -56,22 +63,33 @@ class Reflecting(Struct, frozen=True, kw_only=True):
 
 
 class Facts(Struct, frozen=True, kw_only=True):
-    """What this node knows about the seat.
+    """What this node knows about the seat `handle`.
 
-    `node` is this node, and `owner` the node that holds the seat's lease, if any. If no node may
-    run the seat, `barred` says why for each. `draining` says that this node starts no turns.
-    `behind` describes why it runs an older revision, or is empty. `running` counts its turns, and
-    `full` says that it has no slot for another.
+    About the nodes:
 
-    `box` is the state of the seat's inbox on this node, or None if the seat is not here. `mail` is
-    the broker's view of that inbox, and `oldest` its oldest message. Both are None if the broker
-    does not answer or has no such mailbox. `in_hand` counts the messages that are in flight on this
-    node, and `oldest_in_hand` says that the oldest is among them.
+    - `node` is this node, and `owner` is the node that holds the seat's lease, if any.
+    - `barred` has one reason for each node, if no node may run the seat.
+    - `draining` is true if this node starts no turns.
+    - `behind` says why this node runs an older revision, or is empty.
+    - `running` counts the turns of all seats on this node. If it is `full`, no other can start.
 
-    `asked` has the seat's open questions to other agents, and `questions` those to people. `waker`
-    is the agent that woke it most often recently. `dead` counts its dead letters, and `dead_shared`
-    those of shared mailboxes. `paced_by` is the result of `Pace.waits`. `of_features` has the code
-    and text of each reason that a feature adds.
+    About the seat's inbox:
+
+    - `box` is the inbox's state on this node, or None if the seat is not here.
+    - `mail` is the broker's view of the inbox, and `oldest` is its oldest message. Both are None if
+      the broker does not answer or has no such mailbox.
+    - `in_hand` counts the messages that are in flight on this node.
+    - `oldest_in_hand` is true if the oldest message is among those.
+    - `dead` counts the seat's dead letters, and `dead_shared` those of shared mailboxes.
+
+    About the seat's work:
+
+    - `failure` says why its last turn failed, or is empty.
+    - `paced_by` says what its turns wait for, by the code of the reason (see `Pace.waits`).
+    - `outage` is the outage that holds it now. `last_outage` is also set while it tries again.
+    - `asked` has its open questions to other agents, and `questions` has those to people.
+    - `waker` is the agent that has woken it most often recently.
+    - `of_features` has the code and the text of each reason that a feature adds.
     """
 
     handle: str

@@ -6,6 +6,10 @@ applies no record twice.
 A *mark* is a record's generation and sequence. A record that this node cannot apply, such as one of
 a newer version, is *retained*: kept aside and tried again later. A *gate* is a record that decides
 whether later ones count, such as an eviction. The applier stops at one that it cannot apply.
+
+The *checkpoint* is the mark up to which the copy has dealt with the log. The *ledger* is the table
+of results by operation id, with which a repeated operation is recognised. verdicts.py explains the
+verdicts, such as `apply`, `copy` and `raced`.
 """
 
 from __future__ import annotations
@@ -31,6 +35,7 @@ from crewlet.storage.statelog.position import Mark, Position
 from crewlet.storage.statelog.verdicts import Facts, LedgerEntry, Verdict
 
 MAX_ROWS: Final = 4000
+"""A batch ends once it has changed this many rows."""
 
 FAULTS: Final = (
     *CORRUPT,
@@ -79,11 +84,15 @@ class End(Struct, frozen=True):
 
 
 class Batch(Struct, kw_only=True):
-    """What a transaction did. It has dealt with the first `records` entries.
+    """What one transaction did.
 
-    `halted` or `foreign` says why it stopped before the next one. `failures` has the records for
-    which the domain's function raised an error, and `strays` the messages on the log that are not
-    records.
+    - `checkpoint` is the copy's position afterwards.
+    - `records` counts the entries that it has dealt with, from the first on.
+    - `failures` has the records for which the domain's function raised an error.
+    - `strays` are the messages on the log that are not records.
+    - `halted` says why it stopped at a record that this node cannot apply, or is empty.
+    - `foreign` says where it stopped because the log continues another node's copy, or is empty.
+    - `end` can be passed to the next `apply_batch` as `last`.
     """
 
     checkpoint: schema.Checkpoint
@@ -193,6 +202,7 @@ class Fold:
         self._retained = start.retained
         self._gated = False
         """Whether a record has evicted or readmitted a node, or opened a generation."""
+        # The latest mark of each subject and of each path in this batch. `finish` stores them.
         self._on_log: dict[str, Mark] = {}
         self._touched: dict[str, Mark] = {}
 

@@ -3,6 +3,11 @@
 Each such round is a heartbeat. The positions of all nodes decide how far the log may be trimmed;
 the floor is the sequence below which records may be gone. If the copy can no longer follow the log,
 the keeper replaces it by another node's snapshot, which is called adoption.
+
+A *verdict* here is the result of such a check, not that of one record. Its `action` is `follow` (go
+on applying records), `adopt`, or `wrong_stream` (the log is not the one that the copy was made
+from). Its `finding` names the cause, such as `trimmed`. To *re-anchor* is an operator's way to
+start a new generation of the log from one node's copy.
 """
 
 from __future__ import annotations

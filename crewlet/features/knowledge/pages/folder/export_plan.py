@@ -22,7 +22,12 @@ from crewlet.features.knowledge.pages.folder.state import (
 
 
 class Step(Struct, frozen=True):
-    """`synced` is what the state file says about the page `id` after the step."""
+    """What an export does with the file `path` of the page `id`.
+
+    - `synced` is what the folder's state file says about the page after the step.
+    - `data` is the file's new content, for `write`.
+    - `note` tells the user why the file is skipped or removed.
+    """
 
     action: Literal["write", "unchanged", "skip", "remove"]
     path: str

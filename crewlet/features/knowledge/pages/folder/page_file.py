@@ -48,10 +48,12 @@ class BadFile(Exception):
 
 
 class PageFile(Struct, frozen=True):
-    """A parsed file.
+    """A parsed Markdown file.
 
-    `fields` has crewlet's keys of the front matter, with '' for null, and `lines` their line
-    numbers. Any other front matter stays in `body`.
+    - `fields` has the values of crewlet's `KEYS` in the front matter, with '' for null.
+    - `lines` has the line number of each of those keys.
+    - `body` is the rest of the file, including any other front matter.
+    - `warnings` describe likely mistakes that do not stop an import.
     """
 
     fields: Mapping[str, str]

@@ -21,10 +21,15 @@ MAX_FILE_BYTES: Final = 5 * names.MAX_BODY_BYTES
 
 
 class Local(Struct, frozen=True, kw_only=True):
-    """A Markdown file, or, if `body` is None, a folder that has no file of its own.
+    """One page in the folder: a Markdown file, or a subfolder that has no file of its own.
 
-    `place` is the path without a suffix, such as `api/setup`. `parent` is the place of the page
-    above it. `fields` has the front matter, and `lines` the line number of each of its keys.
+    - `path` is relative to the scanned folder, such as `api/setup.md`.
+    - `place` is the path without a suffix, such as `api/setup`.
+    - `parent` is the place of the page above it, such as `api`, or '' at the top.
+    - `body` is the page's text, or None for a subfolder.
+    - `digest` is a digest of the file's bytes.
+    - `fields` has crewlet's keys of the front matter, and `lines` has the line number of each.
+    - `notes` are warnings for the user.
     """
 
     path: str
@@ -45,12 +50,13 @@ class Local(Struct, frozen=True, kw_only=True):
 
 
 class Scan:
-    """Reads the folder `root` when it is created.
+    """The pages in the folder `root`, which is read when this object is created.
 
-    `pages` then has the files, parents before their children. Their titles may repeat. `skipped`
-    maps each other path to the reason, and `problems` has the errors.
+    The argument `places` has the `Local.place` of each page in the last import or export.
 
-    `places` has the `Local.place` of each page in the last import or export.
+    - `pages` has the pages, parents before their children. Their titles may repeat.
+    - `skipped` maps each other path to the reason why it is no page.
+    - `problems` has the errors.
     """
 
     def __init__(

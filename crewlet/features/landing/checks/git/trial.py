@@ -62,8 +62,10 @@ class Tips(Struct, frozen=True):
 class Ran(Struct, frozen=True):
     """The result of running `setup` and the check.
 
-    `failure` names the command that failed, and how; it is empty after a pass. `in_setup` says that
-    this was `setup`. `skipped` says why a pass has run nothing, if the node knows that.
+    - `failure` names the command that failed, and how. It is empty after a pass.
+    - `output` is what the last command printed.
+    - `skipped` says why a pass has run nothing, if the node knows that.
+    - `in_setup` is true if it was `setup` that ended with an error code.
     """
 
     failure: str

@@ -37,9 +37,12 @@ MAX_TEST_FILES: Final = 1000
 
 
 class Candidate(Struct, frozen=True):
-    """The merge `commit` of the `tips`. `changes` has git's status letter for each path.
+    """The work to be judged, as it would be after its merge.
 
-    The work began at the base's commit `start`."""
+    - `tips` has the latest commits of the branch and of its base, and `commit` is their merge.
+    - `changes` has git's status letter for each changed path, such as `M` or `D`.
+    - `start` is the base's commit at which the work began.
+    """
 
     tips: Tips
     commit: str
@@ -48,9 +51,10 @@ class Candidate(Struct, frozen=True):
 
 
 async def with_doubt(passed: Finding, trials: Trials, work: Candidate) -> Finding:
-    """Return the pass with its `doubt`, if there is one. It may run the check again.
+    """Return the finding `passed`, with its `doubt` filled in if the work has one.
 
-    Raises as the methods of `Trials` do."""
+    This may run the check again. Raises as the methods of `Trials` do.
+    """
     base = await trials.listing(work.tips.base)
     guarded = await _guarded(trials, work, base)
     patterns = trials.spec.tests or ()

@@ -21,10 +21,14 @@ Due: TypeAlias = Literal["", "fetch", "check", "merge", "update"]
 
 
 class PullRequest(Struct, frozen=True, kw_only=True):
-    """`head` is a commit and `base` a branch. `merge` is the commit that the merge has made.
+    """A pull request, as one read of the forge shows it.
 
-    `mergeability` is GitHub's `mergeable_state`. `shown` is the commit whose files its page has,
-    on a forge where that can be another than `head`."""
+    - `head` is its latest commit, and `base` is the name of the branch that it goes into.
+    - `merge` is the commit that its merge has made.
+    - `mergeability` is GitHub's `mergeable_state`, such as `blocked`.
+    - `shown` is the commit whose files the pull request's web page shows. It is set only on a forge
+      where that can differ from `head`.
+    """
 
     number: int
     url: str = ""
@@ -60,7 +64,13 @@ class Job(Struct, frozen=True, kw_only=True):
 
 
 class Review(Struct, frozen=True, kw_only=True):
-    """A user's latest verdict: an approval of `commit`, or else a request for changes."""
+    """A user's latest review: an approval of `commit`, or else a request for changes.
+
+    - `by` is the user's login on the forge.
+    - `is_agents` is true if that login is an agent's.
+    - `may_say_yes` is false if an approval by this user could not be the yes to merge.
+    - `is_disabled` is true if the user is a person who was disabled in crewlet.
+    """
 
     by: str
     commit: str
@@ -125,8 +135,9 @@ class BotReview(Struct, frozen=True, kw_only=True):
 class ReviewRequest(Struct, frozen=True):
     """The node's request for reviews of `commit`.
 
-    It has `tried` to ask these logins, and the forge has accepted those in `asked`. `after` is the
-    id of their latest review at that time.
+    - `tried` has the logins that the node has tried to ask.
+    - `asked` has those of them that the forge has accepted.
+    - `after` is the id of their latest review at the time of the request.
     """
 
     commit: str
@@ -152,7 +163,12 @@ class MergeResult(Struct, frozen=True):
 
 
 class Comparison(Struct, frozen=True, kw_only=True):
-    """What git says about two commits. `doubt` is why the branch's commits need a person."""
+    """What git says about a pull request's commit `head` and the base's commit `base`.
+
+    - `conflicts` is true if the two cannot be merged without a conflict.
+    - `has_ci_files` is true if the base has files that configure CI.
+    - `doubt` says why the branch's commits need a person, or is empty.
+    """
 
     head: str = ""
     base: str = ""
@@ -164,9 +180,11 @@ class Comparison(Struct, frozen=True, kw_only=True):
 class Place(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A pull request's place in the node's queue of merges (queue.py).
 
-    It was taken at `since`, and ends at `until` unless it is renewed. `first_since` is when it
-    reached the front, and `tried` has the commits that the base has had since. From
-    `undecided_since` on, the forge could not say whether it can merge.
+    - `since` is when the pull request took the place.
+    - `until` is when the place ends, unless it is renewed.
+    - `first_since` is when it reached the front of the queue.
+    - `tried` has the commits that the base has had since then.
+    - `undecided_since` is since when the forge has been unable to say whether it can merge.
     """
 
     since: datetime
@@ -179,9 +197,11 @@ class Place(Struct, frozen=True, kw_only=True, omit_defaults=True):
 class Setback(Struct, frozen=True):
     """Why a pull request has lost its place in the node's queue.
 
-    `signs` is a digest of its reviews, CI results and yes. It may queue again when those change,
-    and a `blocked` one also when the forge allows its merge. Until then, the forge may still be
-    asked to merge it, unless it is `stopped`.
+    `signs` is a digest of its reviews, its CI results and its yes. It may queue again when that
+    digest changes. If `kind` is `blocked`, it may also queue again when the forge allows its merge.
+
+    While it is out of the queue, the node may still ask the forge to merge it, unless `kind` is
+    `stopped`.
     """
 
     kind: SetbackKind
@@ -190,10 +210,12 @@ class Setback(Struct, frozen=True):
 
 
 class Heard(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The bots' `reviews` that were sent to the agent, and whether one had comments on `lines`.
+    """The reviews by bots that the node has sent to the agent.
 
-    `turn` is the id of the turn that got the last of them, and `commit` the head at that time. Both
-    are cleared when that turn has answered without a new commit.
+    - `reviews` are their ids.
+    - `lines` is true if one of them had comments on lines of code.
+    - `turn` is the id of the turn that got the last of them, and `commit` was the head at that
+      time. Both are cleared when that turn has answered without a new commit.
     """
 
     reviews: tuple[int, ...] = ()

@@ -1,10 +1,20 @@
 """`Landing`, the stored state of one agent's branch on its way to a merge. No I/O.
 
 A landing usually goes from `pushed` through `passed`, `waiting` (for a person) and `approved` to
-`merged`. With a pull request it is `submitted` instead of `approved`.
+`merged`. With a pull request it is `submitted` instead of `approved`. docs/internals/landing.md has
+all transitions.
 
 It also stores its *effects*: what the node still has to do, such as asking a person. They are
 written with the state that caused them, so a crash loses none, and each is safe to repeat.
+
+The words of this module:
+
+- The *head* is the branch's latest commit, and the *base* is the branch that it is merged into.
+- A *pass* is a successful check of the head.
+- An agent *claims* its work when it calls it finished, by asking to move the work's item on.
+- A *request* asks a person to merge. A *yes* is a person's approval of one commit.
+- `automerge` is a person's yes in advance. `auto` is the setting `workspace.merge: auto`.
+- The *lander* is the background task that moves landings on between turns.
 """
 
 from __future__ import annotations
@@ -39,6 +49,14 @@ State: TypeAlias = Literal[
     "merged",
     "withdrawn",
 ]
+"""The states besides the usual ones:
+
+- `failed`: the check or the merge has failed. `Landing.mender` says who acts next.
+- `held`: the work waits for what `Landing.hold` names.
+- `reviewing`: it waits for the agent that is the seat's `reviewer`.
+- `declined`: a person has said no, or the request has expired.
+- `withdrawn`: its item was closed or taken away from the seat.
+"""
 
 ENDED: Final[tuple[State, ...]] = ("merged", "withdrawn")
 MERGEABLE: Final[tuple[State, ...]] = (
@@ -300,11 +318,13 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     request: str = ""
     """The id of the request that asks, or has asked, a person to merge this head."""
     requests: int = 0
+    """How many requests were opened. It makes the id of each new one differ."""
     outdated: tuple[str, ...] = ()
     """Recent requests that miss a later objection. No yes to one of them counts."""
     answered: str = ""
     """The id of the last request whose answer has been applied to this row."""
     send_backs: int = 0
+    """How often a person has sent the work back with a reason."""
     in_turn: bool = False
     """The turn that checked the work lands it too, and not the lander."""
 
@@ -369,7 +389,11 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def opened_at(self) -> datetime | None:
-        """The second in which its pull request opened. It is NEVER if the node cannot tell."""
+        """The second in which its pull request opened.
+
+        It is None if there is no pull request yet, or it is merged. It is NEVER if one was opened,
+        but the node cannot tell when.
+        """
         pull = self.pull
         if pull is None or pull.state == "merged":
             return None
@@ -533,6 +557,7 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def waits_for(self) -> str:
+        """What the work waits for, as a phrase such as "its merge", or ''."""
         if self.state == "approved":
             return f"its merge ({self.reason})" if self.reason else "its merge"
         if self.hold is not None and self.hold.code == "review" and self.reviewers == ():
