@@ -46,6 +46,8 @@ class ArtifactFile(Struct, frozen=True):
 
 
 class ShareView(Struct, frozen=True):
+    """A link that shares an artifact. `holder` is the person whose access it needs, if any."""
+
     artifact: str
     by: str
     expires: datetime
@@ -71,14 +73,22 @@ class Located(Struct, frozen=True):
 
 
 class Contents(Struct, frozen=True):
-    """`unnamed` has the digests of those that no version names."""
+    """Which of some file contents are stored already.
+
+    - `known` has the stored ones, by their SHA-256.
+    - `unnamed` has the SHA-256 of each stored one that no version of an artifact uses.
+    """
 
     known: dict[str, Content]
     unnamed: list[str]
 
 
 class Strays(Struct, frozen=True):
-    """`new`: the asked blobs that the log does not know. `oldest`: of all that is unnamed."""
+    """What the clean-up needs to know about blobs that no artifact uses.
+
+    - `new` has those of the blob ids in the question that the log has no record of.
+    - `oldest` is the time since which the longest unused blob has been unused, or None.
+    """
 
     new: list[str]
     oldest: int | None

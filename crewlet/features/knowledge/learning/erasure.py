@@ -28,7 +28,7 @@ class MemoryEraser(Eraser):
     async def kept(self, scope: Scope) -> Iterable[Kept]:
         """List the skills that came from the conversation, and the copies of its lessons.
 
-        An accepted draft has become a skill, which is a page that a person has written. A turn
+        A draft of a skill becomes a page when a person accepts it, and pages stay. A turn
         logs the lessons that it reads, and an erasure does not change another conversation's log.
         """
         own = [
@@ -63,11 +63,15 @@ class MemoryEraser(Eraser):
 
 
 def without(scope: Scope, lesson: Lesson) -> Lesson:
-    """Drop the versions from the conversation. A removal stays, or the lesson would be back."""
+    """Return the lesson without the versions that the erased conversation has made.
+
+    One kind of version is a *removal*, which ends the lesson and quotes its text. It is kept
+    without that text, because an earlier version would otherwise be active again.
+    """
     texts = {one.text for one in lesson.versions if _is_own(scope, lesson, one) and _writes(one)}
 
     def goes(one: Version) -> bool:
-        """A removal quotes the text that it removes, whoever has made it."""
+        """Whether the version is the conversation's, or a removal that quotes its text."""
         return _is_own(scope, lesson, one) or (not _writes(one) and one.text in texts)
 
     versions = []
@@ -83,14 +87,17 @@ def without(scope: Scope, lesson: Lesson) -> Lesson:
 
 
 def _writes(one: Version) -> bool:
+    """Whether the version brings a text of its own, unlike a removal or a proposal of one."""
     return one.draft or not (one.removes or one.state == "removed")
 
 
 def _is_own(scope: Scope, lesson: Lesson, one: Version) -> bool:
+    """Whether the conversation wrote the version, or is a source of this draft of a skill."""
     is_source = (name in scope.turns or scope.is_root(name) for name in one.made_from)
     return _is_from(scope, lesson.handle, one) or any(is_source)
 
 
 def _is_from(scope: Scope, handle: str, one: Version | Episode) -> bool:
+    """Whether a turn of the conversation wrote it, or a colleague's turn on its question."""
     is_own = scope.is_own(handle, one.conversation) or scope.is_root(one.root)
     return is_own or one.turn_id in scope.turns

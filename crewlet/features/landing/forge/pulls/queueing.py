@@ -1,6 +1,10 @@
-"""Reads where a pull request stands in the queue for its base, among all seats and nodes.
+"""Makes the pull requests for one base branch merge one at a time.
 
-It also takes a pull request out of the forge's own merge queue.
+There are two queues. The fleet keeps one for each base, and a pull request's *place* is its
+position in that. A forge may also have a merge queue of its own, which a pull request enters when
+it is merged there. This module reads the first, and takes a pull request out of the second.
+
+A `Visit` is one look of the node at a pull request, and `Seen` is what that look has found.
 """
 
 from __future__ import annotations
@@ -25,14 +29,14 @@ FAILURE_CHARS: Final = 300
 
 
 async def placed(visit: Visit, seen: Seen) -> Seen:
-    """Return `seen` with whether another pull request goes first in the node's queue.
+    """Return a copy of `seen` that says whether another pull request is ahead in our queue.
 
     The other branches are read only if this one has a place or is otherwise ready to merge.
     """
     is_in_queue = _is_in_queue(visit.row) or _is_in_queue(queue.after_reading(visit.row, seen))
     if not is_in_queue:
         return seen
-    waits_in_queue = await _waits_in_queue(visit)
+    waits_in_queue = await _is_another_ahead(visit)
     return replace(seen, waits_in_queue=waits_in_queue, at=visit.host.clock.now())
 
 
@@ -41,7 +45,7 @@ async def is_overtaken(visit: Visit) -> bool:
 
     Two may both have found the queue empty. Once both places are stored, the earlier one wins.
     """
-    return _is_in_queue(visit.row) and await _waits_in_queue(visit)
+    return _is_in_queue(visit.row) and await _is_another_ahead(visit)
 
 
 async def leave_forges_queue(visit: Visit) -> bool:
@@ -59,7 +63,7 @@ async def leave_forges_queue(visit: Visit) -> bool:
     except PostFailed as failure:
         await visit.apply(Dequeued(one_line(str(failure), FAILURE_CHARS)))
         marker = f"queued-{head.queued_since.timestamp():.0f}"
-        with suppress(PostFailed):  # the item says it too
+        with suppress(PostFailed):  # the person also learns it from the item
             await visit.forge.comment_once(number, queue.still_in_queue(visit.row), marker)
         return False
     if not (has_left or await _has_never_entered(visit, head.queued_since)):
@@ -71,7 +75,7 @@ async def leave_forges_queue(visit: Visit) -> bool:
 async def _has_never_entered(visit: Visit, since: datetime) -> bool:
     """Whether the request to enter the queue was lost without a trace.
 
-    No later read would then end the wait for the queue.
+    The forge then never reports that the pull request has left, so the node would wait for ever.
     """
     number = visit.pull.number
     if await visit.forge.left_queue(number, head_of(visit.row).queue_request, since):
@@ -83,7 +87,7 @@ def _is_in_queue(row: Landing) -> bool:
     return head_of(row).place is not None or pull_of(row).due == "merge"
 
 
-async def _waits_in_queue(visit: Visit) -> bool:
+async def _is_another_ahead(visit: Visit) -> bool:
     """Whether a pull request of any seat goes first for this base.
 
     Seats are matched by the repository's address on the forge, because their URLs may differ.
