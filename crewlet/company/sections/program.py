@@ -69,7 +69,7 @@ class ProgramSpec(Struct, frozen=True, kw_only=True):
         """Whether `model` or `other_models` allows the model `asked`.
 
         An alias, which has no digit, allows every name that contains it: `sonnet` allows
-        `claude-sonnet-4-5`. A full name allows itself, with or without a date at its end. A suffix
+        `claude-sonnet-5-5`. A full name allows itself, with or without a date at its end. A suffix
         such as `[1m]` in `model` is ignored.
         """
         own = self.model.partition("[")[0]
