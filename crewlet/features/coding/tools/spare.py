@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import signal
 import tempfile
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
@@ -16,6 +17,7 @@ from pathlib import Path
 from msgspec import Struct
 
 from actors.tasks import cancel_and_wait
+from crewlet.agents.processes.process import TERM_GRACE_S
 from crewlet.agents.processes.run import KeptChild
 
 
@@ -87,5 +89,9 @@ class Spare:
             self._waiting = None
             try:
                 await cancel_and_wait(starting)
+                if not starting.cancelled() and not starting.exception() and starting.result():
+                    # `close` could collect the exit code first, and asyncio would then warn.
+                    child.kill(signal.SIGKILL)
+                    await child.exited(TERM_GRACE_S)
             finally:
                 child.close()
