@@ -51,7 +51,7 @@ async def ask_node(broker: Asking, subject: str, body: bytes, within_s: float) -
         raise NoReply("broker_failed", str(error)) from error
     if replies:
         return replies[0]
-    # `ask` returns early without a reply only if the broker says that nobody listens.
+    # `ask` returns early without a reply only if the broker says that no node listens.
     if now() - began < within_s / 2:
         raise NoReply("nobody_listens", "it is not running")
     raise NoReply("timed_out", f"no answer within {within_s:.0f} s")

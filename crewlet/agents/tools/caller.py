@@ -1,4 +1,4 @@
-"""`Caller` stands for whoever waits for an MCP tool call: a turn or an operator.
+"""`Caller` is the turn or the operator that waits for an MCP tool call.
 
 It gets the server's reports of progress, and answers the questions that the server asks meanwhile.
 """

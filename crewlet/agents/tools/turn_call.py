@@ -158,7 +158,7 @@ class TurnCall(Caller):
     def reply(self, form: Form, number: int) -> Reply | None:
         """Return the stored answer to the server's question `number`, or None to ask a person.
 
-        The question is cancelled if there is nobody to ask, or if another call of the turn is
+        The question is cancelled if no person can be asked, or if another call of the turn is
         asking.
         """
         answers = self._dialogue.answers

@@ -36,7 +36,7 @@ POSTED: Final = "posted"
 ALREADY_WROTE: Final = "already_wrote"
 """The outcome if the turn has itself commented the same text, so that nothing is posted."""
 LEFT_OUT: Final = "left_out"
-"""The outcome if the tracker did not take a result that nobody had asked for."""
+"""The outcome if the tracker did not take a result that no person asked for."""
 SHORTENED: Final = "shortened"
 """The outcome if the answer was too long, and was posted without a part of it."""
 KEPT_IDS: Final = 20

@@ -48,7 +48,7 @@ class Report(Struct, frozen=True, omit_defaults=True):
 class NodeAlarms:
     """Computes this node's alarms and the fleet's, and keeps the time at which each began.
 
-    They are computed only when somebody asks. Only `look_at_replicas` runs in the background.
+    They are computed only on request. Only `look_at_replicas` runs in the background.
     """
 
     def __init__(self, host: Host) -> None:

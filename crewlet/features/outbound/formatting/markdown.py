@@ -150,7 +150,7 @@ def _code(token: Token, lines: Sequence[str], gap: str) -> Block:
 
 
 def without_calls(text: str, *, html: bool) -> str:
-    """Make `@all`, `@channel` and `@here` notify nobody, by an invisible character after the `@`.
+    """Make `@all`, `@channel` and `@here` plain text, by an invisible character after the `@`.
 
     They are left alone in code and in a link's address.
     """

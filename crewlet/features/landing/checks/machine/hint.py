@@ -85,7 +85,7 @@ def hints(
     objections = threads.objections_in(row, thread, found) if is_held else Objections()
     written = _latest_by_place(found)
     number = row.pull.number if row.pull and objections.by else 0
-    # Reviewers who object look at the pull request. So it gets a hint even if nobody wrote there.
+    # Reviewers who object look at the pull request. So it gets a hint even without a comment.
     if number and all(post.place != number for post, _ in written):
         written = [(Post(by="", at=since, place=number), "courtesy"), *written]
     result = []
