@@ -101,7 +101,7 @@ class Part:
 
 MCP = "@modelcontextprotocol"
 CONVERTER = "gguf numpy huggingface_hub"
-OLD_SERVER = "mcp-server-time==0.6.2 pydantic==2.11.7 pydantic-settings<2.11"
+OLD_SERVER = "mcp-server-time==0.6.2 pydantic==2.12.5 pydantic-settings<2.11"
 
 PARTS = {
     # First, because the npm parts need it.
