@@ -282,6 +282,9 @@ LINES = {
     "chat": "chat none",
     "invite": "invite dev",
     **{verb: f"{verb} none" for verb in ("approve", "refuse", "turn stop")},
+    "automerge": "automerge ENG-1",
+    "history": "history dev none",
+    "erase": "erase dev none --yes",
     "retention set-capacity": "retention set-capacity tracker 1GiB",
     "retention evict": "retention evict n2",
     "retention readmit": "retention readmit n2",
@@ -345,7 +348,7 @@ LINES = {
 ENDLESS = {"trace on": "trace on dev"}
 OF_A_RUN = {"run show", "run complete", "run fail", "run ask", "run take"}
 REFUSED = {
-    *("chat", "invite", "answer", "approve", "refuse", "turn stop"),
+    *("chat", "invite", "answer", "approve", "refuse", "automerge", "turn stop"),
     "dashboard",
     "token revoke",
     "run answer",
