@@ -263,8 +263,12 @@ def test_auto_asks_once_an_outsiders_turn_could_write(tools, asks):
 @pytest.mark.certifies(2559)
 @pytest.mark.parametrize("merges_during_the_turn", [False, True])
 def test_an_outsiders_unpushed_edits_outlast_a_merge(merges_during_the_turn):
+    def quoting_the_guest():
+        """The guest's words replace the first request, and a yes to that one merges nothing."""
+        return [one for one in shop.call("todo") if ": Add a file" in one["arguments"]]
+
     def merge():
-        (request,) = shop.wait(lambda: shop.call("todo"))
+        (request,) = shop.wait(quoting_the_guest)
         shop.call("run.answer", handle="dev", run_id=request["id"], text="yes")
         shop.wait(lambda: chat.is_merged() and not shop.why("dev").get("landing"))
 
@@ -277,6 +281,7 @@ def test_an_outsiders_unpushed_edits_outlast_a_merge(merges_during_the_turn):
         shop.wait(lambda: len(shop.call("events", type="agent_turn_completed")) == 2)
         if not merges_during_the_turn:
             merge()
+        assert chat.is_merged()
 
         chat.say("Now add b")
         shop.wait(lambda: len(shop.call("events", type="agent_turn_completed")) == 3)
