@@ -76,6 +76,7 @@ NOT_YET: Final = {
 _HOW: Final = {"kill": signal.SIGKILL, "stop": signal.SIGSTOP}
 
 _armed: dict[str, tuple[int, signal.Signals]] = {}
+"""By name: how many more hits it takes to fire (0 once it has fired), and the signal to send."""
 
 
 def reached(name: str) -> None:

@@ -29,8 +29,10 @@ def always() -> bool:
 async def retry_until_accepted[T](
     call: Callable[[], Awaitable[T]], what: str, wanted: Callable[[], bool] = always
 ) -> T | None:
-    """Return the call's result. Return None after a permanent error, or once `wanted()` is
-    false."""
+    """Repeat `call` while the broker is unavailable, and return its result.
+
+    Return None after a permanent error, or once `wanted()` is false. `what` names the call in logs.
+    """
     waits = Backoff(FIRST_S, LONGEST_S).waits()
     while wanted():
         try:

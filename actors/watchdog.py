@@ -47,7 +47,7 @@ class Watchdog:
         self._stalled = stalled
         self._now = now
         self._loop: asyncio.AbstractEventLoop | None = None
-        self._last = float("inf")
+        self._last_beat_at = float("inf")
         self._timer: asyncio.TimerHandle | None = None
         self._off = threading.Event()
         self._thread: threading.Thread | None = None
@@ -71,24 +71,24 @@ class Watchdog:
 
     def _beat(self) -> None:
         assert self._loop is not None
-        self._last = self._now()
+        self._last_beat_at = self._now()
         self._timer = self._loop.call_later(self._beat_s, self._beat)
 
     def _watch(self) -> None:
         """Check the heartbeat. A process resumed after SIGSTOP also has an old heartbeat, so the
         loop gets one more interval before it counts as stalled."""
-        late = False
+        was_late = False
         while not self._off.wait(self._beat_s):
             if self._loop is None or self._loop.is_closed():
                 return
             now = self._now()
             if not self._loop.is_running():
-                self._last = now
-            lag_s = now - self._last
+                self._last_beat_at = now
+            lag_s = now - self._last_beat_at
             if lag_s <= self._limit_s:
-                late = False
-            elif late:
+                was_late = False
+            elif was_late:
                 self._stalled(lag_s)
                 return
             else:
-                late = True
+                was_late = True

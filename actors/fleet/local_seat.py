@@ -1,4 +1,7 @@
-"""A seat or singleton on this node, and the rows that acquire and release it."""
+"""A seat or singleton on this node, and the lease rows that acquire and release it.
+
+A row's `about` is a mapping of texts for facts that have no field of their own.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +18,7 @@ ORDERED: Final = "ordered"
 """In a row's `about`: an operator sent the seat to the preferred node."""
 
 UNPREPARED: Final = "unprepared"
-"""In a row's `about`: the last node that acquired the seat and failed to establish it."""
+"""In a row's `about`: the last node that acquired the seat and then failed to start it."""
 
 
 class SeatEffect(Struct, frozen=True):
@@ -27,7 +30,11 @@ class SeatEffect(Struct, frozen=True):
 
 
 class DrainTimeout(Struct, frozen=True):
-    """The wait for a seat's running turn has ended, or also the grace period (`given_up`)."""
+    """A seat has not drained in time.
+
+    At the first timeout its turns are cancelled. `given_up` marks the second one: the cancelled
+    turns have not ended either, and the seat is stuck.
+    """
 
     handle: str
     given_up: bool
@@ -38,15 +45,20 @@ class ReleaseRemaining(Struct, frozen=True):
 
 
 class LocalSeat:
-    """A seat that this node is acquiring, owns or is releasing. `number` separates the replies to
-    this hand-off from those to an earlier one."""
+    """A seat that this node is acquiring, owns or is releasing.
+
+    - `number` separates the replies to this hand-off from those to an earlier one.
+    - `claimed_on` is the revision of the lease row on which the acquiring write is conditional, or
+      0 if the seat had no row.
+    - `companions` are the background jobs that run under the seat's lease, by name.
+    """
 
     def __init__(self, handle: str, number: int, row: Lease | None) -> None:
         self.handle = handle
         self.number = number
         self.claimed_on = row.revision if row else 0
         self.outrun = -1
-        """A revision that is known to be outdated; -1 if none is."""
+        """`claimed_on` once the store has refused that revision as outdated; otherwise -1."""
         self.machine = handoff.Handoff()
         self.address: Address | None = None
         self.companions: dict[str, Address] = {}
@@ -68,9 +80,10 @@ def claimed_lease(handle: str, row: Lease | None, *, owner: str, node: str, sess
     the node that it names acquires the seat again.
     """
     about = {} if row is None else row.about
-    ours = row is not None and row.preferred == node
-    kept = {ORDERED: "1"} if ours and ORDERED in about else {}
-    if about.get(UNPREPARED, node) != node:
+    is_preferred = row is not None and row.preferred == node
+    kept = {ORDERED: "1"} if is_preferred and ORDERED in about else {}
+    failed_on_another_node = about.get(UNPREPARED, node) != node
+    if failed_on_another_node:
         kept[UNPREPARED] = about[UNPREPARED]
     return Lease(
         resource=lease_resource(handle),
@@ -78,7 +91,7 @@ def claimed_lease(handle: str, row: Lease | None, *, owner: str, node: str, sess
         node=node,
         epoch=(row.epoch if row else 0) + 1,
         session=session,
-        preferred=node if ours else "",
+        preferred=node if is_preferred else "",
         about=kept,
         revision=row.revision if row else 0,
     )

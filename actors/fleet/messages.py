@@ -10,15 +10,18 @@ from actors.fleet.lease import Lease
 
 
 class AcquireSeat(Struct, frozen=True):
-    """Acquire a free seat. `row` is its last known lease row."""
+    """Acquire a free seat. `row` is its last known lease row, or None if it has none."""
 
     handle: str
     row: Lease | None
 
 
 class ReleaseSeat(Struct, frozen=True):
-    """Release a seat after its running turn. `to` is the next owner; `ordered`: an operator
-    asked."""
+    """Release a seat after its running turn.
+
+    `to` is the node that should acquire it next, or empty for any. `ordered` says that an operator
+    asked for the move.
+    """
 
     handle: str
     reason: str
@@ -33,8 +36,11 @@ class SeatEstablished(Struct, frozen=True):
 
 
 class SeatDropped(Struct, frozen=True):
-    """The seat was released, lost or not acquired. `outrun` is a revision of its row that is known
-    to be outdated, so that a write based on it would fail; -1 if none is known."""
+    """The seat was released, lost or not acquired.
+
+    If another write to the lease row came before this node's, `outrun` is the revision that this
+    node had read. A new attempt with that revision would fail too. Otherwise `outrun` is -1.
+    """
 
     handle: str
     reason: str

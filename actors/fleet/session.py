@@ -37,7 +37,10 @@ class LeaveSession(Struct, frozen=True):
 
 
 class StoreRewound(Struct, frozen=True):
-    """The store went back in time. A session that began before this era must end."""
+    """The store was restored from an older copy, or replaced. A session from before must end.
+
+    `era` counts how often that has happened.
+    """
 
     era: int
 
@@ -77,7 +80,7 @@ class _Wake(Struct, frozen=True):
 
 
 class _Wrote(Struct, frozen=True):
-    """The tag of a write."""
+    """The tag of the effect that writes the session's row. `sent` is when, in monotonic time."""
 
     sent: float
 
@@ -95,7 +98,7 @@ class SessionKeeper(Actor):
         self._session = session
         self._about = spec.about(leaving=False, labels=spec.labels, facts=spec.facts)
         self._listeners: tuple[Address, ...] = ()
-        self._leaver: Address | None = None
+        self._leaver: Address | None = None  # the sender of LeaveSession, until it has its reply
 
     @handles(BeginSession)
     def on_begin(self, wanted: BeginSession, sender: Address) -> None:
@@ -132,8 +135,8 @@ class SessionKeeper(Actor):
         if isinstance(error, LeaseConflict):
             self._step(machine.Refused())
         elif error is not None:
-            known = isinstance(error, BrokerError)
-            log.warning("session_unanswered", node=self._node, error=str(error), known=known)
+            expected = isinstance(error, BrokerError)
+            log.warning("session_unanswered", node=self._node, error=str(error), known=expected)
             self._step(machine.Unanswered())
         elif isinstance(ended.tag, _Wrote):
             assert isinstance(value, Lease)

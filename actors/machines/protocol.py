@@ -1,7 +1,7 @@
 """The protocol that a node speaks, and what a node does about peers that speak a lower one.
 
 Nodes of different protocols cannot share a fleet. The newer node yields, because only its code
-knows the difference: it refuses to start, or claims nothing if it is already running.
+knows the difference: it refuses to start, or acquires no seats if it is already running.
 """
 
 from __future__ import annotations
@@ -18,9 +18,11 @@ from actors.machines.timing import patience_s
 FIRST_PROTOCOL: Final = 1
 
 PROTOCOL_KEY: Final = "protocol"
-"""In the `about` of a node's row, where every version accepts keys that it does not know."""
+"""The protocol's key in `about`, the free-form part of a node's lease row. Every version accepts
+unknown keys there."""
 
 NAMED_NODES: Final = 10
+"""The most nodes that `describe_conflict` lists by name."""
 
 
 def protocol_of(row: Lease) -> int:
@@ -38,8 +40,11 @@ def older_nodes(rows: Iterable[Lease], protocol: int) -> list[Lease]:
 
 
 def without_claims(moves: Moves) -> Moves:
-    """The moves of a node beside an older one. It also keeps what it would shed for balance:
-    peers of its own protocol would not claim those seats."""
+    """Reduce placement's `moves` to those that a node may make while an older node is alive.
+
+    The node acquires no seat. It also releases none for balance, because the other nodes of its
+    protocol would not acquire that seat either.
+    """
     required = tuple(move for move in moves.give_up if move.reason != "balance")
     return Moves(give_up=required, unplaceable=moves.unplaceable)
 
@@ -83,14 +88,17 @@ class StartCheck:
     """Decides from repeated reads of the node rows whether a node may start.
 
     A row has no timestamp: its node is alive if the revision changes, and dead if the revision
-    stays for a TTL. A row with the same non-empty `seal` is this data folder's dead predecessor.
+    stays for a TTL.
+
+    `seal` identifies this node's data folder, or is empty. A row with the same seal was written by
+    an earlier process in that folder, which is certainly dead, so the check does not wait for it.
     """
 
     def __init__(self, protocol: int, ttl_s: float, seal: str = "") -> None:
         self._protocol = protocol
         self._ttl_s = ttl_s
         self._seal = seal
-        self._first_seen: dict[str, tuple[int, float]] = {}
+        self._first_seen: dict[str, tuple[int, float]] = {}  # by node: revision and time
 
     def step(self, rows: Iterable[Lease], now: float) -> StartDecision:
         """Take the rows of one read. `now` is the monotonic time after that read."""

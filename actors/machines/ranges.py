@@ -27,6 +27,7 @@ class Ranges:
     def add(self, first: int, last: int) -> None:
         if first > last:
             return
+        # The ranges in [start:end] overlap or touch the new one, and are merged into it.
         start = bisect_left(self._ranges, first - 1, key=_LAST)
         end = bisect_right(self._ranges, last + 1, key=_FIRST)
         if start < end:
@@ -35,7 +36,7 @@ class Ranges:
         self._ranges[start:end] = [(first, last)]
 
     def first_from(self, position: int) -> int | None:
-        """The lowest member that is not below `position`."""
+        """The lowest member that is not below `position`, or None if all are below."""
         index = bisect_left(self._ranges, position, key=_LAST)
         return max(position, self._ranges[index][0]) if index < len(self._ranges) else None
 

@@ -1,4 +1,7 @@
-"""Retry backoff and the delivery limit: decides when a message becomes a dead letter."""
+"""Retry backoff and the delivery limit: decides when a message becomes a dead letter.
+
+A `Verdict` here is how a delivery is settled: done, retry, requeue or dead letter.
+"""
 
 from __future__ import annotations
 
@@ -11,16 +14,20 @@ from actors.delivery import MAX_DELIVERIES, Dead, Delivery, FreeRequeue, Requeue
 
 FIRST_BACKOFF_S: Final = 1.0
 LONGEST_BACKOFF_S: Final = 30.0
-"""1 s doubling to 30 s spreads 25 deliveries over about ten minutes (contract 37)."""
+"""1 s doubling to 30 s spreads 25 deliveries over about ten minutes (tests/contract.md, 37)."""
 
 PROCESS_DIED: Final = "its last run ended with the process that ran it"
-"""Dead-letter reason for a message beyond the delivery limit, which has no handler outcome."""
+"""The dead letter's reason for a message that is delivered beyond its limit.
+
+Had the last allowed delivery been settled, the message would be gone. So its process must have
+died, and no handler has given a reason.
+"""
 
 
 class Backoff(Struct, frozen=True):
     """The wait before a retry: `first_s`, doubled with each failure up to `longest_s`.
 
-    The contract specifies the defaults.
+    tests/contract.md specifies the defaults.
     """
 
     first_s: float = FIRST_BACKOFF_S
@@ -56,7 +63,7 @@ def backoff_s(failures: int, policy: Backoff = Backoff()) -> float:  # noqa: B00
 
 def is_last_delivery(delivery: Delivery) -> bool:
     """True if the delivery limit is reached. False for an unknown count: the broker's own, higher
-    limit ends that loop."""
+    limit then ends the redeliveries."""
     return delivery.count is not None and delivery.count >= delivery.limit
 
 
@@ -79,7 +86,11 @@ def requeue_or_dead_letter(
 
 
 def interrupted(delivery: Delivery, reason: str) -> Verdict:
-    """Return the verdict for a delivery that a hold, a hand-off or a shutdown has interrupted."""
+    """Return the verdict for a delivery that a hold, a hand-off or a shutdown has interrupted.
+
+    A *strict* limit is one below the default, with no deliveries to spare. Under such a limit the
+    interrupted delivery is not counted (`FreeRequeue`).
+    """
     return FreeRequeue() if delivery.is_strict else requeue_or_dead_letter(delivery, reason)
 
 

@@ -60,7 +60,10 @@ class Timing(Struct, frozen=True, kw_only=True):
 
 
 def patience_s(about: Mapping[str, str], own_ttl_s: float) -> float:
-    """Return how long a session with this `about` must go unrenewed before it may be ended."""
+    """Return how long another node's session must go unrenewed before this node may end it.
+
+    `about` is the free-form part of that session's row, in which its owner states its `TTL`.
+    """
     try:
         stated = float(about.get(TTL, "0"))
     except ValueError:
@@ -74,13 +77,13 @@ def scaled(
     """Return the default timing scaled to `ttl_s`. `confirm_s` scales with `renew_s`."""
     default = Timing()
     ttl_s = default.ttl_s if ttl_s is None else ttl_s
-    by = ttl_s / default.ttl_s
-    renew_s = default.renew_s * by if renew_s is None else renew_s
+    factor = ttl_s / default.ttl_s
+    renew_s = default.renew_s * factor if renew_s is None else renew_s
     return Timing(
         ttl_s=ttl_s,
         renew_s=renew_s,
-        margin_s=default.margin_s * by if margin_s is None else margin_s,
+        margin_s=default.margin_s * factor if margin_s is None else margin_s,
         confirm_s=renew_s * default.confirm_s / default.renew_s,
-        sweep_s=default.sweep_s * by,
-        stand_back_s=default.stand_back_s * by,
+        sweep_s=default.sweep_s * factor,
+        stand_back_s=default.stand_back_s * factor,
     )

@@ -14,12 +14,18 @@ SLOW: Final = "slow"
 LONG: Final = "long"
 
 LENGTHS_S: Final = {SLOW: 8.0, LONG: 40.0}
-"""The length of the first scripted turn with such a message: within a drain, or beyond a TTL."""
+"""How long the first turn for a message of that flavour takes.
+
+A SLOW turn ends within the time that a drain allows. A LONG one outlasts a session's TTL.
+"""
 
 
 class WorkloadMessage(Struct, frozen=True):
-    """A message of the workload. `stamp` is its timestamp. `flavour` is empty, `poison` (the
-    handler always raises), `corrupt` (it cannot be decoded) or one of `LENGTHS_S`."""
+    """A message of the workload, with the id `msg`, conversation `key` and timestamp `stamp`.
+
+    `flavour` is empty for an ordinary message, `poison` (the handler always raises), `corrupt` (it
+    cannot be decoded) or a key of `LENGTHS_S`.
+    """
 
     seat: str
     msg: str

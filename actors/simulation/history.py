@@ -26,28 +26,29 @@ FREE: Final = "free"
 """Code of a `defer` or a `returned` whose delivery is not counted."""
 
 CHAT: Final = "chat"
-"""Code of a `queued` message that may take the last free place."""
+"""Code of a `queued` chat message. A seat that runs several turns at once keeps one for chats."""
 
 NEW_CONSUMER: Final = "new_consumer"
-"""Code of a `note`: a consumer that looks ahead takes its first step, and so has no message."""
+"""Code of a `note`: a consumer has just started, and so has none of the messages that were `queued`
+before."""
 
 ATTEMPTS_LOST: Final = "attempts_lost"
-"""Code of a `note`: a write of attempts was lost, or was replaced by an older one."""
+"""Code of a `note`: a write of delivery counts was lost, or was replaced by an older one."""
 
 
 class Record(Struct, array_like=True):
     """One event. `KINDS` says which fields each `kind` uses."""
 
-    t: float
+    t: float  # virtual time in seconds
     kind: str
     node: str = ""
-    inc: int = 0
+    inc: int = 0  # the incarnation of the node's process
     seat: str = ""
     fence: int = 0
-    key: str = ""
-    msg: str = ""
-    seq: int = 0
-    dc: int = 0
+    key: str = ""  # usually the conversation
+    msg: str = ""  # the message's id
+    seq: int = 0  # the message's position in its mailbox
+    dc: int = 0  # usually the delivery count
     pos: int = 0
     sent: float = 0.0
     code: str = ""

@@ -1,4 +1,7 @@
-"""Delta debugging: finds fewer decisions that still violate the same promise."""
+"""Delta debugging: finds fewer decisions that still violate the same promise.
+
+A *decision* is one fault of a simulation's plan, with its time.
+"""
 
 from __future__ import annotations
 
@@ -22,19 +25,19 @@ def shrink(
 ) -> Plan:
     """Return the smallest failing plan found, with the same seed. Unless `most_runs` is used up,
     removing any one decision makes it pass. `progress` gets the number of decisions left."""
-    runs = [most_runs]
+    runs_left = [most_runs]
 
-    def still(decisions: Sequence[Decision]) -> bool:
-        if runs[0] <= 0:
+    def still_fails(decisions: Sequence[Decision]) -> bool:
+        if runs_left[0] <= 0:
             return False
-        runs[0] -= 1
-        gc.collect()  # a run leaves large cycles of too few objects to start a collection
+        runs_left[0] -= 1
+        gc.collect()  # a run leaves much cyclic garbage, in too few objects to trigger the GC
         return fails(plan.only(decisions))
 
     decisions = list(plan.decisions)
     parts = 2
-    while decisions and runs[0] > 0:
-        smaller = _without_a_part(decisions, min(parts, len(decisions)), still)
+    while decisions and runs_left[0] > 0:
+        smaller = _without_a_part(decisions, min(parts, len(decisions)), still_fails)
         if smaller is not None:
             decisions = smaller
             parts = max(2, parts - 1)
@@ -49,8 +52,11 @@ def shrink(
 def _without_a_part(
     decisions: list[Decision], parts: int, still: Callable[[Sequence[Decision]], bool]
 ) -> list[Decision] | None:
-    """The list without one of its `parts`, if that still fails. Late parts are tried first."""
-    size = -(-len(decisions) // parts)
+    """Cut the list into `parts` slices, and drop the last one without which it `still` fails.
+
+    Return the shorter list, or None if the failure needs every slice.
+    """
+    size = -(-len(decisions) // parts)  # rounded up
     for begin in reversed(range(0, len(decisions), size)):
         rest = decisions[:begin] + decisions[begin + size :]
         if still(rest):

@@ -19,7 +19,7 @@ from actors.system.virtual import Deadlock
 
 
 class Taker(Protocol):
-    """Receives the calls that have come due for it."""
+    """A loop, as it receives the callbacks of its timers when they are due."""
 
     def take(self, call: Call) -> None: ...
 
@@ -28,7 +28,7 @@ class Runner(Protocol):
     """A loop that has something to run."""
 
     def round(self) -> None:
-        """Run what was ready when this began."""
+        """Run the callbacks that are ready now. Those that they add wait for the next round."""
 
 
 class World(SimulatedLoop):
@@ -42,7 +42,7 @@ class World(SimulatedLoop):
         self.now = 0.0
         self.step = 0
         self._heap: list[tuple[float, int, Taker, Call]] = []
-        self._count = 0
+        self._count = 0  # numbers the heap's entries, so that those of equal time keep their order
         self._calls: deque[Call] = deque()
         self._ready: deque[Runner] = deque()
         self._over = False

@@ -21,7 +21,7 @@ from actors.system.thespian_types import StatusRequest
 ENDING: Final = (ActorState.STOPPING, ActorState.RESTARTING)
 
 SYSTEM_TYPES: frozenset[type] = frozenset({ActorExitRequest, StatusRequest})
-"""Messages that the cell handles itself, before all others, for every actor class."""
+"""Messages that the actor's *cell*, the system's side of it, handles itself and before others."""
 
 
 class OutsideHandler(RuntimeError):
@@ -53,7 +53,7 @@ class Actor(ActorHooks):
 
     handlers: ClassVar[dict[type, Handler]] = {}
     urgent_types: ClassVar[frozenset[type]] = SYSTEM_TYPES
-    _handled: ClassVar[dict[type, tuple[str, bool]]] = {}
+    _handled: ClassVar[dict[type, tuple[str, bool]]] = {}  # the method's name, and `urgent`
     _myRef: ActorCell
 
     def __init__(self) -> None:
@@ -137,6 +137,7 @@ class Actor(ActorHooks):
             target = cell.stop
         else:
             endpoint = address.endpoint
+            # The endpoint of a stopped actor has neither `parent` nor `stop`.
             if getattr(endpoint, "parent", cell) is not cell:
                 raise ValueError(f"{address} is no child of {cell.address}")
             target = getattr(endpoint, "stop", _already_stopped)
@@ -157,7 +158,7 @@ class Actor(ActorHooks):
         base = cell.base
         if base.current is not cell or cell.state in ENDING:
             coroutine.close()
-            self._running_cell("effect")
+            self._running_cell("effect")  # raises the error that fits the case
         base.outbox.append((None, StartEffect(cell, coroutine, tag)))
 
     def cancel(self, tag: object) -> None:
@@ -196,6 +197,7 @@ class Actor(ActorHooks):
         return cell
 
     def _stage(self, action: Callable[[], None]) -> None:
+        """Run `action` when the handler returns. In the outbox, None stands for "no receiver"."""
         self._myRef.base.outbox.append((None, action))
 
 

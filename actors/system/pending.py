@@ -10,7 +10,7 @@ from actors.system.messages import Terminated
 
 
 class Owner(Protocol):
-    """The cell that a pending message is for."""
+    """The receiver of a pending message: a *cell*, the system's side of one actor."""
 
     address: Address
     base: Dispatcher

@@ -41,7 +41,7 @@ RESTART: Final = Supervision()
 
 
 class Intensity:
-    """Counts one actor's restarts within the rule's window."""
+    """Counts one actor's restarts within the last `within_s` seconds (Erlang's "intensity")."""
 
     __slots__ = ("_times",)
 

@@ -1,5 +1,6 @@
 """The cell of an unmodified Thespian actor, with Thespian's semantics.
 
+A *cell* is the system's side of one actor: its queue of messages, its children and its state.
 Messages are sent immediately. If a handler raises, its message is retried once and then returned to
 the sender as a PoisonMessage. An exit request waits in line like any other message.
 """
@@ -68,8 +69,8 @@ class ThespianCell(Cell):
         self.actor: ThespianActor | None = None
         self.globalName: str | None = None
         self.wakeups: dict[asyncio.TimerHandle, None] = {}
-        self.watched: tuple[int, ...] = ()
-        self.orphaning = False
+        self.watched: tuple[int, ...] = ()  # file descriptors
+        self.orphaning = False  # after a non-recursive exit request, the children outlive the actor
 
     def construct(self, requirements: dict[str, Any] | None) -> None:
         """Create the instance. Raises what its constructor raises."""
@@ -90,6 +91,10 @@ class ThespianCell(Cell):
             self.enqueue(message, sender)
 
     def turn(self) -> None:
+        """Handle waiting messages for one time slice. This is not an agent's turn.
+
+        If the slice ends before the queue is found empty, the cell lines up for another.
+        """
         base = self.base
         base.current = self
         for _ in range(MESSAGES_A_TURN):
@@ -133,9 +138,9 @@ class ThespianCell(Cell):
                 self.base.report_failure(self, error)
             else:
                 return
-        if not isinstance(message, PoisonMessage | ChildActorExited) and (
-            sender is not self.base.system_address
-        ):
+        # Both tries failed. Returning a PoisonMessage could bounce it between two actors for ever.
+        is_notice = isinstance(message, PoisonMessage | ChildActorExited)
+        if not is_notice and sender is not self.base.system_address:
             self.host.post(sender, poison(message, details), self.address)
 
     # -- stopping
@@ -248,6 +253,7 @@ class ThespianCell(Cell):
         return self.cls.__name__
 
     def counts(self) -> tuple[int, int, int]:
+        """Return the numbers of restarts, effects and timers. Only timers exist here."""
         return 0, 0, len(self.wakeups)
 
 
