@@ -46,6 +46,9 @@ def trouble_of(broker: object) -> Trouble | None:
 
 
 def failing_chores_of(broker: object) -> list[Failure]:
-    """Return the broker's failing chores. It runs its own, because it starts before a node."""
+    """Return the failures of the broker's *chores*, its supervised background jobs.
+
+    The node's chores do not include them, because the broker starts before the node.
+    """
     chores: Chores | None = getattr(broker, "chores", None)
     return [] if chores is None else chores.failing()

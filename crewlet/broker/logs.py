@@ -27,7 +27,11 @@ class LogSpec(Struct, frozen=True, kw_only=True):
 
 
 class LogState(Struct, frozen=True, kw_only=True):
-    """`first` is `last + 1` if the log is empty. `identity` is random and set by its creator."""
+    """A log's size. `first` and `last` are sequences; `first` is `last + 1` if the log is empty.
+
+    `identity` is a random text that the log gets when it is created. It tells the log from an
+    earlier one with the same name.
+    """
 
     first: int
     last: int
@@ -104,6 +108,8 @@ class LogUnreachable(LogError):
 
 
 class Follower(Protocol):
+    """A running `StateLogs.follow`."""
+
     def pause(self) -> None:
         """Request no more records. Those already requested still arrive."""
 
@@ -135,7 +141,9 @@ class StateLogs(Protocol):
         message_id: str = "",
         within_s: float = 5.0,
     ) -> Appended:
-        """Store a record if `expect` is None or the subject's last sequence (0: it has none).
+        """Store a record. With `expect`, do so only if that is the subject's last sequence.
+
+        An `expect` of 0 requires a subject without records. A wrong one raises WrongSequence.
 
         A message id that was stored in the last two minutes is a duplicate. If `expect` is wrong
         as well, a cluster reports the duplicate and a single server raises WrongSequence.

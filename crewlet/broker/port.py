@@ -21,7 +21,7 @@ Answer: TypeAlias = Callable[[bytes], Awaitable[bytes]]
 
 
 COUNTED: Final = 1_000
-"""Newest dead letters whose causes the alarm tells apart."""
+"""How many of the newest dead letters the alarm about them reads, to count them by cause."""
 
 
 class DeadLetter(Struct, frozen=True):
@@ -89,16 +89,17 @@ class CompanyBroker(LeasingBroker, Protocol):
         """
 
     async def serve(self, subject: str, answer: Answer) -> Subscription:
-        """Answer requests on `subject`, up to 64 at a time, alongside other servers of it.
+        """Answer requests on `subject`, up to 64 at a time. Other nodes may serve it too.
 
         Nothing is stored, and a slow reply delays no other. Closing the subscription waits for the
-        replies under way. Other servers learn of it a moment later, as with `subscribe`."""
+        replies under way. The other servers of a cluster learn of it a moment after this returns.
+        """
 
     async def ask(
         self, subject: str, body: bytes, *, wanted: int, within_s: float
     ) -> Sequence[bytes]:
-        """Send a request to all servers of `subject`. Returns the first `wanted` replies, or those
-        that came within `within_s` seconds; none if the subject has no server."""
+        """Send a request to all nodes that `serve` the subject. Returns the first `wanted` replies,
+        or those that came within `within_s` seconds; none if no node serves the subject."""
 
     async def recent(self, pattern: str, most: int) -> Sequence[tuple[str, bytes]]:
         """The newest `most` retained messages, oldest first. Only crewlet.events.* and

@@ -28,8 +28,8 @@ waiting for the reply."""
 
 
 class RequestServer:
-    """Serves one subject. Each request runs in its own task, so a slow one delays no other, and in
-    a new context, as it would on another machine."""
+    """Serves one subject. Each request runs in its own asyncio task, so a slow one delays no
+    other. The task has new context variables, as it would on another machine."""
 
     def __init__(self, subject: str, answer: Answer) -> None:
         self.subject = subject
@@ -104,6 +104,7 @@ class ReplyCollector:
 
     @property
     def came(self) -> list[bytes]:
+        """The replies so far, in the order of their arrival."""
         return list(self._replies)
 
     async def wait(self, within_s: float, *ends: asyncio.Future[None]) -> bool:

@@ -27,15 +27,18 @@ def matches(pattern: str, topic: str) -> bool:
 def checked_pattern(pattern: str) -> str:
     """Return the pattern; ValueError if it has an empty segment or a `>` before its end."""
     segments = pattern.split(".")
-    body = segments[:-1] if segments[-1] == ">" else segments
-    literal = ".".join("x" if segment == "*" else segment for segment in body)
-    if body and not topics.is_subject(literal):
+    fixed = segments[:-1] if segments[-1] == ">" else segments
+    example_topic = ".".join("x" if segment == "*" else segment for segment in fixed)
+    if fixed and not topics.is_subject(example_topic):
         raise ValueError(f"{pattern!r} is no pattern: empty segment, white space or a stray '>'")
     return pattern
 
 
 def namespace_of(pattern: str) -> str:
-    """The one namespace that the pattern lies in; ValueError where it spans several."""
+    """The one namespace that the pattern lies in; ValueError where it spans several.
+
+    A topic's namespace is its first segment after `crewlet`, if it begins so, and else its first.
+    """
     segments = checked_pattern(pattern).split(".")
     head = segments[:2] if segments[0] == "crewlet" else segments[:1]
     if "*" in head or ">" in head:

@@ -44,7 +44,9 @@ async def refuse_older_nodes(
 
     Raises NodeRefused at the next renewal of a live older node, and Unavailable if the store
     does not answer. Writes nothing until every older lease has lapsed; then it releases those
-    rows, so that a node that was only cut off cannot renew. `seal`: see `StartCheck`. `alone`
+    rows, so that a node that was only cut off cannot renew.
+
+    `seal` identifies this node's data folder: an older node from the same folder is dead. `alone`
     says that no other process can reach the store, so every older node is dead.
     """
     if protocol <= FIRST_PROTOCOL:

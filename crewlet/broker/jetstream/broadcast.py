@@ -13,14 +13,14 @@ log = structlog.get_logger(__name__)
 
 
 class Broadcast:
-    """One subscription, at most once: messages published during a disconnect are missed. A publish
-    that is repeated under its id is delivered again.
+    """One subscription. It misses the messages that are published during a disconnect, and gets a
+    message twice if the publisher repeats it, even with the same id.
 
     It is a plain NATS subscription, so it costs the broker no consumer and a slow listener delays
     no other."""
 
     def __init__(self, connection: NatsConnection, pattern: str, handler: Listen) -> None:
-        namespace_of(pattern)
+        namespace_of(pattern)  # raises ValueError for a pattern that spans all namespaces
         self._connection = connection
         self._handler = handler
         self._pattern = pattern

@@ -16,12 +16,16 @@ from crewlet.broker.jetstream.wire.connection import NoResponders
 from crewlet.broker.subjects import mailbox_of, no_mailbox
 
 NOT_STORED: Final = {"Nats-Expected-Stream": "none"}
-"""The subject's stream refuses a message with this header. Its subscribers still get it."""
+"""The header of a broadcast. It names the wrong stream, so the subject's stream does not store the
+message, while the subject's subscribers still get it."""
 
 
 class DurablePublisher:
-    """Keeps one deadline for all requests of a publish. It sets a timer of its own only when it
-    must first look up a mailbox or create a stream."""
+    """Publishes messages, with one deadline for all requests of a publish.
+
+    Usually a publish is one request. If this client does not know the topic's mailbox or stream,
+    it first looks up the one and creates the other.
+    """
 
     def __init__(self, api: Api, topology: Topology, seats: SeatStream) -> None:
         self._api = api
@@ -35,8 +39,9 @@ class DurablePublisher:
             raise TooLarge(
                 f"a message of {len(body)} bytes for {topic}: the limit is {limit} bytes"
             )
-        covered = self._seats.covers(topic) or mailbox_of(topic) is None
-        if not (covered and self._topology.has(topic)):
+        # Only a seat's topic needs a mailbox. `mailbox_of` is None for all others.
+        needs_no_lookup = self._seats.covers(topic) or mailbox_of(topic) is None
+        if not (needs_no_lookup and self._topology.has(topic)):
             within_s = await self._prepared(topic, within_s)
         headers = {ID_HEADER: message_id} if message_id else None
         try:
@@ -58,7 +63,10 @@ class DurablePublisher:
                 self._api.connection.send(topic, body, headers=NOT_STORED)
 
     async def _prepared(self, topic: str, within_s: float) -> float:
-        """Check the mailbox and create the stream; returns the seconds that are left."""
+        """Create the topic's stream if it is missing, and return what is left of `within_s`.
+
+        Raises NoMailbox for a seat's topic without a mailbox. `digests` has an entry for each one.
+        """
         deadline = time.monotonic() + within_s
         try:
             async with asyncio.timeout(within_s):

@@ -14,10 +14,14 @@ from crewlet.broker.port import Answer
 from crewlet.broker.request_server import ReplyCollector, RequestServer
 
 SERVE_S: Final = 5.0
+"""How long `serve` waits for the server to confirm the subscription."""
+
 CUT_S: Final = 0.5
+"""How long a stopping client waits for the replies that it has cancelled."""
 
 ROOT: Final = "_ASK"
-"""No namespace has capital letters, so no stream can cover and store a request."""
+"""The first segment of each request's subject. No topic's namespace has capital letters, so no
+stream covers and stores a request."""
 
 
 class RequestReply:
@@ -55,7 +59,7 @@ class RequestReply:
         lost = self._connection.lost()
 
         def heard(message: NatsMessage) -> None:
-            if status(message) == "503":
+            if status(message) == "503":  # no responders: no node serves the subject
                 answers.end()
             else:
                 answers.take(message.data)
@@ -64,11 +68,11 @@ class RequestReply:
         route = self._connection.route(inbox, heard)
         try:
             self._connection.send(name, body, inbox)
-            came = await answers.wait(within_s, lost)
+            stayed_connected = await answers.wait(within_s, lost)
         finally:
             self._connection.drop(route)
         self._connection.check_live()
-        if not came:
+        if not stayed_connected:
             raise Unavailable("the connection broke before the question was answered")
         return answers.came
 

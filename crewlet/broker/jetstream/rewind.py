@@ -1,9 +1,9 @@
-"""Notices that the broker went back in time: it was restored from an older copy, or replaced.
+"""Notices a *rewind*: the broker was restored from an older copy, or replaced.
 
 The evidence is the stream of the leases, to which every node writes every few seconds. The client
 remembers the newest messages that it has seen there and looks for them again after each reconnect.
-Until then the coordination store sends nothing, so no write reaches a history that it was not
-meant for.
+While that check runs, the coordination store's requests wait. Otherwise a conditional write could
+name a revision that the restored broker has given to another value.
 """
 
 from __future__ import annotations
@@ -31,13 +31,19 @@ STREAM: Final = names.bucket(OWNERSHIP)
 SUBJECTS: Final = names.keys_in(OWNERSHIP).removesuffix(">")
 
 PROBE: Final = f"{SUBJECTS}probe"
-"""A subject of the stream that is in no bucket. A write to it shows where the stream ends."""
+"""The check writes an empty message here, and the reply gives the stream's true last sequence.
+
+The subject lies outside the key-value buckets that share the stream, so no watch sees the write.
+"""
 
 ASK_S: Final = 1.0
 """Deadline of one request of a check. A request that is lost in an election is repeated soon."""
 
 AGAIN_S: Final = (0.02, 0.1)
+"""The bounds of the random pause before a check is repeated."""
+
 REFUSED_S: Final = 5.0
+"""The additional pause after an unexpected error, which a quick retry is unlikely to clear."""
 
 log = structlog.get_logger(__name__)
 
@@ -45,9 +51,12 @@ log = structlog.get_logger(__name__)
 class Seen:
     """The newest messages that a client knows in the stream.
 
-    `delivered` is the last sequence that a watch received; its `receipt` has the time when it was
-    stored. `written` is the last sequence that this client wrote, with the id `write_id`. After a
-    rewind, these sequences are missing or have another time or id.
+    - `delivered` is the sequence of the last message that a watch received. `receipt` is that
+      message's JetStream ack subject, which contains the time when the message was stored.
+    - `written` is the sequence of the last message that this client wrote, and `write_id` its id.
+
+    A sequence of 0 means that there is no such message yet. After a rewind, the stream ends before
+    these sequences, or has messages with another time or id at them.
     """
 
     def __init__(self) -> None:
@@ -63,7 +72,7 @@ class Seen:
 
 async def is_lost(api: Api, seen: Seen) -> bool:
     """Whether the stream has lost what was `seen`. Raises Unavailable, NotLive or ApiError."""
-    seen = copy.copy(seen)  # answers to earlier writes, and deliveries, change it meanwhile
+    seen = copy.copy(seen)  # deliveries and late replies change the original during the awaits
     try:
         info = await api.call(f"STREAM.INFO.{STREAM}", wait_s=ASK_S)
     except ApiError as error:
@@ -72,10 +81,11 @@ async def is_lost(api: Api, seen: Seen) -> bool:
         raise
     if info["state"]["last_seq"] < seen.last:
         # A deposed leader may report an old end too, but it cannot acknowledge a write.
-        stored = await api.ask(PROBE, b"", headers={TTL: "60"}, wait_s=ASK_S)
-        if stored["seq"] <= seen.last:
+        probe = await api.ask(PROBE, b"", headers={TTL: "60"}, wait_s=ASK_S)
+        if probe["seq"] <= seen.last:
             return True
-    # Other nodes may have used the lost sequences again.
+    # The stream is long enough, but other nodes may have filled it again since a rewind. So check
+    # that the sequences still belong to the same messages.
     if seen.written > seen.delivered:
         found = await api.message(STREAM, {"seq": seen.written}, ASK_S)
         if found is not None and found.headers.get(ID_HEADER, "") != seen.write_id:
@@ -89,16 +99,24 @@ async def _is_reused(api: Api, sequence: int, at: datetime) -> bool:
     """Whether the sequence was given to a later message than the one stored `at`."""
     if (found := await api.message(STREAM, {"seq": sequence}, ASK_S)) is not None:
         return found.at != at
+    # A missing message proves nothing, because later writes to a key remove its old values. But
+    # without a rewind, every message that was stored later has a higher sequence.
     after = (at + timedelta(microseconds=1)).isoformat()
-    newer = await api.message(STREAM, {"start_time": after, "next_by_subj": ">"}, ASK_S)
-    return newer is not None and newer.sequence <= sequence
+    next_in_time = await api.message(STREAM, {"start_time": after, "next_by_subj": ">"}, ASK_S)
+    if next_in_time is None:  # nothing was stored later, so nothing can have taken the sequence
+        return False
+    return next_in_time.sequence <= sequence
 
 
 class RewindDetector:
-    """Checks the stream whenever it may have changed, and holds the store's requests meanwhile.
+    """Checks the stream whenever a rewind is possible, and delays the store's requests meanwhile.
 
-    After a rewind it awaits `repair()` until that succeeds, and then calls `begin_era(api)` with
-    the API that the store must use from then on."""
+    There are two APIs on one connection. The check uses the constructor's `api`, which never waits
+    for a check. The coordination store uses the attribute `api`, a `CheckedApi`, which does.
+
+    After a rewind the detector calls `repair()` until that succeeds. It then makes a new
+    `CheckedApi` and passes it to `begin_era`. An *era* is the time between two rewinds.
+    """
 
     def __init__(
         self,
@@ -106,11 +124,11 @@ class RewindDetector:
         repair: Callable[[], Awaitable[None]],
         begin_era: Callable[[CheckedApi], None],
     ) -> None:
-        self._plain = api
+        self._unchecked_api = api
         self._connection = api.connection
         self._repair = repair
         self._begin_era = begin_era
-        self._doubts = 0
+        self._doubts = 0  # counts the calls of `doubt`, so that a check notices a newer one
         self._checking: asyncio.Task[None] | None = None
         self._up = asyncio.Event()
         self.api = CheckedApi(self, api)
@@ -125,6 +143,7 @@ class RewindDetector:
     def doubt(self) -> None:
         """Check the stream before the store's next request."""
         self._doubts += 1
+        # A client that has seen nothing can lose nothing, but an unfinished repair must go on.
         if self._checking is None and (self.api.seen.last or self.api.outdated):
             self._checking = asyncio.create_task(self._check())
 
@@ -174,16 +193,16 @@ class RewindDetector:
         Return False if the check must be repeated: it failed, or a new doubt arose meanwhile.
         """
         self._connection.check_live()
-        doubts = self._doubts
+        doubts_before = self._doubts
         api = self.api
         if not self._connection.connected:
             return False
         try:
-            api.outdated = api.outdated or await is_lost(self._plain, api.seen)
+            api.outdated = api.outdated or await is_lost(self._unchecked_api, api.seen)
             if api.outdated:
                 await self._repair()
                 log.error("broker_went_back", was_at=api.seen.last)
-                self.api = CheckedApi(self, self._plain)
+                self.api = CheckedApi(self, self._unchecked_api)
                 self._begin_era(self.api)
         except (ApiError, Unavailable) as error:
             log.debug("broker_not_checked", error=str(error))
@@ -194,13 +213,14 @@ class RewindDetector:
             log.error("broker_check_failed", error=repr(error))
             await asyncio.sleep(REFUSED_S)
             return False
-        return doubts == self._doubts
+        return doubts_before == self._doubts
 
 
 class CheckedApi(Api):
-    """The API for the store's requests. It holds them during a check, and notes what is `seen`.
+    """The coordination store's API. It delays requests during a check, and keeps `seen` current.
 
-    After a rewind it is `outdated` and raises StoreUnavailable, and a new one takes its place.
+    After a rewind this object is `outdated`: its requests raise StoreUnavailable, and the detector
+    replaces it.
     """
 
     def __init__(self, detector: RewindDetector, api: Api) -> None:
@@ -228,10 +248,11 @@ class CheckedApi(Api):
         wait_s: float = WAIT_S,
     ) -> dict[str, Any]:
         seen = self.seen
-        before = self.seen.last
+        last_seen = self.seen.last
         answer = await super().ask(subject, body, headers=headers, wait_s=wait_s)
-        if subject.startswith(SUBJECTS) and not answer.get("duplicate"):
-            if answer["seq"] <= before:
+        is_new_write = subject.startswith(SUBJECTS) and not answer.get("duplicate")
+        if is_new_write:
+            if answer["seq"] <= last_seen:  # the stream gave out a sequence a second time
                 self._detector.doubt()
             elif answer["seq"] > seen.written:
                 seen.written, seen.write_id = answer["seq"], (headers or {}).get(ID_HEADER, "")

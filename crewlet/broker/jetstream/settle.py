@@ -1,7 +1,8 @@
 """Tells JetStream the result of each delivery from a shared mailbox: ack, retry or requeue.
 
-Such a *verdict* may be lost with a connection, so the last ones are kept and sent again after a
-reconnect.
+That result is called a *verdict* here. It is sent to the delivery's `receipt`, which is JetStream's
+ack subject. A verdict may be lost with a connection, so the last ones are kept and sent again after
+a reconnect.
 """
 
 from __future__ import annotations
@@ -23,11 +24,13 @@ from crewlet.broker.jetstream.wire.connection import NatsConnection
 CONFIRM_S: Final = 5.0
 
 SAID: Final = 64
-"""Acks remembered for each mailbox: more than are ever on their way."""
+"""How many acks are remembered for each mailbox: more than are ever on their way to the server."""
 
 BACK: Final = 1024
-"""Requeues remembered for each mailbox until they are redelivered. The server keeps its queue of
-them in memory and loses it when it is killed."""
+"""How many requeued messages are remembered for each mailbox, each until it is redelivered.
+
+The server has its list of requeued messages only in memory, and loses it when it is killed.
+"""
 
 _ACK: Final = b"+ACK"
 _TERM: Final = b"+TERM"
@@ -41,9 +44,12 @@ class Settler:
         self._dead_letters = dead_letters
 
     async def settle(self, delivery: Delivery, verdict: Verdict) -> None:
-        """Done and Retry are only sent. A Requeue is confirmed, because the order of naks is the
-        order of redelivery. A Dead is stored as a dead letter, and then its removal is
-        confirmed."""
+        """Send one verdict, and wait for the server's confirmation where it matters.
+
+        Done and Retry do not wait. Requeue does, because the server redelivers in the order in
+        which the naks arrive. Dead first stores the dead letter, and then waits for the removal of
+        the message.
+        """
         match verdict:
             case Done() | Retry():
                 self.say([(delivery, verdict)])
@@ -64,7 +70,7 @@ class Settler:
         )
 
     async def _confirmed(self, delivery: Delivery, payload: bytes) -> None:
-        """Wait for the reply: a pull overtakes a nak that is not confirmed."""
+        """Send a verdict and wait for the reply. Otherwise the next fetch could overtake a nak."""
         await self._connection.request(delivery.receipt, payload, wait_s=CONFIRM_S)
 
 
@@ -78,6 +84,7 @@ def _payload_of(verdict: Verdict) -> bytes:
 
 
 def _later(delay_s: float) -> bytes:
+    """The payload of a nak that asks for a redelivery after `delay_s`."""
     nanoseconds = int(delay_s * SECOND)
     if nanoseconds <= 0:
         return HAND_BACK
@@ -87,8 +94,13 @@ def _later(delay_s: float) -> bytes:
 class DeliveryLog:
     """The deliveries of one mailbox that this client got, and its last verdict on each.
 
-    Verdicts may be lost with a connection. After the reconnect they are sent again for each message
-    that the broker has in flight; any other such message was lost on its way here."""
+    After a reconnect, the client goes through the messages that the broker has in flight. If the
+    log has a verdict for one, that verdict was lost and is sent again. If the log does not know the
+    message, its delivery was lost and it is requeued.
+
+    `connection` is the client's number of reconnects when the log was last known to agree with the
+    broker.
+    """
 
     def __init__(self) -> None:
         self._in_flight: set[int] = set()

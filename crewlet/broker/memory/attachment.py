@@ -12,7 +12,11 @@ from crewlet.broker.memory.mailbox import MemoryMailbox, Waiter
 
 
 class MemoryAttachment:
-    """Allows one fetch at a time. Like JetStream, it stores the epoch and does not enforce it."""
+    """Allows one fetch at a time. Like JetStream, it stores the epoch and does not enforce it.
+
+    A `Waiter` is the outstanding fetch, and its `sent` the messages that the mailbox has given it.
+    `find` returns the mailbox that now exists under a name, or None.
+    """
 
     def __init__(
         self,
@@ -31,7 +35,7 @@ class MemoryAttachment:
 
     @contextmanager
     def fetching(self, most: int) -> Iterator[Waiter]:
-        """Mark a fetch as outstanding, so that it can be recalled, for the length of the block.
+        """Mark a fetch as outstanding, so that `recall` can end it, for the length of the block.
 
         If the fetch is cancelled after it was given messages, they are requeued. Otherwise they
         would wait for the ack window.

@@ -43,12 +43,13 @@ class MemorySubscription:
 
     def _drain(self) -> None:
         while self._queue and not self._closed:
+            # The message stays queued during the call, so that `tell` schedules no second drain.
             topic, body = self._queue[0]
             try:
                 self._handler(topic, body)
             except Exception:
                 _log.exception("broadcast_handler_failed", topic=topic, pattern=self.pattern)
-            if self._queue:
+            if self._queue:  # the handler may have ended the subscription, which clears the queue
                 self._queue.popleft()
 
 
@@ -60,7 +61,7 @@ class MemoryBroadcasts:
 
     def open(self, pattern: str, handler: Listen) -> MemorySubscription:
         """Subscribe from now on. Raises ValueError for a pattern that spans all namespaces."""
-        namespace_of(pattern)
+        namespace_of(pattern)  # only to raise that error
         subscription = MemorySubscription(self, pattern, handler)
         self._subscriptions.append(subscription)
         return subscription

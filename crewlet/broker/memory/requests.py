@@ -35,6 +35,7 @@ class MemoryRequestReply:
 
     def __init__(self) -> None:
         self._served: list[MemoryServed] = []
+        # One future for each waiting request, which `cut` completes. The dict is an ordered set.
         self._requests: dict[asyncio.Future[None], None] = {}
 
     def serve(self, subject: str, answer: Answer) -> MemoryServed:
@@ -59,15 +60,16 @@ class MemoryRequestReply:
         if wanted < 1 or not responders:
             return []
         answers = ReplyCollector(wanted)
-        cut = asyncio.get_running_loop().create_future()
-        self._requests[cut] = None
+        broker_down = asyncio.get_running_loop().create_future()
+        self._requests[broker_down] = None
         try:
             for responder in responders:
                 responder.put(body, lambda answer: answers.take(_checked_size(answer)))
-            if not await answers.wait(within_s, cut, gone) and cut.done():
+            interrupted = not await answers.wait(within_s, broker_down, gone)
+            if interrupted and broker_down.done():
                 raise Unavailable("the broker went down before the request was answered")
         finally:
-            self._requests.pop(cut, None)
+            self._requests.pop(broker_down, None)
         return answers.came
 
     def cut(self) -> None:

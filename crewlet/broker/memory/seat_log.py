@@ -58,10 +58,12 @@ class MemorySeatLog:
             box.remove(removal)
 
     async def claim(self, mailbox: Mailbox, epoch: int) -> None:
+        """Let only the owner of this lease epoch write the mailbox's delivery counts (attempts)."""
         await self._reach()
         if (box := self._server.find(mailbox)) is None:
             return
-        # Epochs begin anew if the leases are lost.
+        # A lower epoch is normally a former owner's. But epochs begin anew if the leases are lost,
+        # so the epoch of the current lease is accepted too.
         if epoch >= box.claim or await self._leases.is_current(mailbox, epoch):
             box.claim = epoch
 

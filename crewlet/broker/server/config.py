@@ -17,12 +17,18 @@ from crewlet.broker.settings import CA, CERT, KEY, LEAF, MEMBER, ClusterMember, 
 
 PAYLOAD_BYTES: Final = RECORD_BYTES + 4 * HEADROOM_BYTES
 LEAF_PAYLOAD_BYTES: Final = 2 * RECORD_BYTES
-"""A fetched record comes as base64 in JSON, a third longer. Between a leaf and a member, an
-oversized message breaks the connection instead of failing (measured)."""
+"""The server's `max_payload` in a fleet with leaves.
+
+A fetched record comes as base64 in JSON, which is a third longer. Between a leaf and a member, an
+oversized message breaks the connection instead of failing (measured).
+"""
 
 STORE_LIMIT_BYTES: Final = 2**50
-"""No limit in practice; space.py keeps the reserve. The default is 75% of what is free at the
-start, and at that limit the server refuses even the writes that would empty a mailbox."""
+"""The server's `max_file_store`: no limit in practice, since space.py keeps some of the disk free.
+
+The server's default is 75% of what is free at its start. At that limit it refuses even the writes
+that would empty a mailbox.
+"""
 
 _BASE: Final = """\
 host: "{host}"
@@ -39,7 +45,8 @@ authorization {{
   users: [{users}]
 }}
 """
-# The pings above drop a stopped client after 15 s. Until then its pending pulls swallow messages.
+# With the pings above, the server drops a frozen client after 15 s. During that time it still
+# delivers messages to that client's outstanding fetches, where they are not handled.
 
 _JETSTREAM: Final = """\
 jetstream {{
@@ -97,8 +104,11 @@ _LEAF_REMOTE_TLS: Final = f"""\
 
 
 class ServerPlan(Struct, frozen=True):
-    """The settings of one server. With `sync` None, streams are in memory and the folder is scratch
-    space. A `leaf` keeps no streams."""
+    """The settings of one server. A server that runs alone has neither `member` nor `leaf`.
+
+    With `sync` None, streams are in memory and the folder is scratch space. A `leaf` keeps no
+    streams.
+    """
 
     user: str
     password: str

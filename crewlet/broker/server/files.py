@@ -26,7 +26,7 @@ PROGRAM_VARIABLE: Final = "CREWLET_NATS_SERVER"
 RUN: Final = "run"
 CONFIG: Final = f"{RUN}/nats.conf"
 OUTPUT: Final = f"{RUN}/nats-server.out"
-SCRATCH: Final = f"{RUN}/scratch"
+SCRATCH: Final = f"{RUN}/scratch"  # the `store_dir` of a server whose streams are in memory
 LOG: Final = f"{RUN}/nats-server.log"
 
 
@@ -113,7 +113,7 @@ def prepare_folder(folder: Path) -> None:
 
 
 def clean(folder: Path) -> None:
-    """Remove the files of one run. The log is kept."""
+    """Remove the files that only a running server needs. The log is kept."""
     shutil.rmtree(folder / SCRATCH, ignore_errors=True)
     for path in (folder / CONFIG, *(folder / RUN).glob("*.ports")):
         with contextlib.suppress(OSError):  # also on a read-only disk: the next write reports it
@@ -122,7 +122,7 @@ def clean(folder: Path) -> None:
 
 def read_port(folder: Path, pid: int) -> int | None:
     """Return the port of the server with this pid, or None if it has not reported one."""
-    path = next((folder / RUN).glob(f"*_{pid}.ports"), None)  # it has the executable's name
+    path = next((folder / RUN).glob(f"*_{pid}.ports"), None)  # `*` is the executable's name
     try:
         addresses = json.loads(path.read_text())["nats"] if path else []
     except FileNotFoundError, ValueError, KeyError:

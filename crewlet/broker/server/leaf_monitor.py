@@ -33,7 +33,7 @@ _TROUBLE: Final = re.compile(r"\[ERR\] (.*)")
 
 
 class LinkStatus(Struct, frozen=True):
-    """What new log lines show: whether the connection was lost or replaced, and the last error."""
+    """What new log lines show: whether the connection `broke`, and the last error, if any."""
 
     broke: bool
     trouble: str
@@ -67,6 +67,10 @@ class LinkWatch:
         await cancel_and_wait(task)
 
     async def _look(self) -> None:
+        """Check once whether the leaf connection has broken, or is back.
+
+        It is back if a member answers and the log shows no new loss from the time of that request.
+        """
         status = self._read()
         if self._connection.connected:
             if status.broke:

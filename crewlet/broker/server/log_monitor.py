@@ -20,8 +20,8 @@ LOOK_S: Final = 2.0
 """Interval between checks of the log."""
 
 ROOM_BYTES: Final = 64 * 2**20
-"""Free space that ends a full-disk state: several maximum-size messages. On a small disk a quarter
-of its size is enough."""
+"""How much must be free before a full disk counts as usable again: room for several of the largest
+messages. On a small disk, a quarter of its size is enough."""
 
 _FULL: Final = ("no space left on device", "disk quota exceeded", "out of space")
 
@@ -71,9 +71,9 @@ def _size(path: Path) -> int:
 
 def finding(lines: str, *, was_full: bool, free: int, total: int) -> Finding:
     """Classify the disk's state from new log lines and its `free` and `total` bytes."""
-    logged = any(words in lines for words in _FULL)
+    log_says_full = any(words in lines for words in _FULL)
     if not was_full:
-        return "full" if logged or Space(total, free).full else "fine"
+        return "full" if log_says_full or Space(total, free).full else "fine"
     return "room again" if free >= min(ROOM_BYTES, total // 4) else "still full"
 
 
@@ -128,5 +128,5 @@ class PeerRefusals:
         return fresh
 
     def _due(self, refusal: tuple[str, str], now: float) -> bool:
-        logged = self._reported_at.get(refusal)
-        return logged is None or now - logged >= AGAIN_S
+        reported_at = self._reported_at.get(refusal)
+        return reported_at is None or now - reported_at >= AGAIN_S

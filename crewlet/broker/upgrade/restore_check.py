@@ -19,13 +19,15 @@ REASON: Final = (
 
 
 class RestoreCheck:
+    """Calls `on_failure(REASON)` if the broker's data needs the migration again."""
+
     def __init__(self, migration: Migration, on_failure: Callable[[str], None]) -> None:
         self._migration = migration
         self._on_failure = on_failure
         self._tasks = Tasks()
 
     def begin(self) -> None:
-        """Call it when the store has gone back in time."""
+        """Start a check in the background. Call this after the broker was restored or replaced."""
         self._tasks.start(self._check())
 
     async def stop(self) -> None:

@@ -14,10 +14,12 @@ from actors.syscalls import flush_to_disk
 
 
 class Head(Struct, frozen=True, tag="head"):
-    """The first frame. A restore purges the subjects of `forget`.
+    """The first frame, with the stream's `config` and `state` as JetStream reports them.
 
-    `consumers` has each durable's configuration, to start after what it had acknowledged.
-    `by_message`: the file has no chunks, and each message is a `Late`."""
+    - `forget` lists the subjects that a restore purges.
+    - `consumers` has each durable's configuration, set to start after what it had acknowledged.
+    - `by_message` says that the file has no `Chunk`, and that each message is a `Late` frame.
+    """
 
     config: dict[str, Any]
     state: dict[str, Any]
@@ -42,7 +44,11 @@ class Late(Struct, frozen=True, tag="late"):
 
 
 class Reached(Struct, frozen=True, tag="reached"):
-    """The stream had used this sequence when the whole backup ended."""
+    """The last sequence of the stream of leases when the whole backup ended.
+
+    Streams that were copied later may name lease revisions up to this one. A restore advances the
+    stream to it, so that new leases get higher revisions.
+    """
 
     sequence: int
 

@@ -17,7 +17,7 @@ from crewlet.broker.jetstream.wire.api import WAIT_S, Api, ApiError
 from crewlet.errors import BrokerRefused
 
 _NO_STREAM: Final = {"name": "not.a.name"}
-"""A configuration that the server refuses, since it is not that of the stream in the subject."""
+"""The body of an update that changes nothing: the server refuses it for its wrong stream name."""
 
 _NO_KEY: Final = "no-such-key"
 
@@ -35,7 +35,7 @@ async def check_permissions(
     answers = [asyncio.create_task(_ask(api, verb, body)) for verb, body in probes.items()]
     try:
         await asyncio.sleep(0)  # each task sends its request
-        await api.connection.barrier(WAIT_S)
+        await api.connection.barrier(WAIT_S)  # a round trip, after which all denials have arrived
         if missing := api.connection.denied(f"$JS.API.{verb}" for verb in probes):
             raise BrokerRefused(
                 "the broker's data must be migrated, and this NATS user may not publish to "

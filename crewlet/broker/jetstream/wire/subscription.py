@@ -14,7 +14,7 @@ log = structlog.get_logger(__name__)
 NO_HEADERS: Final[Mapping[str, str]] = {}
 
 _BLANK: Final = " \t\r\n\v\f"
-_VERSION: Final = len("NATS/1.0")
+_VERSION_LENGTH: Final = len("NATS/1.0")
 
 
 class NatsMessage(Struct, frozen=True):
@@ -31,7 +31,11 @@ Deliver = Callable[[NatsMessage], None]
 
 
 class Route:
-    """A subscription that outlives reconnects: `deliver` is called inside the read loop."""
+    """A NATS subscription that outlives reconnects. It is not a route of the company file.
+
+    `deliver` is called inside the connection's read loop. `sid` is the subscription's id in the
+    NATS protocol, and `open` is False once the subscription was dropped.
+    """
 
     __slots__ = ("deliver", "open", "sid", "subject")
 
@@ -49,13 +53,13 @@ class Route:
             log.exception("broker_delivery_failed", subject=message.subject)
 
     def put_nowait(self, message: Msg) -> None:
-        """Called by nats-py in place of its queue."""
+        """Deliver a message from nats-py, which takes this object for a subscription's queue."""
         headers = message.headers or NO_HEADERS
         self.take(NatsMessage(message.subject, message.reply, message.data, headers))
 
 
 def status(message: NatsMessage) -> str:
-    """The status of a message without a body (`404`, `503`); empty for a real one."""
+    """The code of a status message from the server (`404`, `503`); empty for any other message."""
     return "" if message.data else message.headers.get("Status", "")
 
 
@@ -64,7 +68,7 @@ def read_headers(block: bytes) -> dict[str, str]:
     skipped."""
     first, *lines = block.decode("utf-8", "replace").split("\r\n")
     headers = {}
-    if first := first[_VERSION:].strip(_BLANK):
+    if first := first[_VERSION_LENGTH:].strip(_BLANK):
         code, _, words = first.partition(" ")
         if code.isdigit():
             headers["Status"] = code
