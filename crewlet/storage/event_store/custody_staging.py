@@ -1,4 +1,7 @@
-"""Holds the batches that a data node has received and not yet put into its event store."""
+"""Keeps the batches of events that a data node has received and not yet put into its event store.
+
+They come from nodes without a disk of their own (see custody.py).
+"""
 
 from __future__ import annotations
 

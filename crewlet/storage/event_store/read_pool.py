@@ -1,4 +1,7 @@
-"""Keeps one read-only connection for each day. Opening thirty files would add 14 ms to a read."""
+"""Keeps one read-only connection for each of the event store's files, which hold a day each.
+
+Opening thirty files would add 14 ms to a read.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +27,7 @@ class _Idle(NamedTuple):
 
 
 class ReadPool:
-    """Any thread may call it. A second read of the same day gets a connection of its own."""
+    """Any thread may call the pool. A concurrent read of the same day gets its own connection."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -36,7 +39,7 @@ class ReadPool:
         """Yield a connection, or None if the file does not exist."""
         with self._lock:
             idle = self._idle.pop(day, None)
-            closings = self._closings
+            closings_before = self._closings
         db = None if idle is None else idle.db
         try:
             try:
@@ -53,9 +56,10 @@ class ReadPool:
             yield db
             with self._lock:
                 # After a `close`, the file may be deleted, and a connection would keep its space.
-                if closings == self._closings and day not in self._idle:
+                closed_meanwhile = closings_before != self._closings
+                if not closed_meanwhile and day not in self._idle:
                     self._idle[day] = _Idle(db, inode, time.monotonic())
-                    db = None
+                    db = None  # the pool keeps it, so it is not closed below
         finally:
             if db is not None:
                 db.close(True)

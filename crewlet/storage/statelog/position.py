@@ -8,7 +8,7 @@ from typing import Final, TypeAlias
 from msgspec import Struct
 
 Mark: TypeAlias = tuple[int, int]
-"""A position within one log: generation and sequence."""
+"""A position within one log: generation and sequence. Each re-anchor begins a new generation."""
 
 NEVER: Final[Mark] = (0, 0)
 """The mark of a path that no record has touched."""

@@ -21,6 +21,8 @@ HEARTBEAT_S: Final = 15
 """How often a node reads the trim floor and reports its position."""
 
 Wait = Literal["drain", "election", "heartbeat"]
+"""What a refused caller waits for: that this node applies its backlog of records (`drain`, which is
+not the drain of a node's seats), that the broker elects a leader, or the node's next heartbeat."""
 
 
 class Refusal(Struct, frozen=True):
@@ -215,7 +217,10 @@ TWINS: Final = tuple(code for code in WRITE_REFUSALS if code in READ_REFUSALS)
 
 
 def retry_delay_s(refusal: Refusal, drain_s: float | None = None) -> int | None:
-    """The whole seconds to wait before a retry. `drain_s` is the lag over the drain rate."""
+    """The whole seconds to wait before a retry, or None if waiting is futile.
+
+    `drain_s` is the estimated time that this node needs to apply its backlog, if it is known.
+    """
     if refusal.wait is None:
         return None
     if refusal.wait == "heartbeat":
@@ -244,6 +249,7 @@ class LogRefusal(CrewletError):
     @property
     def message(self) -> str:
         """What happened, without the hint."""
+        # The table's sentence, without its capital and its full stop.
         cause = self.refusal.cause[0].lower() + self.refusal.cause[1:-1]
         return f"{cause} ({self.detail})" if self.detail else cause
 

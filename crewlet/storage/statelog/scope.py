@@ -34,7 +34,7 @@ def meet(one: Iterable[str], other: Sequence[str]) -> bool:
 
 
 def roots(paths: Iterable[str]) -> tuple[str, ...]:
-    """The first segments of a domain's paths. They name projects or spaces, but no objects."""
+    """The distinct first segments of the paths, which name projects or spaces. Skips `@` paths."""
     return tuple(sorted({path.partition("/")[0] for path in paths if not path.startswith("@")}))
 
 

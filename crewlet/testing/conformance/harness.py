@@ -128,7 +128,7 @@ async def state(client: CompanyBroker, mailbox: Mailbox) -> MailboxState | None:
 
 
 async def settled_to(client: CompanyBroker, mailbox: Mailbox, waiting: int, held: int) -> None:
-    """Poll until the listing shows these numbers, since most verdicts are not confirmed."""
+    """Poll until the listing shows these numbers, since acks and retries are not confirmed."""
     wanted = MailboxState(mailbox=mailbox, waiting=waiting, in_flight=held)
     deadline = now() + SOON_S
     while (seen := await state(client, mailbox)) != wanted:
@@ -153,7 +153,7 @@ Need: TypeAlias = Literal["restart", "virtual_time"]
 
 
 class Case(Struct, frozen=True):
-    """A case passes if `run` returns. `lines` are the lines of the contract that it checks."""
+    """A case passes if `run` returns. `lines` are the rules of tests/contract.md to check."""
 
     name: str
     lines: tuple[int, ...]

@@ -1,6 +1,6 @@
 """Cases for watches of the coordination store.
 
-A watch reports writes in their order: whoever has heard of a write has heard of those before it.
+A watch reports writes in their order: a client that has heard of one has heard of all before it.
 """
 
 from __future__ import annotations

@@ -24,7 +24,11 @@ _PROGRAM: Final = "from crewlet.testing.simulation import _replay; _replay()"
 
 
 class Replay(msgspec.Struct, frozen=True, kw_only=True):
-    """What a child needs to play the seed. `function` is a handler, or a `make` if `makes`."""
+    """What a child needs to play the seed.
+
+    `function` names the handler in `module`. With `makes`, it names the `make` of `simulate`, which
+    returns a handler and its invariants.
+    """
 
     import_path: Sequence[str]
     module: str

@@ -1,4 +1,7 @@
-"""`DomainTester`: one copy of a domain in memory, without a broker or an event loop."""
+"""`DomainTester`: one copy of a domain in memory, without a broker or an event loop.
+
+A *domain* is what one state log holds, such as the tracker: its tables, commands and questions.
+"""
 
 from __future__ import annotations
 
@@ -73,13 +76,17 @@ class DomainTester:
         op = self._operation(command, args, by, op_id)
         decision = decisions.decide(self.tables, self.domain, "tester", op)
         if isinstance(decision, NoChange):
-            decisions.answer_unchanged(decision, op)
+            decisions.answer_unchanged(decision, op)  # raises if the command was rejected
         if not isinstance(decision, Proposal):
             raise AssertionError(f"{command.name} would append nothing")
         return decision.record
 
     def append(self, record: Envelope) -> fold.Outcome:
-        """Apply a record. Its `verdict` is `apply` also if the domain rejects it: see `entry`."""
+        """Apply a record.
+
+        The outcome's `verdict` is `apply` even if the domain rejects the record. The rejection is
+        in the outcome's `entry`, its row of the operation ledger.
+        """
         batch = self.append_bytes(record.subject, envelope.encode(record))
         for error in batch.failures.values():
             raise error
@@ -117,7 +124,7 @@ class DomainTester:
         )
 
     def wakes(self, after: Position | None = None) -> list[Wake]:
-        page = schema.wakes(self.tables, NEVER if after is None else after.mark, -1)
+        page = schema.wakes(self.tables, NEVER if after is None else after.mark, -1)  # no limit
         return [wake for row in page.rows for wake in row.wakes]
 
     def digest(self) -> str:

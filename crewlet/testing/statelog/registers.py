@@ -77,6 +77,10 @@ def _scope(tables: Tables, args: Key | Amount | Swap) -> tuple[str, ...]:
 
 
 def _draft(change: Change, *, based: bool, v: int = 1) -> Draft:
+    """Return the record of a change, in the record version `v`.
+
+    If it is `based`, the command decides again when another write to the register came first.
+    """
     scope = (change.key,)
     rests_on = scope if based else ()
     return Draft(kind="register", id=change.key, scope=scope, body=change, rests_on=rests_on, v=v)
@@ -145,7 +149,7 @@ def _list(tables: Tables, args: Under) -> dict[str, int]:
 
 SET: Final = Command(NAME, "set", Amount, _scope, _set)
 ADD: Final = Command(NAME, "add", Amount, _scope, _add)
-"""Reads, adds and writes the sum, so it rests on the register."""
+"""Reads the register and writes the sum, so it decides again after a concurrent write."""
 BUMP: Final = Command(NAME, "bump", Amount, _scope, _bump)
 """Adds when it is applied, and has no bases. Use it on registers that no other command writes."""
 MULTIPLY: Final = Command(NAME, "multiply", Amount, _scope, _multiply)

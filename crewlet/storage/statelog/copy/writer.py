@@ -54,7 +54,7 @@ _MAX_AGE: Final = timedelta(microseconds=operation_id.MAX_AGE_US)
 class _Call:
     """The state of one call of `write`.
 
-    `outcomes` collects what the applier did with records of this operation, whoever sent them.
+    `outcomes` collects what the applier did with records of this operation, from any node.
     `locked` is the path whose lock the call holds. `unsure` has the message ids that were sent
     without an answer; while one of them could still take effect, the call must not be refused.
     `caught_up` says that the copy has reached the log's end during this call, `confirmed` that a

@@ -1,7 +1,9 @@
 """The requests that a node sends to a holder of a state log, and the replies. No I/O.
 
 A holder refuses a request with a field that it does not know, because the field may be a condition.
-A requester ignores unknown fields in a reply. So a new field needs a default that is left out."""
+A requester ignores unknown fields in a reply. So a new field of a request needs a default, which is
+not sent: an older holder then refuses only the requests that use the field.
+"""
 
 from __future__ import annotations
 
@@ -25,19 +27,25 @@ def subject_of(node: str) -> str:
 
 
 class _Request(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
+    """`domain` names the state log, and `name` one of its questions or commands."""
+
     domain: str
     name: str
     args: Raw
 
 
 class ReadRequest(_Request, frozen=True, kw_only=True, tag="read"):
-    """`freshness` has the level that the requester chose, and its floor as `min_position`."""
+    """`freshness` has the read's level, and as `min_position` the oldest state that may answer."""
 
     freshness: Freshness
 
 
 class WriteRequest(_Request, frozen=True, kw_only=True, tag="write"):
-    """The holder first waits for `floor`. It does not begin after `expires`, a Unix time."""
+    """A command to run for the `Author` in `by`.
+
+    The holder first waits until it has applied the position `floor`, which is not the trim floor.
+    It refuses a request that reaches it after `expires`, a Unix time.
+    """
 
     by: Raw
     op_id: str
@@ -82,9 +90,9 @@ class Invalid(Struct, frozen=True, tag="invalid"):
 
 
 class NotRun(Struct, frozen=True, tag="not_run"):
-    """The holder did not begin. `unsupported`: its version does not understand the request.
+    """The request was not run. `unsupported`: the holder's version does not understand it.
 
-    `now` is its Unix time, if by that the request has expired."""
+    `now` is set if the request had expired: it is the Unix time on the holder's clock."""
 
     message: str
     unsupported: bool = False

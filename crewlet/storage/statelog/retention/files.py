@@ -17,9 +17,11 @@ CHUNK: Final = 1024 * 1024
 
 
 class Scratch:
-    """The folder for a domain's snapshots in transit, created on first use.
+    """The folder for snapshots of one state log's copy while they are sent or received.
 
-    Without `parent` it is a temporary folder and no thread is used, for a copy in virtual time."""
+    It is created on first use. Without `parent` it is a temporary folder, and `run` uses no thread,
+    so that it works in the virtual time of tests.
+    """
 
     def __init__(self, parent: Path | None, domain: str) -> None:
         self._threads = parent is not None

@@ -19,7 +19,12 @@ from crewlet.storage.statelog.trim import Floor, NodePosition
 
 
 class Inspection(Struct, frozen=True, kw_only=True):
-    """`truncated` is why writes must be refused with `log_truncated`; empty if they need not."""
+    """The log's state and trim floor, and what they mean for this node's copy.
+
+    `verdict` says whether the copy can follow the log, must adopt another node's copy, or came from
+    another log. `truncated` is empty unless a peer has records that the log has lost. It then names
+    that peer, and writes must be refused with `log_truncated`.
+    """
 
     state: LogState
     floor: Floor
@@ -37,8 +42,10 @@ async def inspect_log(
     """Judge a copy that ends at `at`. Raises LogError and StoreUnavailable."""
     state = await logs.state(at.stream)
     record = await logs.at(at.stream, at.seq) if at.seq else None
-    floor = trim.floor_of((await rows.floor(domain))[0], state.identity)
-    # A node that re-anchored may have died before it published the floor.
+    published, _revision = await rows.floor(domain)
+    floor = trim.floor_of(published, state.identity)
+    # A node that re-anchored may have died before it published the new generation's floor. Then
+    # this copy, or the furthest peer's, is of a later generation than the floor, and corrects it.
     if at.generation > max(floor.generation, 1):
         floor = replace(floor, seq=min(floor.seq, at.generation_start))
     if (ahead := trim.furthest(peers, state.identity)) and ahead.generation > floor.generation:

@@ -1,7 +1,7 @@
 """Finds the documents of a search index that have the words of a query, best first.
 
 The index has each document twice: by the stems of its words, and as they are spelled. A search
-runs FTS5 queries from strict to loose, and a document keeps the place that the first one gave it.
+runs FTS5 queries from strict to loose, and a document keeps the rank that the first one gave it.
 So a strict match always ranks above a loose one, whatever their scores. For `C++ running test`:
 
 1. all words by their stems, and the name with its symbol;
@@ -34,6 +34,8 @@ WHERE {0} MATCH :query AND :group IN ('', grp)
   AND +{0}.rowid NOT IN (SELECT rowid FROM {0}(:but))
 ORDER BY 1, 2, 3 LIMIT :limit
 """
+"""Selects `_Scored` rows from the FTS5 table `{0}`. `no` is a document's number, and `:typed` a
+JSON list of the numbers of those that have the text as typed."""
 _AS_TYPED: Final = "SELECT count(*), json_group_array(rowid) FROM spelled(?)"
 _NOTHING: Final = '""'
 """An empty phrase matches no document."""
@@ -57,11 +59,15 @@ class _Ranking:
         self._db = db
         self._limit = limit
         self._limit_each = limit_each
-        ((self.typed_count, typed_in),) = db.execute(_AS_TYPED, (typed,))
-        self._bound = {"typed": typed_in, "weight": TITLE_WEIGHT, "group": group, "limit": limit}
+        # How many documents have the text as typed, and their numbers.
+        ((self.typed_count, numbers),) = db.execute(_AS_TYPED, (typed,))
+        self._bound = {"typed": numbers, "weight": TITLE_WEIGHT, "group": group, "limit": limit}
 
     def query(self, table: str, query: str, but: str = _NOTHING) -> list[_Scored]:
-        """Return the best matches of `query` that do not match `but`, unless enough are found."""
+        """Return the best matches of `query` that do not match `but`.
+
+        Once the search has `limit` documents, return none, unless each query has its own limit.
+        """
         if len(self.hits) >= self._limit and not self._limit_each:
             return []
         values = {**self._bound, "query": query, "but": but}
@@ -88,28 +94,30 @@ def by_words(
     symbols = with_symbols(text)
     ranking = _Ranking(db, typed, group, limit, limit_each=limit_each)
 
-    if symbols:
+    if symbols:  # step 1 of the module's docstring
         ranking.add(ranking.query(STEMS, f"{whole} {symbols}"), has_all=True)
-    # If a document has C++, one that has only C lacks a word.
+    # Steps 2 and 3 ignore symbols. If step 1 has found C++, a document with only C lacks a word.
     stems_suffice = not ranking.hits
     by_stems = ranking.query(STEMS, whole)
     ranking.add(by_stems, has_all=stems_suffice)
     has_whole_words = bool(ranking.hits)
 
     typed_found = sum(row.tier == 0 for row in by_stems)
-    if ranking.typed_count > typed_found:
+    if ranking.typed_count > typed_found:  # step 3, unless step 2 has found all its documents
         ranking.add(ranking.query(SPELLED, f"{typed} AND {beginnings}"), has_all=stems_suffice)
-    if not has_whole_words:
+    if not has_whole_words:  # step 4
         ranking.add(ranking.query(SPELLED, beginnings), has_all=True)
         ranking.add(ranking.query(STEMS, beginnings), has_all=True)
 
-    if symbols and '"' not in text:  # a quoted phrase stays required
+    if symbols and '"' not in text:  # step 5, which would ignore a required phrase in quotes
         any_word = " OR ".join([symbols, *loose])
         ranking.add(ranking.query(STEMS, f"{symbols} AND ({any_word})"), has_all=False)
+    # Step 6. The query is plain if it has no quotes and no term that `pieces` splits further.
     is_plain = all(not term.quoted and pieces(term) == [term.text] for term in wanted)
     for any_word in loose:
         if by_stems and is_plain:
-            # Both queries give a document the same score, and scoring takes most of the time.
+            # `whole` and `any_word` then give a document the same score. Scoring takes most of the
+            # time, so the rows of step 2 are used again.
             rows = sorted(by_stems + ranking.query(STEMS, any_word, but=whole))[:limit]
         else:
             rows = ranking.query(STEMS, any_word)

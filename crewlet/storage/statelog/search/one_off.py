@@ -1,4 +1,4 @@
-"""Searches a few texts as the pages are searched, in an index in memory."""
+"""Searches a few texts in a temporary index, with the word rules of the knowledge base's search."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _TABLE: Final = """CREATE VIRTUAL TABLE words USING fts5(body,
 
 
 class Texts:
-    """An index for several searches."""
+    """An index of the texts in memory, which several searches can use."""
 
     def __init__(self, texts: Iterable[str]) -> None:
         self._db = apsw.Connection(":memory:")
@@ -36,8 +36,9 @@ class Texts:
     def ranked(self, query: str) -> list[int]:
         """Return the indexes of the texts that match, the best first."""
         found: dict[int, None] = {}
+        # FTS5 queries from strict to loose. A text keeps the rank of the first one that finds it.
         matches = [match for _, match in attempts(terms(query))]
-        if symbols := with_symbols(query):
+        if symbols := with_symbols(query):  # names such as C++: try each query with them first
             matches = [one for match in matches for one in (f"{match} AND {symbols}", match)]
         for match in matches:
             hits = self._db.execute("SELECT rowid FROM words(?) ORDER BY rank, rowid", (match,))

@@ -18,6 +18,7 @@ from crewlet.testing.statelog.simulation.world import World, WorldClock
 
 DAY_S: Final = 86_400.0
 SKEWS_S: Final = (*[0.0] * 12, -20.0, 20.0, -3 * DAY_S, 3 * DAY_S)
+"""The offsets from which a node's clock error is drawn. Three of four clocks are right."""
 
 
 class Machine(ABC):
@@ -28,10 +29,11 @@ class Machine(ABC):
         self.world = world
         self.audit = audit
         self.version = 1 if name in world.plan.old else REGISTERS.version
-        # Holders refuse each write of a node whose clock is days behind, and a leaf has no copy.
+        # Only the NODES with a copy of the log get a wrong clock. A leaf writes through a holder,
+        # which would refuse each request from a clock that is days behind as expired.
         self.clock = WorldClock(world, world.random.choice(SKEWS_S) if name in NODES else 0.0)
         self.life = Life()
-        self.life.end()
+        self.life.end()  # no process runs before `start`
 
     def start(self) -> None:
         self.life = Life()
@@ -65,7 +67,7 @@ class Machine(ABC):
         """Try to declare this copy the log's history."""
 
     def unfinished(self) -> tuple[str, str] | None:
-        """The invariant that is not met yet at the end of a run, with the reason."""
+        """At the end of a run, return the name of an unmet invariant and the reason, or None."""
         health = self.health()
         end = self.audit.truth.head.copy.position
         if self.name in NODES and (
