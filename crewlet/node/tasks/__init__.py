@@ -6,7 +6,7 @@
 | `Timer`           | `node.timer_rows`        | when it is due, with its text; when it expires |
 | its message       | the seat's inbox         | it waits for a turn, or has one now            |
 | `Worked`, begun   | `turns.ledger`           | it has begun, so it can no longer expire       |
-| `Worked`          | `turns.ledger`           | its result; without one, its turn is suspended |
+| `Worked`          | `turns.ledger`           | its result, or that its turn is suspended      |
 | `Run`             | `turns.runs`             | it waits for a program, a worker or a person   |
 | `Inquiry`         | `turns.inquiries`        | it waits for a colleague's reply               |
 | `StepRow`         | `turns.durable.rows`     | the result of one `turn.step`                  |
@@ -22,5 +22,5 @@ owner knows whether a turn is running, because no row says so.
 decides cancels and expiries, and `ending` records them. `timers` releases delayed tasks. `sweep`
 erases the rows a week after a task's end.
 
-From `crewlet.node` it may import only `revisions/`, `webhooks/` and the top-level modules.
+From `crewlet.node`, this package may import only `revisions/`, `webhooks/` and top-level modules.
 """

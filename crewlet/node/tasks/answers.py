@@ -3,7 +3,7 @@
 One listener hears the events of turns for all callers of a node. It may miss an event, for example
 while the connection is down. So a caller that has heard nothing for REREAD_S, or that comes after
 the send, also reads what is stored. For a *named* task, one that its sender gave an id, that
-includes the task's rows in the store. For others there are only the stored events.
+includes the task's rows in the store. For other tasks there are only the stored events.
 
 The node that runs the seat publishes a task's events itself, and hears them all while it stays
 connected. A caller on that node therefore *rests*: it stops reading until the node has lost its
@@ -41,7 +41,7 @@ READ_S: Final = 3.0
 """The least time for a read, so that a caller that does not wait still gets a stored answer."""
 
 FIRST_READ_S: Final = 1.0
-"""When the rows of a named task are first read, if the caller has just stored it.
+"""The delay before the first read of a named task's rows, if the caller has just sent the task.
 
 The read can wait, because such a task has an earlier result only in a rare case: an earlier send
 was interrupted between publishing the task and writing its row.
@@ -64,8 +64,8 @@ the seat, or is not connected.
 class Waiter:
     """One caller's wait for one task.
 
-    `rows` queues the task's progress for the caller. A None in it tells the caller to read what is
-    stored, or that the node stops.
+    `rows` queues the task's progress for the caller. A None in it only wakes the caller, which then
+    reads what is stored, or ends its wait if the node is stopping.
     """
 
     def __init__(self, event_id: str, reads: int) -> None:
@@ -75,7 +75,10 @@ class Waiter:
         self.ids: set[str] = set()
         """The task's id, and those of its suspended turns and of the replies that it waits for."""
         self.reads = reads
-        """The number of the last shared read of stored events that is not new to this waiter."""
+        """How many reads of the stored events the node had begun at this waiter's last catch-up.
+
+        All waiters share those reads. Only one with a higher number can bring this waiter news.
+        """
         self.task: TaskRow | None = None
         """The row of a named task, as last read."""
         self.is_late = False
@@ -109,12 +112,12 @@ class Answers:
         self._core = core
         self._own_epoch = own_epoch
         self._resting: dict[Waiter, None] = {}
-        self._next_look: asyncio.TimerHandle | None = None
+        self._next_look: asyncio.TimerHandle | None = None  # the timer that calls `_look`
         self._ledger = ledger
         self._tasks = TaskRows(core.broker.store, core.clock)
         self._inquiries = InquiryStore(core.broker.store)
-        self._waiters: dict[str, list[Waiter]] = {}
-        self._expected: dict[str, Waiter] = {}
+        self._waiters: dict[str, list[Waiter]] = {}  # by each of their `ids`
+        self._expected: dict[str, Waiter] = {}  # made by `expect`, and not yet used by a caller
         self._subscriptions: list[Subscription] = []
         self._subscribing = asyncio.Lock()
         self._reading = asyncio.Lock()
@@ -124,7 +127,7 @@ class Answers:
         ledger.on_result(self._hear_result)
 
     async def listen(self) -> None:
-        """Subscribe once. If the broker is down, a later call does it."""
+        """Subscribe to the WATCHED events. If the broker is down, a later call tries again."""
         if len(self._subscriptions) == len(WATCHED):
             return
         async with self._subscribing:
@@ -150,7 +153,10 @@ class Answers:
             self._remove(self._expected.pop(id))
 
     def expect(self, event_id: str) -> Waiter | None:
-        """Collect the events of a task that is about to be sent, for a caller that may wait."""
+        """Collect the events of a task that is about to be sent, for a caller that may wait.
+
+        Return None, and collect nothing, if the node does not listen yet or the task has a waiter.
+        """
         if len(self._subscriptions) < len(WATCHED) or event_id in self._waiters:
             return None
         waiter = self._expected[event_id] = self._add(event_id)
@@ -183,6 +189,8 @@ class Answers:
         now = self._core.clock.monotonic
         deadline = now() + timeout_s
         named = is_named(waiter.event_id)
+        # A named task may have ended long ago, and a late waiter may have missed events, so both
+        # begin with a read. For a task that this caller has just stored, that read can wait.
         is_read_put_off = named and waiter.is_new and timeout_s > FIRST_READ_S
         if (named or waiter.is_late) and not is_read_put_off:
             await self._catch_up(waiter, timeout_s, with_events=not named)
@@ -248,7 +256,7 @@ class Answers:
     def _hearing(self, waiter: Waiter) -> Hearing:
         """Return the node's `Hearing` for the waiter's task, or None if it may miss an event."""
         reconnects = self._core.queue.reconnects()
-        # The end of an inquiry may come from a colleague's node.
+        # If the seat has asked a colleague, the task's last event may come from another node.
         if waiter.task is None or waiter.tracker.asking_seat or reconnects is None:
             return None
         epoch = self._own_epoch(waiter.task.handle)
@@ -278,9 +286,9 @@ class Answers:
     async def _catch_up(self, waiter: Waiter, left_s: float, *, with_events: bool) -> None:
         """Read what the waiter may have missed, and let it rest if it can miss nothing more.
 
-        It may rest once two things hold: the node has heard every event since the waiter's last
-        read of the task's rows, and the stored events, which tell of earlier progress, were read
-        once.
+        The waiter may rest once two things hold: the node has heard every event since the waiter's
+        last read of the task's rows, and the stored events, which tell of earlier progress, were
+        read once. `with_events` says whether this call reads those events.
         """
         named = is_named(waiter.event_id)
         was_resting = waiter in self._resting
@@ -346,12 +354,13 @@ class Answers:
         """Return the task's stored end, or None if the event that was heard is not its end.
 
         That event may belong to a second turn, to an old failure, or to an earlier task with this
-        id. So a named task counts as ended only if its rows say so. They are written before the
-        event.
+        id. So a named task counts as ended only if its rows say so. The rows are written before the
+        event is published.
         """
         task = waiter.task
         known = None if task is None else final_row(task, waiter.worked)
-        if known is not None and known.outcome == "ack":  # a failure may have been replayed since
+        # Only a known success needs no new read. A failed task may have been retried since.
+        if known is not None and known.outcome == "ack":
             return known
         waiter.hearing = None
         try:

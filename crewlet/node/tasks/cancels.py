@@ -1,8 +1,8 @@
 """Stores which tasks of a seat are cancelled, and keeps a copy on the node that runs the seat.
 
-A cancelled task's message stays in the inbox. When the seat receives it, it finds the cancel here
-and drops the message. So a cancel is kept for as long as a message of its task may come. The node
-reads the rows only once after it acquires the seat, so that a turn needs no read.
+A cancelled task's message stays in the inbox. When that message is delivered, the node finds the
+cancel here and drops the message. So a cancel is kept for as long as a message of its task may
+come. The node reads the rows only once after it acquires the seat, so that a turn needs no read.
 """
 
 from __future__ import annotations
@@ -60,9 +60,9 @@ _TOMBSTONES: Final = ROWS.aged(24 * 3600.0)
 class SeatCancels:
     """A copy of one seat's stored cancels, in `rows` by the task's event id.
 
-    `is_current` says that the copy is loaded, and `changed` is set when there is new work in
-    `unfinished`. `lease` is None for a removed seat, which has no owner, so that any node acts for
-    it. Methods raise StoreUnavailable.
+    `is_current` says that the copy is loaded. `changed` is set when `unfinished` has grown, or the
+    copy must be loaded again. `lease` is None for a removed seat: that has no owner, so any node
+    may act for it. Methods raise StoreUnavailable, and their `task` is an event id.
     """
 
     def __init__(self, store: Store, handle: str, lease: SeatLease | None) -> None:
@@ -71,6 +71,7 @@ class SeatCancels:
         self.fence = None if lease is None else lease.fence
         self.rows: dict[str, Cancel] = {}
         self.unreadable: set[str] = set()
+        """The event ids of the tasks whose stored cancel could not be decoded."""
         self.unfinished: set[str] = set()
         """The event ids of cancelled tasks that may still lack their result, or have a run open."""
         self.changed = asyncio.Event()
@@ -108,7 +109,7 @@ class SeatCancels:
         """
         key = f"{self.handle}.{task}"
         try:
-            with suppress(Conflict):
+            with suppress(Conflict):  # the task has a cancel already
                 if self.fence is None:
                     await ROWS.write(self._store, key, cancel)
                 else:

@@ -41,16 +41,17 @@ POLL_S: Final = 60.0
 """How often new dead letters are looked for, in case a broadcast was lost or a round failed."""
 
 REPLAYS_S: Final = 300.0
-"""How often it looks for replays that a crash interrupted. That reads a row for each dead
-letter.
-"""
+"""How often to look for replays that a crash interrupted. A look reads one row per dead letter."""
 
 SETTLE_S: Final = 1.0
 """The wait after a broadcast, which arrives before its dead letter can be read."""
 
 NOTICE_TRACE: Final = "dead1e77"
-"""The start of a notice's trace id. Everything that the notice causes inherits the trace, so its
-dead letters are recognised and cause no further notice."""
+"""The start of the trace id of a *notice*, the task that reports a dead letter to a seat.
+
+Everything that the notice causes inherits the trace. So if any of that becomes a dead letter too,
+it is recognised and causes no further notice.
+"""
 
 log = structlog.get_logger(__name__)
 
@@ -92,7 +93,8 @@ class DeadLetterAlarm:
     async def announce_new(self, lease: SeatLease) -> None:
         """Announce the dead letters after the cursor, oldest first."""
         store = self._broker.store
-        last = await self._marks.catch_up()  # first, because a burst takes long to announce
+        # Mark all their tasks as failed first, because a burst of letters takes long to announce.
+        last = await self._marks.catch_up()
         if last is None:
             return
         cursor = await ANNOUNCED.get(store)
@@ -100,7 +102,7 @@ class DeadLetterAlarm:
             return
         async with contextlib.aclosing(letters_after(self._broker, cursor)) as letters:
             async for letter in letters:
-                if not lease.may_settle(self._clock.monotonic()):
+                if not lease.may_settle(self._clock.monotonic()):  # another node takes over
                     return
                 await self._announce(letter)
                 await ANNOUNCED.put(store, "", place_of(letter), check=False)
@@ -149,7 +151,7 @@ class DeadLetterAlarm:
         await self._queue.publish(topics.event(event.type), event)
 
     async def _reflect(self, handle: str, dead: Event) -> None:
-        """Send the reflection on a finished attempt, if its node died before it could."""
+        """Send a finished turn to the seat's `reflect` mailbox, if its node died before that."""
         store = self._broker.store
         for worked in (await Ledger(store).worked(handle, [dead.id])).values():
             await send_unsent(store, self._queue, handle, worked)
@@ -186,7 +188,7 @@ class DeadLetterAlarm:
 def _is_outsiders(letter: DeadLetter, company: Company) -> bool:
     """Whether an outsider sent the dead message.
 
-    The notice is then marked as an outsider's too, because it has the error, which may quote them.
+    The notice is then marked as an outsider's too, because its error may quote the outsider's text.
     """
     dead = event_of(letter)
     if dead is None or not topics.handle_of(letter.mailbox.topic):

@@ -49,7 +49,10 @@ class LetterRow(Struct, frozen=True, kw_only=True):
 
 
 class ReplayRow(Struct, frozen=True, kw_only=True):
-    """The result of one replay. `message_id` is the id of the republished copy."""
+    """The result of replaying the dead letter `id`. `message_id` is the id of the new copy.
+
+    `replayed` is true only if this call has stored the copy. `note` says what happened.
+    """
 
     id: str
     event_id: str = ""
@@ -83,7 +86,7 @@ def summary_of(letter: DeadLetter) -> str:
 
 
 def shown(letter: DeadLetter) -> dict[str, Any]:
-    """Return the row and the message body: as JSON if it is a valid event, otherwise as text."""
+    """Return the letter's `LetterRow` as a dict, with its body: an event as JSON, else as text."""
     row: dict[str, Any] = msgspec.to_builtins(row_of(head_of(letter)))
     if event_of(letter) is not None:
         row["event"] = msgspec.Raw(letter.body)
@@ -93,9 +96,10 @@ def shown(letter: DeadLetter) -> dict[str, Any]:
 
 
 async def oldest_first(broker: CompanyBroker, ids: Sequence[str]) -> list[str]:
-    """Sort ids of dead letters or of their events as the messages were sent. Unknown ids go last.
+    """Sort the ids, of dead letters or of their events, by when the messages were sent.
 
-    The order of the failures would not do: a message that is tried longer fails later."""
+    Unknown ids go last. The order of the failures would not do: a message that is tried longer
+    fails later."""
     if len(ids) < 2:
         return list(ids)
     rank: dict[str, int] = {}
@@ -135,9 +139,9 @@ async def replay(
     The copy has the same event and trace, a new message id and a delivery count of zero. The dead
     letter is dropped only after the broker has stored the copy.
 
-    Ledger rows that would skip the copy are deleted first. If that fails, StoreUnavailable is
-    raised and nothing is published. If `id` is not a dead letter, the note reports what the ledger
-    of `seats` says about it."""
+    A seat skips a message that its ledger shows as handled, so those ledger rows are deleted first.
+    If that fails, StoreUnavailable is raised and nothing is published. If `id` is not a dead
+    letter, the result's `note` says whether one of `seats` has handled an event with that id."""
     letter = await find(broker, id)
     if letter is None:
         return ReplayRow(id=id, note=await _refusal(ledger, id, seats))
@@ -154,14 +158,14 @@ async def replay(
         ]
         return msgspec.structs.replace(row, note=f"would go to {topic}{''.join(notes)}")
     handle = topics.handle_of(topic)
-    if handle and await ledger.has(handle, row.message_id):
+    if handle and await ledger.has(handle, row.message_id):  # an earlier replay has begun
         if fate := await _fate_of_copy(broker, ledger, handle, letter, row):
             await broker.drop_dead_letter(letter.id)
             return msgspec.structs.replace(row, note=f"it was replayed before, and {fate}")
     elif handle:
         for seat, key in blocking:
             await ledger.forget(seat, key)
-        # From this row on the replay has begun, and `finish_cut_replays` sees it through.
+        # This row marks the replay as begun. After a crash, `finish_cut_replays` finishes it.
         id = row.message_id
         await ledger.record(handle, [id], turn_id=id, node="", at=clock.now())
     tasks = TaskRows(broker.store, clock)
@@ -211,8 +215,8 @@ async def find(broker: CompanyBroker, id: str) -> DeadLetter | None:
 async def _refusal(ledger: Ledger, id: str, seats: Iterable[str]) -> str:
     """Explain why there is nothing to replay.
 
-    A trigger that a turn finished or abandoned is settled and its text is not kept, so the operator
-    has to send it again."""
+    If a turn has finished or abandoned the message, its text is not kept, so the operator has to
+    send it again."""
     for seat in seats:
         if row := (await ledger.worked(seat, [id])).get(id):
             return (
@@ -223,7 +227,10 @@ async def _refusal(ledger: Ledger, id: str, seats: Iterable[str]) -> str:
 
 
 def _blocking_keys(letter: DeadLetter, event: Event | None) -> list[tuple[str, str]]:
-    """Return the ledger keys that would skip the copy: of the event, and of its thread message."""
+    """Return, as (seat, id), the ledger rows that would make the seat skip the replayed copy.
+
+    One is for the event. Another is for the vendor's message, such as a chat post, if there is one.
+    """
     handle = topics.handle_of(letter.mailbox.topic)
     if event is None or handle is None:
         return []

@@ -1,9 +1,9 @@
 """Streams the text that a running turn has written so far (its draft) to readers on any node.
 
 The draft is only in the memory of the seat's owner, the node that runs the seat. A reader there is
-woken by the write. Another node asks the owner, once for all its readers of that seat. The owner
-replies as soon as one of them has new text, or after ASK_EVERY_S. Each question has the readers'
-cursors, so the owner keeps nothing between two of them.
+woken by the write. Another node sends the owner one *question* for all its readers of that seat.
+The owner replies as soon as it has new text for any reader, or after ASK_EVERY_S. Each question has
+the readers' cursors, so the owner keeps no state between questions.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ It is half the connections of the node's socket, so that readers cannot lock out
 """
 
 ASK_EVERY_S: Final = 0.05
-"""How long a question waits for new text. A reader that comes meanwhile is in the next one."""
+"""How long a question waits for new text. A reader that comes meanwhile joins the next question."""
 
 ASK_S: Final = 1.0
 """The time limit for the owner's reply."""
@@ -50,7 +50,7 @@ Further ones are answered at once, so that no question is queued behind those th
 """
 
 OWNER_EVERY_S: Final = 0.5
-"""How often the node checks whether a seat that is here, or nowhere, has moved to another node."""
+"""How often to check whether another node has acquired a seat that runs here or has no owner."""
 
 MAX_REPLY_CHARS: Final = 900_000
 """A reply takes no further piece once it has this many characters.
@@ -64,7 +64,10 @@ class TooManyReaders(NodeRefused):
 
 
 class _Question(Struct, frozen=True):
-    """`cursors` has an id and a cursor for each reader. The reply has their pieces, in order."""
+    """Asks for new text of the seat `handle`. `cursors` has an id and a cursor for each reader.
+
+    The reply has each reader's next piece, or None, in the same order. A large reply ends early.
+    """
 
     handle: str
     cursors: list[tuple[str, str]]
@@ -101,7 +104,7 @@ class DraftReaders:
         self._drafts = core.turns.drafts
         self._owner_of = owner_of
         self._seats: dict[str, _Seat] = {}
-        self._count = 0
+        self._count = 0  # of readers, for all seats
         self._waiting_questions = 0
         self._served: Subscription | None = None
 
@@ -119,8 +122,9 @@ class DraftReaders:
     ) -> AsyncGenerator[Piece | T]:
         """Yield `rows`, and between them each new piece of a draft, until `rows` ends.
 
-        `id` is that of a turn, or of a message that it serves. `after` is the cursor of the last
-        piece that the reader has. Raises TooManyReaders.
+        `rows` are the caller's other updates, such as the task's progress. `id` selects the draft:
+        it is the id of a turn, or of a message that the turn handles. `after` is the cursor of the
+        last piece that the reader has. Raises TooManyReaders.
         """
         reader = _Reader(id, after)
         arrived = asyncio.Queue[T](1)
@@ -144,7 +148,7 @@ class DraftReaders:
                         yield piece
                     else:
                         await reader.woken.wait()
-                forwarding.result()
+                forwarding.result()  # raises the error of `rows`, if it had one
             finally:
                 if not forwarding.cancel() and not forwarding.cancelled():
                     forwarding.exception()  # retrieved, so that asyncio does not log it
@@ -202,7 +206,7 @@ class DraftReaders:
     async def _ask_and_pause(self, owner: str, handle: str, readers: list[_Reader]) -> None:
         """Ask the owner for new text, and wait until the next question is due.
 
-        If the reply had no text, or none came, that is ASK_EVERY_S after this question began.
+        If the reply had no text, or none came, the next is due ASK_EVERY_S after this one began.
         Otherwise an owner that is gone or replies at once would be asked in a busy loop.
         """
         clock = self._core.clock
@@ -234,7 +238,7 @@ class DraftReaders:
         return msgspec.json.encode(pieces)
 
     async def _read_when_new(self, question: _Question) -> list[Piece | None]:
-        """Return no piece if ASK_EVERY_S passes without new text."""
+        """Wait for new text and return it. After ASK_EVERY_S, return a list without any piece."""
         pieces: list[Piece | None] = []
         woken = asyncio.Event()
         keys = [(question.handle, id) for id, _ in question.cursors]

@@ -2,7 +2,9 @@
 
 It writes the result into the ledger of finished turns, tells the waiting callers, and closes the
 questions, runs and timers that the task has open. Each action may be repeated, also by the seat's
-next node. The first result in the ledger stands.
+next node, because the ledger keeps the first result and ignores later ones.
+
+Here `task` is the id of a task's event, and `id` is the id that its sender gave.
 """
 
 from __future__ import annotations
@@ -44,7 +46,8 @@ def messages_of(task: str, inquiries: Sequence[Inquiry]) -> set[str]:
 def open_runs(host: TaskHost, handle: str, messages: Collection[str]) -> list[Run]:
     """Return the open runs that keep the turn of one of these messages waiting.
 
-    Requests for a merge and those of the loop guard are left out, because no turn waits for them.
+    Two kinds are left out, because no turn waits for them: a request to merge, and the loop guard's
+    request whether messages that it has stopped may go on.
     """
     return [
         run
@@ -69,14 +72,13 @@ class TaskEnder:
     ) -> None:
         """Give the task this result, unless it has one.
 
-        `task` is the id of its event, and `id` the one that its sender gave. `fence` makes the
-        write fail if this node has lost the seat.
+        `fence` makes the write fail if this node has lost the seat.
         """
-        worked = await self._host.ledger.with_result(handle, task)
-        if worked is None:
+        ledger_row = await self._host.ledger.with_result(handle, task)
+        if ledger_row is None:
             await self._write(handle, task, result, fence)
             await self._announce(handle, task, id, result)
-        elif worked.result is None:
+        elif ledger_row.result is None:
             await self.record_beside(handle, task, id, result, fence)
 
     async def end_tasks_of(self, handle: str, message: Event, result: Result) -> None:
@@ -93,7 +95,7 @@ class TaskEnder:
     async def record_beside(
         self, handle: str, task: str, id: str, result: Result, fence: Fence | None
     ) -> None:
-        """Like `record`, for a task whose own row in the ledger is taken and has no result.
+        """Like `record`, for a task that already has a row in the ledger, but without a result.
 
         That row was written by its suspended turn or by a run, and never changes. So the result
         goes into a second row.
@@ -123,7 +125,7 @@ class TaskEnder:
         )
 
     async def close(self, handle: str, task: str, result: Result, by: str) -> None:
-        """End the task's questions, requests, runs and timers."""
+        """End the task's questions to colleagues, requests to people, long runs and timers."""
         inquiries = await self._inquiries.of(handle, [task])
         for run in open_runs(self._host, handle, messages_of(task, inquiries)):
             await self._end_run(run, result.reason, by)
@@ -145,6 +147,6 @@ class TaskEnder:
             verdict = Verdict(answer="no", at=self._host.clock.now(), by=by, is_withdrawal=True)
             with suppress(NoRun, IllegalInput):
                 await runs.decide(run, verdict, f"The request was withdrawn: {why}.")
-                # Mark the verdict as used. Otherwise a later task that makes the same call would
-                # get this no, instead of asking anew.
+                # Mark this no as used. Otherwise a later task that makes the same tool call would
+                # get it as its answer, instead of asking anew.
                 await runs.apply(run, Used(WITHDRAWN, WITHDRAWN))

@@ -40,6 +40,7 @@ class Mark(Struct, frozen=True, kw_only=True):
     """What one event says about a task.
 
     A `final` mark ends the task for good. A dead letter is not final, because it can be replayed.
+    With a workspace, `work` describes the turn's changes, and `verdict` is their check's result.
     """
 
     at: datetime
@@ -68,7 +69,7 @@ class Exchanges:
             if not later or later[-1].timestamp - task.timestamp >= SAME_TASK:
                 later.append(task)
                 self.tasks.append(task)
-        self._marks: dict[tuple[str, datetime], Mark] = {}
+        self._marks: dict[tuple[str, datetime], Mark] = {}  # by the task's event id and time
 
     def add(self, event: Event) -> None:
         """Apply a recorded event to each task of the page that it is about."""
@@ -80,7 +81,7 @@ class Exchanges:
                 self.mark(task, mark)
 
     def mark(self, task: Event, mark: Mark) -> None:
-        """Keep this mark if it is the task's earliest final one, or else its latest."""
+        """Offer a mark for the task. The earliest final mark wins; without one, the latest does."""
         known = self.mark_of(task)
         if known is None:
             wins = True
@@ -146,7 +147,7 @@ def _ends_in(event: Event, ids: Sequence[str], turn: Mark) -> dict[str, Mark]:
     """Return the mark for each task that the end of a turn affects, by the task's event id.
 
     If the seat has asked colleagues about a task, the event also has the state of that *inquiry*.
-    It replaces the turn's own result, which may be only "I have asked".
+    That state replaces the turn's own result, which may be only "I have asked".
     """
     answer = event.value("answer", str, "")
     own = InquiryState(
@@ -161,6 +162,7 @@ def _ends_in(event: Event, ids: Sequence[str], turn: Mark) -> dict[str, Mark]:
 
 
 def _end(result: InquiryState, turns_answer: str, turn: Mark) -> Mark:
+    """Return `turn` with this result. A result without an answer of its own gets the turn's."""
     end = structs.replace(turn, outcome=result.outcome, reason=result.reason)
     if result.outcome != FINISHED:
         return structs.replace(end, final=_STATES.get(result.outcome) == "failed")

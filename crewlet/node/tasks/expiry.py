@@ -21,7 +21,7 @@ from crewlet.turns.ledger.store import begun_key
 
 
 async def has_begun(host: TaskHost, handle: str, task: str) -> bool:
-    """Whether the task's start is recorded, or it has an open run.
+    """Whether the start of the task with this event id is recorded, or it has an open long run.
 
     An open run counts because an agent program may already have used its own tools before the node
     hears of that and records the start.

@@ -74,7 +74,7 @@ async def read_history(
     await tasks.check_seat(handle)
     key = CHAT + conversation.removeprefix(CHAT)
     try:
-        key_of("events", before)
+        key_of("events", before)  # only to check that it is a valid cursor
     except Refused:
         raise NodeRefused(NO_CURSOR) from None
     try:
@@ -97,29 +97,34 @@ class _PageReader:
         self._now = core.clock.now()
         self._handle = handle
         self._own = EventsArgs(seat=handle, conversation=conversation)
+        """The filter for this conversation's events."""
         self._page = Exchanges(())
         self._from_rows: dict[tuple[str, datetime], Exchange] = {}
+        """The exchanges whose state came from the shared store, by the task's event id and time."""
         self._is_complete = True
 
     async def read(self, limit: int, before: str) -> HistoryPage:
         wanted = structs.replace(self._own, type=types.TASK_ASSIGNED, cursor=before)
-        asked = await self._events.details(wanted, limit)
-        has_gap = not asked.coverage.complete
+        sent = await self._events.details(wanted, limit)
+        has_gap = not sent.coverage.complete
         if has_gap:
-            asked = await self._events.details(wanted, limit, refill_suffices=True)
-        tasks = self._opened(asked)
-        if any(ERASED in task.body for task in tasks):  # so are all older ones
+            # A gap that was refilled from the broker may have lost no task. So read again, and let
+            # `_may_lack_task` decide.
+            sent = await self._events.details(wanted, limit, refill_suffices=True)
+        tasks = self._decoded(sent)
+        # An erasure covers all older tasks too, so there is no older page.
+        if any(ERASED in task.body for task in tasks):
             tasks = [task for task in tasks if ERASED not in task.body]
-            asked = structs.replace(asked, cursor="")
+            sent = structs.replace(sent, cursor="")
         self._page = Exchanges(tasks)
         until = _time_of(before)
         if self._page.tasks:
             await self._find_ends(until)
-        if has_gap and self._is_complete and await self._may_lack_task(asked.cursor, until):
+        if has_gap and self._is_complete and await self._may_lack_task(sent.cursor, until):
             self._is_complete = False
         exchanges = [self._exchange_of(task) for task in self._page.tasks]
         kept = _fitting(exchanges)
-        cursor = asked.cursor
+        cursor = sent.cursor
         if len(kept) < len(exchanges):
             cursor = cursor_of("events", Key(micros(kept[-1].at), kept[-1].event_id))
         return HistoryPage(exchanges=tuple(kept[::-1]), before=cursor, complete=self._is_complete)
@@ -144,9 +149,9 @@ class _PageReader:
     async def _may_lack_task(self, cursor: str, until: datetime | None) -> bool:
         """Whether a task of this page may be missing, because a crash left a gap in an event store.
 
-        Even if its own event is lost, a task leaves a trace: it still waits in the inbox, or a
-        turn's start names it. So this looks for such traces whose task has no event. It also
-        returns True if there are too many traces to read.
+        A task whose own event is lost still waits in the inbox, or the start of a turn names it. So
+        this collects the task ids from both places, and looks for one that has no event. It also
+        returns True if there are too many messages or turns to read.
         """
         waiting = await self._broker.peek(topics.inbox_of(self._handle), PEEKED)
         starts = structs.replace(
@@ -154,7 +159,7 @@ class _PageReader:
         )
         turns = await self._events.details(starts, MAX_PAGE)
         ids = _tasks_among(waiting, self._own.conversation)
-        for start in self._opened(turns):
+        for start in self._decoded(turns):
             if start.value("woken_as", str, "") == types.TASK_ASSIGNED:
                 ids |= tasks_among(start.value("triggers", tuple[str, ...], ()))
         if len(waiting) == PEEKED or turns.cursor:
@@ -172,7 +177,7 @@ class _PageReader:
         return None
 
     def _open(self) -> list[Event]:
-        """Return the page's tasks whose state is not settled yet."""
+        """Return the page's tasks that have neither a final event nor a state from the store."""
         unended = (task for task in self._page.tasks if not self._page.has_ended(task))
         return [task for task in unended if (task.id, task.timestamp) not in self._from_rows]
 
@@ -182,19 +187,19 @@ class _PageReader:
             await asyncio.gather(*map(read, tasks[at : at + AT_ONCE]))
 
     async def _read_turns(self, since: datetime, until: datetime | None) -> None:
-        """Read the period's turn events, the newest first, until no task is left open."""
+        """Read the period's turn events, the newest first, until each task has a state."""
         limit = min(MAX_PAGE, 2 * len(self._page.tasks) + 10)  # a start and an end for each
         wanted = structs.replace(self._own, type=TURNS, since=since, until=until, limit=limit)
         while self._open():
             page = await self._events.details(wanted)
-            for event in self._opened(page):
+            for event in self._decoded(page):
                 self._page.add(event)
             if not page.cursor:
                 return
             wanted = structs.replace(wanted, cursor=page.cursor, limit=MAX_PAGE)
 
     async def _read_rows(self, task: Event) -> None:
-        """Take the task's state from the shared store. Only a task with a sender's id has it."""
+        """Take the task's state from the shared store, if the task was sent with an id."""
         if not (id := task_id_of(task)):
             return
         if not is_row_of(await self._rows.get(task.id), TaskRef(task.id, task.timestamp)):
@@ -215,7 +220,7 @@ class _PageReader:
     async def _read_other_ends(self, task: Event) -> None:
         """Look for the task's dead letter or cancel, which are not indexed by conversation."""
         dead = EventsArgs(trace=task.trace.trace_id, type=types.DEAD_LETTER_STORED, limit=MAX_PAGE)
-        for event in self._opened(await self._events.details(dead)):
+        for event in self._decoded(await self._events.details(dead)):
             self._page.add(event)
         if task_id_of(task):
             if ended := await self._recorded(derived_id(task.id, types.TASK_ENDED)):
@@ -233,11 +238,12 @@ class _PageReader:
         mark = self._page.mark_of(task)
         if worked is None:
             return
-        if not worked.turn_id.startswith("turn-"):
+        has_had_turn = worked.turn_id.startswith("turn-")
+        if not has_had_turn:
             self._page.mark(task, Mark(at=self._now, outcome=FINISHED, answer="", final=True))
-        elif (mark is None or mark.at < worked.completed_at) and (
-            worked.completed_at + EVENT_LATE < self._now
-        ):
+            return
+        lacks_end_event = mark is None or mark.at < worked.completed_at
+        if lacks_end_event and worked.completed_at + EVENT_LATE < self._now:
             self._is_complete = False
             self._from_rows[task.id, task.timestamp] = _unknown(self._page.exchange_of(task))
 
@@ -245,10 +251,12 @@ class _PageReader:
         if (exchange := self._from_rows.get((task.id, task.timestamp))) is not None:
             return exchange
         exchange = self._page.exchange_of(task)
+        # Without any event about it, a task reads `waiting`. That is a guess once the task is so
+        # old that the rows which would show its end may have been erased.
         has_lost_its_row = self._page.mark_of(task) is None and task.timestamp + KEPT < self._now
         return _unknown(exchange) if has_lost_its_row else exchange
 
-    def _opened(self, page: EventDetailPage) -> list[Event]:
+    def _decoded(self, page: EventDetailPage) -> list[Event]:
         """Decode the page's events. If a node has not answered, mark the result as incomplete."""
         self._is_complete &= page.coverage.complete
         return [decode(bytes(one.event)) for one in page.rows if one.event != NO_BODY]

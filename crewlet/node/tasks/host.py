@@ -31,7 +31,8 @@ class TaskHost(Struct, frozen=True, kw_only=True):
 
     - `owner_of`: returns the node that runs a seat, or None if it has none.
     - `waits`: returns what the oldest messages of a seat on this node wait for, by their ids.
-    - `open_ids`: returns the features' readers of the ids that their open work needs.
+    - `open_ids`: returns the features' functions that list the ids of their unfinished work. The
+      sweep keeps the rows of those ids.
     - `scheduler_node`: returns the node that has the scheduler's lease, or ''.
     """
 

@@ -31,32 +31,46 @@ class TaskIds:
 
     async def is_forgotten(self, event_id: str, row: TaskRow, now: datetime) -> bool:
         """Whether the id is free: its task ended over seven days ago, and left no message."""
+        # `row.at` is when the task was sent, or last put into the inbox. Only rows of older
+        # releases lack it, and their age is unknown.
         if row.at is None or now < row.at + KEPT:
             return False
-        worked = await self._ledger.with_result(row.handle, event_id)
-        if worked is not None and (worked.result is None or now < worked.completed_at + KEPT):
+        # The *ledger* records finished turns. Its row for a task has the task's result, or no
+        # result while the task's turn is suspended.
+        ledger_row = await self._ledger.with_result(row.handle, event_id)
+        if ledger_row is not None:
+            is_suspended = ledger_row.result is None
+            if is_suspended or now < ledger_row.completed_at + KEPT:
+                return False
+        elif row.dead_letter or row.due_at:
+            return False  # it has not ended: a person may retry it, or it is still delayed
+        # The task may still wait for its turn. Or it has ended and left a message, such as a second
+        # copy, which the seat skips only while the task's rows exist.
+        if await self._may_be_in_inbox(row):
             return False
-        if (worked is None and (row.dead_letter or row.due_at)) or await self._may_wait(row):
-            return False
-        if worked is not None:
-            # If a cancelled task had asked a colleague, the reply may still come. That is left to
-            # the sweep, which can tell.
+        if ledger_row is not None:
+            # If a cancelled task had asked a colleague, the reply may still come. Keep the id until
+            # the sweep, which searches all unfinished work for such a reply.
             inquiries = InquiryStore(self._store)
             return not (row.cancelled and await inquiries.of(row.handle, [event_id]))
-        # Rare: the task has no result. Either its message has moved in the inbox, or a sweep was
-        # interrupted after it had erased the result. Only a search of all open work can tell.
-        is_open = event_id in (await open_work(self._broker)).ids
-        return not is_open and await self._ledger.with_result(row.handle, event_id) is None
+        # Rare: the task has no result, and no message at `row.position`. Either a failed attempt
+        # has put its message at the back of the inbox, or a sweep was interrupted after it had
+        # erased the result. Only a search of all unfinished work can tell which.
+        if event_id in (await open_work(self._broker)).ids:
+            return False
+        # The task may have ended during that search, so look for its result again.
+        return await self._ledger.with_result(row.handle, event_id) is None
 
-    async def _may_wait(self, row: TaskRow) -> bool:
-        """Whether the inbox still has a message that is as old as the task's."""
+    async def _may_be_in_inbox(self, row: TaskRow) -> bool:
+        """Whether the inbox's oldest message is the task's own, or was stored before it."""
         oldest = await self._broker.peek(topics.inbox_of(row.handle), 1)
         return any(message.position <= row.position for message in oldest)
 
     async def take(self, event_id: str, now: datetime) -> TaskRow | None:
-        """Return the row of the task that has this id, or None if the id is free.
+        """Free the id for a new task and return None, or return the row of the task that keeps it.
 
-        If the id's earlier task is forgotten, this erases that task's rows and returns None.
+        Freeing erases the rows of the id's earlier task, if there was one. It reserves nothing: the
+        caller writes the new task's row.
         """
         if (row := await ROWS.read(self._store, event_id)) is None:
             return None

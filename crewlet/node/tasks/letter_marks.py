@@ -2,7 +2,7 @@
 
 The broker stores the dead letter first, and the row is marked later. In between, a failed task
 would still read `waiting`. So code that is about to conclude from a row that its task has not
-failed first calls `catch_up`. Any node may, also several at once.
+failed first calls `catch_up`. Any node may call it, also several nodes at once.
 """
 
 from __future__ import annotations
@@ -41,8 +41,8 @@ class LetterMarks:
     async def catch_up(self) -> Place | None:
         """Mark the tasks of all dead letters that are stored by now. Raises StoreUnavailable.
 
-        Return the place of the last dead letter, or None if there is none. If none is new, this
-        takes a single call to the broker.
+        Return the position and time of the last dead letter, or None if there is none. If no letter
+        is new, this takes a single call to the broker.
         """
         try:
             last = await last_letter(self._broker)
@@ -54,6 +54,7 @@ class LetterMarks:
         return last
 
     async def mark(self, letter: DeadLetter) -> None:
+        """Mark the letter's tasks as failed. Only an event from a seat's inbox has tasks."""
         handle = topics.handle_of(letter.mailbox.topic)
         if handle and letter.mailbox == topics.inbox_of(handle) and (event := event_of(letter)):
             await self._rows.mark_dead(handle, event, letter, summary_of(letter))
@@ -64,7 +65,8 @@ class LetterMarks:
     async def _mark_until(self, last: Place) -> None:
         if self._has_marked(last):  # another caller did it while this one waited for the lock
             return
-        with suppress(UnreadableRow):  # without the row, it only marks some tasks again
+        # Skip the announced letters. If that row is unreadable, marking them again is harmless.
+        with suppress(UnreadableRow):
             announced = await ANNOUNCED.get(self._broker.store)
             if announced is not None and not self._has_marked(announced):
                 self._marked = announced
@@ -72,7 +74,7 @@ class LetterMarks:
             while batch := await take(letters, AT_ONCE):
                 await asyncio.gather(*map(self.mark, batch))
                 self._marked = place_of(batch[-1])
-        if not self._has_marked(last):  # that dead letter was deleted meanwhile
+        if not self._has_marked(last):  # the letter `last` was deleted meanwhile
             self._marked = last
 
 

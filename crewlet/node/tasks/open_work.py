@@ -44,7 +44,7 @@ class OpenWork(Struct, frozen=True):
 
 
 async def open_work(broker: CompanyBroker, further: Sequence[OpenIds] = ()) -> OpenWork:
-    """Collect the open ids. Raises StoreUnavailable or a BrokerError.
+    """Collect the open ids, also those of `further`. Raises StoreUnavailable or a BrokerError.
 
     Work may move during the search, between an inbox and a timer, a run or a dead letter. It is
     stored in the new place before it leaves the old one. So those other places are read both before
@@ -55,6 +55,8 @@ async def open_work(broker: CompanyBroker, further: Sequence[OpenIds] = ()) -> O
         found.waiting_since.setdefault(handle, message.at)
         found.ids.update(ids_of(event))
     found.ids.update(await _outside_inboxes(broker, further))
+    # An inquiry links a task to the colleagues' replies that it needs. If one of its messages is
+    # open, the rows of all of them must stay.
     for inquiry in await InquiryStore(broker.store).all():
         if not found.ids.isdisjoint(inquiry.messages):
             found.ids.update(inquiry.messages, (one.channel for one in inquiry.questions))
@@ -65,7 +67,7 @@ async def _outside_inboxes(broker: CompanyBroker, further: Sequence[OpenIds]) ->
     """Return the ids that timers, runs, dead letters and the features' open work need."""
     ids = await TimerRows(broker.store).event_ids()
     for run in await RUNS.values(broker.store):
-        if not run.told:
+        if not run.told:  # the run's end has not been published yet
             ids.update(run.origin.triggers, [run.origin.turn_id])
             ids.update(task.id for task in run.origin.tasks)
             ids.update([run.reply.event_id] if run.reply else [])

@@ -47,7 +47,10 @@ from crewlet.turns.runs.events import ENDS, triggers_of
 from crewlet.turns.runs.state_machine import Run, RunState, waits_for
 
 AGAIN_S: Final = 1.0
+"""The wait before an unfinished cancel, or a turn whose checks have failed, is tried again."""
+
 SWEEP_S: Final = 600.0
+"""How often a seat's old cancels are deleted."""
 
 EXPIRED: Final = Result(STOPPED, reason="expired before it began")
 
@@ -72,7 +75,7 @@ class TaskOwner:
         self._rows = TaskRows(host.store, host.clock)
         self._inquiries = InquiryStore(host.store)
         self._seats: dict[str, SeatCancels] = {}
-        self._serving: dict[PendingTurn, None] = {}
+        self._serving: dict[PendingTurn, None] = {}  # the running turns, as an ordered set
 
     def seat(self, handle: str) -> SeatCancels | None:
         """Return the seat's cancels if this node has the seat, also during a hand-off."""
@@ -133,9 +136,9 @@ class TaskOwner:
         return "cancelled"
 
     async def expire(self, seat: SeatCancels, task: str, id: str, at: datetime) -> bool:
-        """End the task if it has not begun by `at`.
+        """End the task if it has not begun by `at`. Return True if its timer is no longer needed.
 
-        Returns False if the caller must ask again: `at` has not come on this node's clock, or a
+        Return False if the caller must ask again: `at` has not come on this node's clock, or a
         turn is being prepared for the task.
         """
         may_still_begin = self._host.clock.now() < at or bool(self._turns_of(seat.handle, {task}))
@@ -172,7 +175,7 @@ class TaskOwner:
             seat.unfinished.discard(event_id)
             return
         if not await self._rows.mark_cancelled(seat.handle, event_id):
-            await seat.remove(event_id)  # it has just become a dead letter
+            await seat.remove(event_id)  # the task has just become a dead letter, and stays one
             return
         inquiries = await self._inquiries.of(seat.handle, [event_id])
         messages = messages_of(event_id, inquiries)
@@ -198,7 +201,10 @@ class TaskOwner:
     # -- beside the seat's turns --------------------------------------------------------
 
     async def attend(self, chores: Chores, handle: str, lease: SeatLease) -> None:
-        """Finish the cancels that a crash or an outage has left, also while the seat is held."""
+        """Keep finishing the cancels that a crash or an outage has left, and deleting old ones.
+
+        This runs for as long as the node has the seat, also while the seat is held.
+        """
         seat = self._seat_under(handle, lease)
         sweep_at = 0.0
 
@@ -226,12 +232,14 @@ class TaskOwner:
         if not old:
             return
         oldest = await self._host.broker.peek(topics.inbox_of(seat.handle), 1)
-        since = min([now, *(message.at for message in oldest)])
+        oldest_at = min([now, *(message.at for message in oldest)])
         for event_id in old:
             cancel = seat.rows.get(event_id)
-            if cancel is None or event_id in seat.unfinished or cancel.at + KEPT >= since:
+            if cancel is None or event_id in seat.unfinished:
                 continue
-            if open_runs(self._host, seat.handle, {event_id}):  # its end is not yet in the inbox
+            if cancel.at + KEPT >= oldest_at:  # the task's message may still be in the inbox
+                continue
+            if open_runs(self._host, seat.handle, {event_id}):  # the run's end is yet to arrive
                 continue
             # If the task has asked a colleague or had a run, a message for it may still come: the
             # colleague may reply late, and a later owner may have ended the run. Such a cancel
@@ -246,7 +254,10 @@ class TaskOwner:
     # -- in the pipeline ----------------------------------------------------------------
 
     async def drop_ended(self, work: PendingTurn) -> Defer | None:
-        """Take out the messages of cancelled and expired tasks. Usually does no I/O."""
+        """Take the messages of cancelled and expired tasks out of `work`. Usually does no I/O.
+
+        Return a Defer if the store has failed, so that the turn must wait, and otherwise None.
+        """
         return await self._checked(work, self._drop)
 
     async def serve(self, work: PendingTurn, run: Callable[[], Awaitable[Outcome]]) -> Outcome:
@@ -265,7 +276,10 @@ class TaskOwner:
         if not seat.unfinished:
             return outcome
         deferral = await self._checked(work, self._drop)  # a cancel has come during the turn
-        return outcome if work.messages or isinstance(outcome, Ack) else deferral or Ack()
+        if work.messages or isinstance(outcome, Ack):
+            return outcome
+        # All its messages were dropped, so the turn's failure must not cause a retry.
+        return deferral or Ack()
 
     async def end_answers(self, work: PendingTurn, taken: Collection[ReceivedMessage]) -> None:
         """Record as done the tasks that were taken as a question's answer. They get no turn."""
@@ -300,6 +314,7 @@ class TaskOwner:
         except Fenced:
             raise
         except OUTAGES as error:
+            # A FreeDefer uses up no delivery attempt. Only a leased mailbox can do that.
             defer = FreeDefer if is_leased(first.delivery) else Defer
             return defer(f"could not tell whether the task may still run: {error}", AGAIN_S)
         return None
@@ -311,7 +326,8 @@ class TaskOwner:
             has_cancels = seat.rows or seat.unreadable
             event_ids = await self._tasks_of(seat.handle, message) if has_cancels else set()
             await seat.read_again(event_ids)
-            if event_ids and event_ids <= seat.rows.keys():
+            are_all_cancelled = event_ids and event_ids <= seat.rows.keys()
+            if are_all_cancelled:
                 # Record a reply or a run's end as handled. Otherwise it would be sent again.
                 if message.id not in event_ids:
                     await self._record(seat, [message.id])

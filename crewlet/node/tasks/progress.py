@@ -34,7 +34,8 @@ class Progress(Struct, frozen=True, kw_only=True):
 
     `outcome` is that of a turn, or `running`, `dead_letter` or `timeout`. For `running`, a program
     works in the run that `reason` names, until `deadline` at the latest. For `suspend` and
-    `timeout`, `awaits` names the colleagues whose replies the seat has not heard.
+    `timeout`, `awaits` names the colleagues whose replies the seat has not heard. With a workspace,
+    `work` describes the turn's changes, and `verdict` is their check's result.
     """
 
     outcome: str
@@ -55,15 +56,15 @@ class TaskTracker:
     def __init__(self, event_id: str) -> None:
         self._event_id = event_id
         self.messages = {event_id}
-        """The task, and the colleagues' replies that its answer waits for."""
+        """The event ids of the task, and of the colleagues' replies that its answer waits for."""
         self.asking_seat = ""
-        """The task's seat, once it has asked a colleague."""
+        """The handle of the task's seat once it has asked a colleague, and '' before that."""
         self.awaits: tuple[str, ...] = ()
         # The ids of the colleagues' replies that are expected, and of those that have had a turn.
         self._due: set[str] = set()
         self._arrived: set[str] = set()
-        self._seen: set[str] = set()
-        self._suspended: set[str] = set()
+        self._seen: set[str] = set()  # event ids
+        self._suspended: set[str] = set()  # turn ids
 
     def resumes_as(self, turn_id: str) -> None:
         """Follow this suspended turn. It resumes under the same id, but for another message."""
@@ -105,7 +106,7 @@ class TaskTracker:
         """Return the update for a task whose seat has asked colleagues.
 
         The *inquiry* is all those questions, up to the seat's final answer. The outcome and the
-        answer come from it, and not from the single `turn`.
+        answer come from the inquiry, and not from the single `turn`.
         """
         self.messages.update(inquiry.due)
         self._due = set(inquiry.due)
@@ -125,7 +126,8 @@ class TaskTracker:
 
     def timeout(self) -> Progress:
         """Return the last update for a caller whose time is up. It names late colleagues."""
-        if self._due <= self._arrived:  # a reply stays due while its turn waits or is retried
+        # A reply stays in `_due` while its turn waits or is retried, but its colleague is not late.
+        if self._due <= self._arrived:
             return Progress(outcome="timeout", final=True)
         awaits = self.awaits or UNSET
         return Progress(outcome="timeout", final=True, reason=self._asked(), awaits=awaits)
@@ -161,7 +163,10 @@ def _inquiries_in(event: Event) -> tuple[InquiryState, ...]:
 
 
 def final_row(task: TaskRow, worked: Worked | None) -> Progress | None:
-    """Return the end of a task with an id, from its stored rows. None if it has not ended."""
+    """Return the last update of a task with an id, or None if the task has not ended.
+
+    `worked` is the task's row in the ledger of finished turns, if it has one.
+    """
     if worked is not None and (result := worked.result) is not None:
         return Progress(
             outcome=result.outcome,

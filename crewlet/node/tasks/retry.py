@@ -26,8 +26,8 @@ NO_LETTER: Final = "only a dead letter keeps its text: send the task again with 
 async def retry(host: TaskHost, task: str, row: TaskRow | None, status: TaskStatus) -> str:
     """Replay the task's dead letter and return '', or return why it cannot be retried.
 
-    It also finishes a retry that a crash has interrupted, after which the task reads `waiting`.
-    Raises StoreUnavailable or a BrokerError.
+    `task` is the task's event id. This also finishes a retry that a crash has interrupted: such a
+    task reads `waiting`, but still has its dead letter. Raises StoreUnavailable or a BrokerError.
     """
     if row is None:
         return NO_SUCH_TASK
@@ -57,6 +57,7 @@ async def _letter_of(host: TaskHost, task: str, row: TaskRow) -> DeadLetter | No
 
 
 async def _is_of(host: TaskHost, letter: DeadLetter, task: str, handle: str) -> bool:
+    """Whether the dead message is the task itself, or a message that the task was waiting for."""
     if letter.mailbox != topics.inbox_of(handle) or (event := event_of(letter)) is None:
         return False
     rows = TaskRows(host.store, host.clock)

@@ -34,14 +34,15 @@ from crewlet.turns.runs.events import triggers_of
 class TaskRow(Struct, frozen=True, omit_defaults=True):
     """One task of the seat `handle`. `id` is the id that its sender gave.
 
-    - `at` is when it was sent, released from its delay, or replayed.
-    - `position` is its place in the seat's inbox.
+    - `at` is when it was sent, released from its delay, or replayed. Older releases left it None.
+    - `position` is that of its message in the seat's inbox, or 0 if none is known.
     - `due_at` is set while it is delayed.
     - `dead_letter` summarises its failure while it is a dead letter. If a person retries it, that
       is cleared and `replayed` is set. A task is never both `cancelled` and a dead letter.
     - `letter` and `letter_at` are the id and the time of its latest dead letter.
     - `failed_at` is the time of the event in that letter, and `was_due_at` its former `due_at`.
-      They keep its place in the listing of failed or delayed tasks after it has left that listing.
+      The lists of failed and of delayed tasks are sorted by these times. They are kept after the
+      task has left a list, so that a page can still begin after it.
     """
 
     handle: str
@@ -59,7 +60,7 @@ class TaskRow(Struct, frozen=True, omit_defaults=True):
 
     def knows(self, letter: DeadLetter) -> bool:
         """Whether the row has already recorded this dead letter or a later one."""
-        if self.letter_at is None:
+        if self.letter_at is None:  # without the time, only the same letter can be recognised
             return self.letter == letter.id and bool(self.dead_letter or self.replayed)
         return Place(int(self.letter), self.letter_at).covers(place_of(letter))
 
@@ -85,7 +86,10 @@ RETRIED: Final = StoreTable(
     Retried,
     erasure="no_text",
 )
-"""A task that waits longer than these rows last is listed at its place in the inbox."""
+"""The retried tasks, which a listing still shows among the failed ones.
+
+A row expires after seven days. If its task still waits then, it is listed with the inbox.
+"""
 
 
 class TaskRows:
@@ -133,7 +137,7 @@ class TaskRows:
     ) -> None:
         """Mark the message's tasks as failed.
 
-        If a row already knows this dead letter, it stays as it is: a person may have retried it.
+        A row that already knows this dead letter is not changed: its task may have been retried.
         """
 
         def fail(row: TaskRow) -> TaskRow | None:
@@ -159,11 +163,12 @@ class TaskRows:
         await self._index(handle, await self._change(handle, message, put_back), 0)
 
     async def mark_stored(self, handle: str, message: Event, position: int) -> None:
-        """Record where in the inbox the copy of a replay is."""
+        """Record the position in the inbox at which a replay has stored the message's copy."""
         rows = await self._change(handle, message, partial(structs.replace, position=position))
         await self._index(handle, rows, position)
 
     async def _index(self, handle: str, rows: Mapping[str, TaskRow], position: int) -> None:
+        """Write a `Retried` row for each of these tasks, given by event id."""
         for event_id, row in rows.items():
             if row.id and row.failed_at is not None:
                 retried = Retried(row.id, row.failed_at, position)
@@ -192,7 +197,10 @@ class TaskRows:
     async def _update(
         self, handle: str, event_id: str, change: Callable[[TaskRow], TaskRow | None]
     ) -> TaskRow:
-        """`change` returns None to leave the row as it is."""
+        """Apply `change` to the task's row, or to a new row if it has none. Return the result.
+
+        `change` returns None to write nothing.
+        """
         new = TaskRow(handle, at=self._clock.now())
         return (await ROWS.change(self._store, event_id, change, new, touch=True)).value
 

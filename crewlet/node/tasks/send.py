@@ -51,8 +51,9 @@ def new_task(
 ) -> Event:
     """Build a task's event. Raises NodeRefused for a wrong seat or argument.
 
-    A conversation always starts with `chat:`, so a task cannot pose as part of a vendor's. A task
-    with a delay or an expiry always gets an id, so that it can be listed and cancelled."""
+    The conversation's name always gets the prefix `chat:`, so a task cannot join the conversation
+    of an issue or a vendor's thread. A task with a delay or an expiry always gets an id, so that it
+    can be listed and cancelled."""
     check_task(
         handle,
         sender=sender,
@@ -136,7 +137,7 @@ async def _publish_once(core: NodeCore, handle: str, task: Event, within_s: floa
 async def _delay(core: NodeCore, rows: TaskRows, handle: str, task: Event) -> Published:
     """Store a delayed task as a timer, and then write its row."""
     check_storage(core.trouble())
-    # The node that publishes it records it, so the stored event names no node.
+    # The event is stored without a node's name. The node that later publishes it adds its own.
     timer, is_new = await _until_answered(lambda: core.timers.add_task(handle, task))
     row = TaskRow(handle, id=timer.id, due_at=timer.at)
     await _until_answered(lambda: rows.add(task.id, row))

@@ -127,11 +127,11 @@ class Tasks:
         self._ender = TaskEnder(host)
         self.owner = TaskOwner(host)
         self.sweeps = Sweeps(host)
-        self._retrying: set[str] = set()
+        self._retrying: set[str] = set()  # the event ids of the tasks whose retry is under way
         self._served: Subscription | None = None
 
     async def start(self) -> None:
-        """Erase what a killed broker has brought back, and start answering other nodes."""
+        """Erase deleted values that a killed broker has brought back, and answer other nodes."""
         with suppress(StoreUnavailable):  # the first sweep does it too
             await erase_covered_values(self._host.store)
         subject = topics.node_tasks(self._host.node_id)
@@ -148,7 +148,8 @@ class Tasks:
     async def end_seat(self, handle: str, is_removed: Callable[[], Awaitable[bool]]) -> bool:
         """End the tasks of a seat whose inbox is about to be deleted. Raises one of OUTAGES.
 
-        Return False as soon as the seat is no longer removed, because it then gets new tasks."""
+        Return whether all were ended. If the seat is added to the company again meanwhile, stop and
+        return False, because its inbox then gets new tasks."""
         host = self._host
         for stored in await RunStore(host.store).list(handle):
             if not stored.run.over:
@@ -174,10 +175,11 @@ class Tasks:
     async def drop(self, letter: DeadLetter) -> bool:
         """Delete a dead letter and end its tasks. False if it was gone. Raises one of OUTAGES.
 
-        The tasks get their result only after the letter is gone. If a replay of the letter came in
-        between, it would otherwise find that result, and not run.
+        The tasks get their result only after the letter is gone. In the other order, a replay
+        between the two writes would find that result, and not run.
         """
-        await self.owner.marks.mark(letter)  # or a kill after the drop would leave it `waiting`
+        # Mark the tasks as failed first, or a crash after the drop would leave them `waiting`.
+        await self.owner.marks.mark(letter)
         if not await self._host.broker.drop_dead_letter(letter.id):
             return False
         handle = topics.handle_of(letter.mailbox.topic)
@@ -280,6 +282,7 @@ class Tasks:
         return seat is None or not seat.is_agent
 
     async def check_seat(self, handle: str) -> None:
+        """Raise NodeRefused unless this is an agent seat, or a removed one that is not retired."""
         check_handle(handle)
         if not await self.has_tasks(handle):
             check_seat(self._host.company(), handle)
@@ -294,8 +297,8 @@ class Tasks:
         row = await self._rows.get(event_id)
         if row is not None and await self._ids.is_forgotten(event_id, row, self._host.clock.now()):
             return Facts()
-        # Read the timer too. The task's row is missing if the send was interrupted, and has the old
-        # time if a reschedule was.
+        # Read the timer too. After an interrupted send, the task's row is missing. After an
+        # interrupted reschedule, the row has the old time.
         may_have_timer = row is None or row.due_at is not None
         key = key_of("due", handle, event_id)
         if may_have_timer and (timer := await self._host.timers.get(key)):
@@ -339,7 +342,8 @@ class Tasks:
         node = host.owner_of(question.handle)
         if node is None and self._is_removed(question.handle):
             answer = await self._answer(SeatCancels(host.store, question.handle, None), question)
-            # A seat that was given back meanwhile may have read its cancels before this one.
+            # If the seat was added again meanwhile, its new owner may have loaded the cancels
+            # before this one was stored. The caller must then ask that owner.
             return answer if self._is_removed(question.handle) else Answer(may_have_acted=True)
         if node is None or node == host.node_id:
             return Answer()

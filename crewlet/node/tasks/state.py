@@ -36,7 +36,8 @@ class Activity(Struct, frozen=True, kw_only=True):
 class Facts(Struct, frozen=True, kw_only=True):
     """All that is known of a task.
 
-    `worked` is its row in the ledger. If that row has no result, the task's turn is suspended.
+    `task` is its own row, and `worked` its row in the ledger of finished turns. Each is None if it
+    is not stored. If `worked` has no result, the task's turn is suspended.
     """
 
     task: TaskRow | None = None

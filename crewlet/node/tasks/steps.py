@@ -53,6 +53,7 @@ class EndedSteps:
         self._open_ids = open_ids
         self._now = now
         self._last_read: tuple[str, TaskRow | None] = ("", None)
+        """A cache of one task: its event id, and its row if it has one."""
 
     async def erase(self) -> None:
         """Erase the steps that are older than KEPT, and whose task has ended and has no row."""
@@ -62,8 +63,8 @@ class EndedSteps:
     async def erase_of(self, handle: str, event_id: str) -> None:
         """Erase the unneeded steps of one task that has lasted long.
 
-        `erase` may miss them: it stops at the first young row, and an earlier sweep has moved these
-        behind young rows while the task still needed them.
+        `erase` may miss them. It reads rows in the order of their writes, and stops at the first
+        young one. A sweep writes the rows that are still needed again, so they follow young ones.
         """
         for row in await STEPS.readable(self._store, task_prefix(handle, event_id)):
             if row.value.at + KEPT <= self._now and not await self._is_needed(row):

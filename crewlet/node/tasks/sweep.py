@@ -3,8 +3,8 @@
 The rows cannot simply expire, because work that is still open needs them at any age. So every six
 hours one node collects the open work (`open_work`), and erases the old rows of all other work.
 
-A task's row is erased after its result. A row that a crash leaves behind counts as forgotten
-(`ids`), whereas a result without a row would answer a new task with the same id.
+A task's result is erased first, and then its row. If a crash leaves the row behind, `ids` still
+frees the task's id. A result that was left behind would answer a new task with the same id.
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ expires.
 LOOK_S: Final = 60.0
 """How often a node looks whether a sweep is due.
 
-The first look is as late, so that at a start the seats' own requests go first.
+A node also waits this long after its start, so that its seats can use the store first.
 """
 
 OVERDUE: Final = KEPT + timedelta(days=1)
@@ -94,7 +94,7 @@ class Sweeps:
         host = self._host
         now = host.clock.now()
         is_due = self._swept_at is None or abs(now - self._swept_at) >= EVERY
-        # One node is enough, so the others leave it to that of the scheduler, if there is one.
+        # One node is enough: the node that runs the scheduler. Without a scheduler, each sweeps.
         if is_due and host.scheduler_node() in ("", host.node_id):
             await sweep(host)
             self._swept_at = now
@@ -117,7 +117,7 @@ class Sweeps:
 async def _sweep_if_overdue(host: TaskHost) -> None:
     """Sweep if the ledger's oldest row is OVERDUE."""
     first = None
-    with suppress(*OUTAGES):  # a broker that has stopped first is no news
+    with suppress(*OUTAGES):  # the broker may have stopped first, which needs no warning
         async with asyncio.timeout(PROBE_S):
             first = await first_row(host.store, WORKED)
     if first is not None and first.value.completed_at + OVERDUE < host.clock.now():
@@ -130,6 +130,7 @@ async def sweep(host: TaskHost) -> None:
     now = host.clock.now()
     await erase_covered_values(host.store)
     await _delete_returned_timers(host)
+    # Read the inquiries' index before the open work, or a new entry would seem to be of ended work.
     links = await LINKS.readable(host.store)
     work = await open_work(host.broker, host.open_ids())
     await _EndedWork(host, work, now).erase(links)
@@ -142,8 +143,9 @@ async def sweep(host: TaskHost) -> None:
 
 
 async def _delete_returned_timers(host: TaskHost) -> None:
-    """Delete the timers of cancelled tasks that have come back from below a tombstone.
+    """Delete again the timers of cancelled tasks that have reappeared.
 
+    A deleted value reappears when its tombstone expires, unless a node has erased the value first.
     That happens if no node runs on the tombstone's last day.
     """
     rows = TaskRows(host.store, host.clock)
@@ -163,7 +165,10 @@ class _EndedWork:
         self._now = now
         self._steps = EndedSteps(host.store, TaskRows(host.store, host.clock), work.ids, now)
         self._late: list[tuple[str, str]] = []
-        """The seats and event ids of tasks whose rows were erased long after their first send."""
+        """The seat and event id of each task whose row is erased long after its first send.
+
+        The ordered scan of the steps may miss those of such a task, so they are erased one by one.
+        """
         self._tasks: set[str] = set()
         """The tasks of which a ledger row was erased. Their own rows may still be there."""
 
@@ -193,7 +198,7 @@ class _EndedWork:
                 await task_rows.ROWS.discard(self._store, task, entry.revision)
 
     async def _needs_record(self, entry: Row[Worked]) -> bool:
-        """Whether an old row of the ledger must stay. Notes the tasks of those that go."""
+        """Whether an old row of the ledger must stay. If not, its task is added to `_tasks`."""
         worked = entry.value
         message = message_of(worked.event_id)
         if message in self._work.ids:
@@ -201,12 +206,17 @@ class _EndedWork:
         if is_named(message):
             self._tasks.add(message)
             return False
-        # A feature may note under an id of its own that a turn has read a waiting message.
-        since = self._work.waiting_since.get(entry.key.partition(".")[0])
+        # A feature may record, under an id of its own, that a turn has read a waiting message. So a
+        # row stays while its seat's inbox has a message that is at least as old.
+        handle = entry.key.partition(".")[0]
+        since = self._work.waiting_since.get(handle)
         return since is not None and since <= worked.completed_at
 
     async def _needs_row(self, entry: Row[TaskRow]) -> bool:
-        """Whether a task's old row must stay: the task is open, or its result is still stored."""
+        """Whether a task's old row must stay: the task is open, or its result is still stored.
+
+        It also takes the task out of `_tasks`, and adds it to `_late` if it has lasted long.
+        """
         row = entry.value
         self._tasks.discard(entry.key)
         if entry.key in self._work.ids:

@@ -1,5 +1,6 @@
 """Brings the tasks of releases up to 0.9.1 to storage format 4.
 
-`timers` removes the timers of ended tasks, as `returned` decides. It must run first, because it
-concludes from the rows that have expired. `ages` then takes the TTL from all that is unfinished.
+`timers` removes the timers of ended tasks, and `returned` decides which those are. `ages` then
+removes the TTL from the rows of unfinished work. `timers` must run first: an expired row is part of
+its evidence, and `ages` recreates such a row.
 """

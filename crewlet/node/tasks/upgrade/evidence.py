@@ -79,13 +79,13 @@ class EvidenceReader:
         return False
 
     async def completed(self, known: Evidence, timer: Timer, row: Row[TaskRow] | None) -> Evidence:
-        """Return `known` with the task's `row`, and with the further facts that its kind needs."""
+        """Return `known` with the task's `row`, and the facts that this kind of timer needs."""
         known = structs.replace(known, row=None if row is None else row.value)
         if timer.kind == "due":
             return structs.replace(known, renewed_at=await self._renewed_at(timer, known.row))
-        is_standing = not known.is_deleted and not known.is_cancelled
-        is_in_inbox = await self._is_in_inbox(timer, known.row) if is_standing else None
-        may_wait = is_standing and is_in_inbox is not False
+        is_active = not known.is_deleted and not known.is_cancelled
+        is_in_inbox = await self._is_in_inbox(timer, known.row) if is_active else None
+        may_wait = is_active and is_in_inbox is not False
         return structs.replace(
             known,
             is_in_inbox=is_in_inbox,
@@ -94,7 +94,7 @@ class EvidenceReader:
         )
 
     async def _renewed_at(self, timer: Timer, row: TaskRow | None) -> datetime | None:
-        """Return when a start of 0.9.1 wrote the row, or None if the row is not of that kind."""
+        """Return when a starting node of 0.9.1 wrote the row, or None if it is no `late_row`."""
         if row != late_row(timer):
             return None
         writes = await self._store.writes(TASKS, timer.event_id)
@@ -108,7 +108,7 @@ class EvidenceReader:
         if row is not None and row.position and isinstance(self._broker, PeeksFurther):
             inbox = topics.inbox_of(timer.handle)
             return _has_task(await self._broker.peek_after(inbox, row.position - 1, 1), timer)
-        # A task that has outlived its row is among the oldest.
+        # A task whose row has expired was sent long ago, so it is among the oldest messages.
         oldest, is_whole = await self._oldest_of(timer.handle)
         if _has_task(oldest, timer):
             return True

@@ -31,6 +31,8 @@ LONGEST_BACKLOG: Final = timedelta(hours=1)
 
 
 class Verdict(Enum):
+    """What has become of a timer's task."""
+
     WAITS = "waits"
     ENDED = "ended"
     LOST_SEND = "lost_send"
@@ -42,8 +44,11 @@ class Evidence(Struct, frozen=True, kw_only=True):
 
     - `at`: the timer's time.
     - `scheduler_ran_until`: until when a scheduler has run; None if none is known.
-    - `row`: the task's row.
-    - `renewed_at`: when a start of 0.9.1 wrote that row, if one did.
+    - `is_deleted`: a tombstone covers the timer.
+    - `is_cancelled`: the task was cancelled after the timer was written.
+    - `row`: the task's row, or None if it has none.
+    - `renewed_at`: a starting node of 0.9.1 wrote a row for an overdue task. This is the time of
+      that write, or None if `row` was written in another way.
 
     Only for an expiry:
 
@@ -113,6 +118,7 @@ def _has_outlived_its_time(timer: Evidence) -> bool:
 
 
 def _has_lost_a_send(timer: Evidence) -> bool:
+    """Whether the returned timer has kept a later task with the same id from running."""
     if timer.kind == "expiry":
         return timer.expired_before_sent
     return _has_row_of_send(timer) and _scheduler_ran_past(timer, timer.at + ROW_LASTS)

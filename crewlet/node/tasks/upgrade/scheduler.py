@@ -64,7 +64,7 @@ async def scheduler_ran_until(store: KeepsReplaced) -> datetime | None:
             ends = [end for row, end in rows[index + 1 : index + 2] if row.released]
             renewals = await _renewals(store, lease)
             tenures.append(Tenure(at, max(at, awake_until(sorted([*renewals, *ends]) or [at]))))
-        elif index == 0:  # the log no longer has its start
+        elif index == 0:  # a release whose acquisition is no longer in the log
             tenures.append(Tenure(at, awake_until(sorted([*await _renewals(store, lease), at]))))
     return ran_until(tenures)
 

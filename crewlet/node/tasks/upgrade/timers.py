@@ -94,7 +94,7 @@ class _Repair:
         self.removed += not is_deleted
 
     async def _last_value(self, key: str, count: int) -> tuple[Entry | None, bool]:
-        """Return the key's newest value, and whether a later write has deleted it."""
+        """Return the key's newest value, or None, and whether a later write has deleted it."""
         if count == 1:
             return await self._store.get(TIMERS, key), False
         entries = [write.entry for write in await self._store.writes(TIMERS, key)]
