@@ -13,14 +13,16 @@ from typing import Final
 import click
 
 QUIET_S: Final = 0.1
-"""Longer than the gap between the repeats of a key that is held down."""
+"""How long no key may arrive before a question is shown. A held key repeats faster than this."""
 
 QUIT: Final = "q"
-_END_OF_INPUT: Final = ("", "\x03", "\x04")
+_END_OF_INPUT: Final = ("", "\x03", "\x04")  # a closed terminal, Ctrl-C, Ctrl-D
 
 
 def choose(question: str, choices: Mapping[str, str], default: str = "") -> str:
-    """Return the key of a choice. Enter gives the `default`, if there is one.
+    """Show `choices`, each a key and its label, and return the key that the person presses.
+
+    Enter gives the `default`, if there is one. Ctrl-C and Ctrl-D raise EOFError.
 
     What was typed before the question appeared is dropped. Otherwise a second press would say yes
     to something that was not on the screen."""
@@ -45,7 +47,10 @@ def choose(question: str, choices: Mapping[str, str], default: str = "") -> str:
 
 
 def text(question: str, start: str = "") -> str:
-    """Unlike `input`, this takes a pasted text of several lines, and of over 4,095 bytes."""
+    """Ask for a text, with `start` already typed in.
+
+    Unlike `input`, this takes a pasted text of several lines, and of over 4,095 bytes.
+    """
     from prompt_toolkit import prompt
 
     return prompt(f"{question} ", default=start).strip()

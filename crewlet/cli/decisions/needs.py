@@ -24,8 +24,8 @@ def needs(data: Path, person: str | None = None) -> list[dict[str, Any]]:
     try:
         (report,) = map(json.loads, ask(data, "report", {"person": person or "", "history": False}))
     except Failed as failed:
-        # If an agent's turn runs this command, the node may refuse it the report. Smaller calls
-        # then give what the turn may see.
+        # If an agent's turn runs this command, the node may refuse the report. Then list only the
+        # waiting requests and items, which a turn may read.
         if failed.code != REFUSED:
             raise
         return [*map(json.loads, ask(data, "todo")), *item_rows(data, person)]
@@ -40,5 +40,5 @@ def needs(data: Path, person: str | None = None) -> list[dict[str, Any]]:
 
 
 def reviews(data: Path, of: str = "") -> list[Row]:
-    """Return the branches that wait for a yes. `of` is an item's key, a request's id, or ''."""
+    """Return the branches that wait for a yes. `of` limits them to one item's key or request id."""
     return [json.loads(row) for row in ask(data, "workspace.review", {"of": of})]

@@ -43,7 +43,11 @@ _CHOICES: Final = {
     "lesson": {YES: "accept", NO: "reject"},
     "failed": {YES: "try again"},
 }
-"""The keys that decide each kind of row. Rows of other kinds are only listed."""
+"""The keyboard keys that decide each kind of row, with their labels. Other kinds are only listed.
+
+`review` is an item in review. `question` is a question that a turn waits on, and `asked` one in a
+comment on an item. `loop` holds the messages that the loop guard has stopped.
+"""
 
 _MAY_HAVE_WORK: Final = ("review", "stalled", "assigned", "unassigned")
 """The kinds of row whose item may have a branch that a yes would merge."""
@@ -61,6 +65,7 @@ class Case(Struct, frozen=True):
 
     @property
     def id(self) -> str:
+        """The id for `crewlet approve`. For a branch, its request's id, or else its item's key."""
         return str(self.review["request"] or self.review["key"] if self.review else self.row["id"])
 
 
@@ -77,14 +82,14 @@ def review(person: str | None, data: Path, out: Output) -> None:
     if out.format != "table":
         out.rows((encode({**one.row, "review": one.review}) for one in cases), ())
         return
-    open_cases = [one for one in cases if one.kind in _CHOICES]
+    decidable = [one for one in cases if one.kind in _CHOICES]
     if not cases:
         click.echo("Nothing waits for you.")
     elif sys.stdin.isatty() and sys.stdout.isatty():
-        _go_through(open_cases, data, person)
+        _go_through(decidable, data, person)
     else:
-        for number, case in enumerate(open_cases, 1):
-            _show(case, f"{number}/{len(open_cases)}")
+        for number, case in enumerate(decidable, 1):
+            _show(case, f"{number}/{len(decidable)}")
             _print(_commands(case, data))
     if others := [one.row for one in cases if one.kind not in _CHOICES]:
         click.echo("\nNo key settles these:")
@@ -92,7 +97,7 @@ def review(person: str | None, data: Path, out: Output) -> None:
 
 
 def _cases(data: Path, person: str | None) -> list[Case]:
-    """Return all that waits for the person, or for anyone, with what is needed to show it."""
+    """Return a case for each row of the person's inbox. With None, take the default inbox."""
     # If an agent's turn runs this command, the node refuses this call, and the command ends here.
     requests = {one["request"]: one for one in reviews(data)}
     cases = []
@@ -114,6 +119,7 @@ def _case_of(row: Row, data: Path) -> Case:
         return Case({**row, "question": question["text"]})
     if row["kind"] == "review":
         own = (one for one in _comments(row["id"], data) if one["by"] == row["handle"])
+        # The summary is the agent's last comment, or '' if it has written none.
         return Case({**row, "summary": "".join([one["text"] for one in own][-1:])})
     return Case(row)
 
@@ -123,6 +129,7 @@ def _comments(key: str, data: Path, **which: int) -> list[Row]:
 
 
 def _show(case: Case, place: str) -> None:
+    """Print the case under a heading. `place` counts the cases, as in "2/5"."""
     click.secho(f"\n[{place}] {visible(text.heading(case.row, case.review))}", bold=True)
     _print(text.of_merge(case.review) if case.review else text.of_row(case.row))
 
@@ -146,6 +153,7 @@ def _commands(case: Case, data: Path) -> text.Facts:
 
 
 def _choices(case: Case) -> dict[str, str]:
+    """Return the label of each key that the person may press. Digits pick a question's options."""
     options = enumerate((case.row.get("options") or ())[:9], 1)
     chosen = {str(number): visible(option[:20]) for number, option in options}
     diff = {DIFF: "diff"} if case.row["tool"] in (MERGE, PUSH) else {}
@@ -156,7 +164,7 @@ def _choices(case: Case) -> dict[str, str]:
 
 
 def _go_through(cases: Sequence[Case], data: Path, person: str | None) -> None:
-    """Ctrl-C and Ctrl-D quit. What was decided before them stays so."""
+    """Let the person decide each case. Ctrl-C and Ctrl-D quit, and undo no earlier decision."""
     tally = Counter[str]()
     with suppress(KeyboardInterrupt, EOFError):
         for number, case in enumerate(cases, 1):
@@ -216,7 +224,8 @@ def _current(case: Case, data: Path, person: str | None) -> Case | None:
 def _act_on(key: str, case: Case, draft: str, data: Path) -> str | None:
     """Return the answer that the key gives, asking for a text if it needs one.
 
-    None means that there is no answer yet, as after showing the diff.
+    The answer is `yes`, `no`, `no: REASON` or the answer to a question. None means that there is
+    none yet, as after showing the diff. `draft` is the text that the prompt starts with.
     """
     if key == DIFF:
         _show_diff(case, data)
@@ -237,7 +246,7 @@ def _act_on(key: str, case: Case, draft: str, data: Path) -> str | None:
 def _wants_automerge(case: Case, said: str, data: Path) -> bool:
     """Ask whether to set `automerge` with an answer or with work that is sent back.
 
-    Without it, the person's text counts as an objection, and the node asks before the merge.
+    Without `automerge`, the person's text counts as an objection, so the node asks before a merge.
     """
     is_answer = case.kind in ("question", "asked")
     if not (is_answer or (case.kind in ("merge", "review") and said != "yes")):
@@ -249,6 +258,7 @@ def _wants_automerge(case: Case, said: str, data: Path) -> bool:
 
 def _settle(case: Case, said: str, data: Path, *, automerge: bool) -> list[Row]:
     """Send the answer `said` to the node, and return the rows to print."""
+    # Without a waiting request, the answer is addressed to the item itself.
     is_item = case.kind == "review" or (case.review is not None and not case.review["request"])
     if is_item and said != "yes":
         return say_no(case.id, said.removeprefix("no: "), data, automerge=automerge)

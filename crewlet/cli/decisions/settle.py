@@ -1,12 +1,16 @@
 """Carries out `crewlet approve`, `refuse` and `answer`: finds what an id means, and acts.
 
 An id may name a request, a lesson, a dead letter or an item, and each takes another call to the
-node. An item's key is the hard case: it may stand for a request to merge, a question, a branch that
+node. An item's key is the hard case: it may mean a request to merge, a question, a branch that
 has passed its check but has no open request, or only an item in review.
 
 Three kinds of JSON object occur here. A `row` is an entry of the person's inbox, `work` describes
 one branch (`workspace.branches`), and a `review` is what `crewlet review` shows of a branch. `data`
 is the node's data folder. The public functions return the rows to print, or raise Failed.
+
+A *request* is the node's stored question to a person, such as "merge this?", with an id such as
+`approval-3f9c2a71d0`. A *decision* is the text `yes`, `no` or `no: REASON`. The states of a branch
+are defined in `landing.checks.machine.row`.
 """
 
 from __future__ import annotations
@@ -38,7 +42,8 @@ _DECIDED: Final = ("approval", "loop", "lesson", "review", "question", "asked")
 def say_yes(id: str, data: Path) -> list[Row]:
     """Approve what the id names.
 
-    If an item has a held branch, the yes is for that branch, and not for a question that holds it.
+    If an item's branch is `held`, as by an open question, the yes is for merging that branch, and
+    does not answer the question.
     """
     return _decide_work(id, "yes", data, state="held") or decide(id, "yes", data)
 
@@ -61,8 +66,9 @@ def _act(data: Path, verb: str, args: Mapping[str, object]) -> list[Row]:
 def say_no(id: str, reason: str, data: Path, *, automerge: bool = False) -> list[Row]:
     """Refuse what the id names, with a reason or without.
 
-    For an item, the no is first stored on the item, so that it also holds later work and the item's
-    parts. Then it answers whatever waits there. If nothing does, the reason becomes a comment.
+    For an item, the no is first stored on the item, so that it also stops the merge of later work
+    and of the item's parts. Then the no answers what waits on the item, such as a request. If
+    nothing waits, the reason becomes a comment.
     """
     text = f"no: {reason}" if reason else "no"
     if not ITEM_KEY.fullmatch(id):
@@ -84,8 +90,8 @@ def _flag(automerge: bool) -> dict[str, bool]:
 
 
 def _may_merge(key: str, data: Path) -> bool:
-    """Whether the item is open, in a company in which a seat merges."""
-    with suppress(Failed):  # the caller's next step says why
+    """Whether the item is open, and any seat of the company has its work merged by the node."""
+    with suppress(Failed):  # the caller's next call to the node reports the error
         (consent,) = _act(data, "workspace.consent", {"key": key})
         return bool(consent["may_merge"])
     return False
@@ -105,14 +111,15 @@ def _awaits_verdict(row: Row, reason: str, data: Path) -> bool:
 
 
 def decide(id: str, text: str, data: Path, *, automerge: bool = False) -> list[Row]:
-    """Give the verdict `text` (`yes`, `no` or `no: REASON`) on what the id names.
+    """Apply the decision `text` (`yes`, `no` or `no: REASON`) to what the id names.
 
     For a question in a terminal, it first confirms that the person means this as the answer.
     """
     row = row_of(id, data)
-    if text == "yes" and row.get("commit"):
+    if text == "yes" and row.get("commit"):  # the row offers this commit for a merge
         yes = {"handle": row["handle"], "of": row["id"], "commit": row["commit"], "text": text}
         return _act(data, "workspace.decide", yes)
+    # These rows ask for no decision, but their item may have a branch that can take one.
     is_unattended = row["kind"] in ("stalled", "assigned", "unassigned")
     if is_unattended and (decided := _decide_work(id, text, data, automerge=automerge)):
         return decided
@@ -144,10 +151,11 @@ def row_of(id: str, data: Path) -> Row:
         raise Failed("several seats have this id; use `crewlet run answer HANDLE ID`", REFUSED)
     if found:
         return found[0]
-    if handle := _seat_of_renewed(id, data):  # the node passes a no on, and explains a yes
+    # For a replaced request, the node passes a no on to the new one, and says why it refuses a yes.
+    if handle := _seat_of_renewed(id, data):
         return {"kind": "approval", "id": id, "handle": handle}
     # An item can be missing from the inbox, which may list its request to merge instead. And a
-    # branch can still take a verdict after its request has ended.
+    # branch can still take a decision after its request has ended.
     if ITEM_KEY.fullmatch(id) or _unasked_work(id, data):
         return {"kind": "review", "id": id}
     raise _no_request(id)
@@ -180,7 +188,9 @@ def settle(row: Row, text: str, data: Path, *, automerge: bool = False) -> list[
     match row["kind"]:
         case "question" | "approval" | "loop":
             if row["kind"] == "approval":
-                _is_yes(text)  # the node would take "ok" for a refusal
+                # Called only to raise Failed for any other text than a yes or a no. The node would
+                # take a text such as "ok" for a refusal.
+                _is_yes(text)
             said = {"handle": row["handle"], "run_id": id, "text": text}
             return _act(data, "run.answer", said | flag)
         case "lesson":
@@ -212,16 +222,18 @@ def settle(row: Row, text: str, data: Path, *, automerge: bool = False) -> list[
 
 
 def _as_verdict(text: str) -> str:
-    """Return `yes`, `no` or `no: REASON`. Any other text is a reason."""
-    from crewlet.features.approvals.grammar import read_answer  # `todo` starts without it
+    """Turn a person's text into a decision. A text that is neither a yes nor a no is a REASON."""
+    # Imported here, so that `crewlet todo` starts without loading it.
+    from crewlet.features.approvals.grammar import read_answer
 
-    if text.startswith("no: "):  # the reason keeps its quotations
+    if text.startswith("no: "):  # `read_answer` would drop the quotations in the reason
         return text
     said = read_answer(text)
     return f"no: {said.text}" if said.text else said.answer
 
 
 def _is_yes(text: str) -> bool:
+    """Return True for a yes and False for a no. Raises Failed for any other text."""
     from crewlet.features.approvals.grammar import read_answer
 
     if (said := read_answer(text).answer) == "text":
@@ -248,9 +260,10 @@ def _unasked_work(id: str, data: Path) -> list[Row]:
     """
     if not ITEM_KEY.fullmatch(id) and not id.startswith("approval-"):
         return []
-    with suppress(Failed):  # the caller's next step says why
+    with suppress(Failed):  # the caller's next call to the node reports the error
         branches = branches_of(data, id)
-        if any(one["request"] for one in branches):  # the key then stands for that request
+        # While a request waits, the key means that request, and not a branch that was set aside.
+        if any(one["request"] for one in branches):
             branches = [one for one in branches if not (one["mergeable"] and _is_set_aside(one))]
         found = (one for one in branches if not one["request"])
         return [one for one in found if one["mergeable"] or one["approved"] or _may_land(one)]
@@ -258,15 +271,15 @@ def _unasked_work(id: str, data: Path) -> list[Row]:
 
 
 def _may_land(work: Row) -> bool:
-    """Whether the branch is open and has changes, and its seat merges its work."""
+    """Whether the branch may yet be merged: it is open, has changes, and `merge` is on."""
     is_open = work["state"] not in ("", "merged", "withdrawn")
     return bool(is_open and work["merges"] and work["files"])
 
 
 def _is_on_forge(work: Row) -> bool:
-    """Whether the checked branch is left to its pull request.
+    """Whether the branch has been checked, and now waits for its pull request.
 
-    It can take a yes now, which counts once the forge allows the merge.
+    Such a branch can take a yes now, which counts once the forge allows the merge.
     """
     return bool(work["state"] == "submitted" and work["check"])
 
@@ -279,10 +292,11 @@ def _is_set_aside(work: Row) -> bool:
 def _decide_work(
     id: str, text: str, data: Path, state: str = "", *, automerge: bool = False
 ) -> list[Row]:
-    """Give the verdict on branches that have no waiting request. Return [] if there are none.
+    """Apply the decision to branches that have no waiting request. Return [] if there are none.
 
     With `state`, only branches in that state count. A yes goes to one branch, preferably one that
-    is not set aside. A no goes to all, and then also to those with a request.
+    is not set aside. A no goes to all that are not withdrawn. If there is such a branch, the no
+    also goes to the branches that do have a request.
     """
     found = [one for one in _unasked_work(id, data) if state in ("", one["state"])]
     if text == "yes":
@@ -295,14 +309,14 @@ def _decide_work(
 
 
 def _stop_merge(id: str, data: Path) -> bool:
-    """Refuse the item's branches that could still merge by themselves. Return if there were any.
+    """Refuse the item's branches that could still merge by themselves. True if there were any.
 
     A person who says no to a question on an item does not expect its work to be merged.
     """
     states = ("failed", "approved", "submitted")
     found = [one for one in _unasked_work(id, data) if one["state"] in states]
     for work in found:
-        list(ask(data, "workspace.decide", _decision(id, work, "no")))
+        list(ask(data, "workspace.decide", _decision(id, work, "no")))  # `ask` is lazy
     return bool(found)
 
 
@@ -311,7 +325,7 @@ def _decision(id: str, work: Row, text: str) -> Row:
 
 
 def _review(key: str, text: str, data: Path, *, automerge: bool = False) -> list[Row]:
-    """Give the verdict on an item's branches. If it has none, accept the item or send it back."""
+    """Apply the decision to an item's branches. Without any, accept the item or send it back."""
     if decided := _decide_work(key, text, data, automerge=automerge):
         return decided
     if key.startswith("approval-"):  # an earlier request, whose work has gone back to its agent
@@ -350,6 +364,7 @@ def accept(key: str, data: Path) -> list[Row]:
 
 
 def _in_review(key: str, data: Path) -> Row:
+    """Return the item. Raises Failed unless its state is `review`."""
     item = StateCall(data, True, {}).read("work.show", {"key": key, "comments": 1})
     if item["state"] != "review":
         raise Failed(f"{key} is not in review, but {item['state']}; see `crewlet report`", REFUSED)
@@ -359,9 +374,9 @@ def _in_review(key: str, data: Path) -> Row:
 def _approve_by_key(key: str, data: Path) -> list[Row]:
     """Say yes to the item's only request to merge.
 
-    Each new objection gives a request a new id, so a yes by id shows that the person could see them
-    all. A yes by the item's key does not. So if another person has objected, this fails, and prints
-    their words and the id to use.
+    Each new objection gives a request a new id, so a yes by id shows that the person could see all
+    objections. A yes by the item's key does not show that. So if another person has objected, this
+    raises Failed with the objections and the id to use.
     """
     waiting = [row["id"] for row in map(json.loads, ask(data, "todo")) if _is_about(row, key)]
     found = [one for one in reviews(data, key) if one["request"]]

@@ -1,6 +1,8 @@
 """Formats one waiting decision, such as a merge or a question, for `crewlet review`. No I/O.
 
-What agents and people wrote stands behind a `|`, so that it cannot pass for the node's words.
+Each line that an agent or a person wrote begins with `|`, so that it cannot pass for the node's.
+
+A `row` is an entry of the person's inbox. A `review` describes a branch that waits for a yes.
 """
 
 from __future__ import annotations

@@ -78,8 +78,8 @@ def todo(person: str | None, data: Path, out: Output) -> None:
 
 
 def _quotes(data: Path) -> dict[str, list[str]]:
-    """Return the changed lines of protected files, by request."""
-    with suppress(Failed):  # a turn may not read them
+    """Return the changed lines of protected files, by the id of the request to merge them."""
+    with suppress(Failed):  # the node refuses the call if an agent's turn runs this command
         return {one["request"]: quoted_lines(one["quotes"]) for one in reviews(data)}
     return {}
 

@@ -92,6 +92,7 @@ def erase(
 
 
 def _confirm(data: Path, args: Mapping[str, object]) -> None:
+    """Show what would be erased, and raise Failed unless the person agrees."""
     if not sys.stdin.isatty():
         raise Failed("an erasure cannot be undone; confirm it with --yes", REFUSED)
     note(_described(json.loads(ask_one(data, "task.erase", {**args, "dry_run": True}))))
@@ -140,5 +141,5 @@ def _state(exchange: Mapping[str, Any]) -> str:
 
 
 def _indented(text: str) -> str:
-    """Indent a task or an answer, so that none of its lines can pass for the listing's own."""
+    """Indent a task or an answer, so that no line of it looks like this command's own output."""
     return "\n".join(f"    {line}" for line in visible_lines(text).split("\n"))

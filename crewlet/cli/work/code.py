@@ -42,8 +42,9 @@ _COLOURS: Final = {"+": "green", "-": "red", "@": "cyan"}
 def branches_of(data: Path, key: str) -> list[Json]:
     """Return the branches with work for the item `key`. Raises Failed.
 
-    In each, `request` is the id of the open request to merge it, or ''. `asked` marks a branch with
-    work that a colleague was asked for; those come last.
+    Each is the JSON of a `Work` (`landing.checks.machine.evidence`), with two more fields.
+    `request` is the id of the waiting request to merge the branch, or ''. `asked` is true for work
+    that a colleague was asked to do for the item; those branches come last.
     """
     branches = [
         {**json.loads(row), "asked": is_asked}
@@ -51,10 +52,11 @@ def branches_of(data: Path, key: str) -> list[Json]:
         for row in ask(data, "workspace.branches", {"key": key, "asked": is_asked})
     ]
     rows = map(json.loads, ask(data, "todo") if branches else ())
+    # A request with a `tree` is for a push that has no commit yet.
     merges = {
-        (asked.branch, asked.commit): row["id"]
+        (request.branch, request.commit): row["id"]
         for row in rows
-        if (asked := publication_of(row["tool"], row["arguments"])) and not asked.tree
+        if (request := publication_of(row["tool"], row["arguments"])) and not request.tree
     }
     return [{**one, "request": merges.get((one["branch"], one["head"]), "")} for one in branches]
 
@@ -65,7 +67,7 @@ def drop_ended_commands(data: Path, item: Json) -> None:
     A reader would otherwise try `crewlet approve` with an id that no longer works.
     """
     seats = {one["seat"] for one in item.get("branches", ())}
-    # Only the node writes under a seat's name outside a turn.
+    # Under a seat's name, a comment with a `turn` has the agent's answer. Any other is the node's.
     offers = [
         (one, _ABOVE_ANSWER if one.get("turn") else _IN_REQUEST)
         for one in item["comments"]
@@ -81,8 +83,8 @@ def drop_ended_commands(data: Path, item: Json) -> None:
 def verdict_on(data: Path, part: Json) -> str:
     """Return the verdict of the check on a child item's latest branch. Raises Failed.
 
-    It is `not checked` if the check was skipped or the item is done without one, and '' if there is
-    no check yet.
+    The result is `not checked` if the check was skipped or the item is done without one, and '' if
+    there is no check yet.
     """
     branches = [json.loads(row) for row in ask(data, "workspace.branches", {"key": part["key"]})]
     check = branches[0]["check"] if branches else None
@@ -111,7 +113,7 @@ def branch_facts(key: str, work: Json) -> Iterator[tuple[str, list[str]]]:
         yield "waits for", [work["waits_for"]]
     yield "reason", [work.get("reason", "")]
     command = f"crewlet work diff {argument(work['request'] or key)}"
-    if is_asked and not work["request"]:  # the key names the item's own branch first
+    if is_asked and not work["request"]:  # `work diff KEY` would prefer the item's own branch
         command = f"git diff {work['start'][:12]} {work['head'][:12]}"
     yield "diff", [command] if work["files"] else []
     if work["approved"]:
@@ -141,6 +143,7 @@ def _file(file: Json) -> str:
 
 
 def _with_rest(lines: list[str], count: int) -> list[str]:
+    """Add a line such as "and 3 more" if `lines` shows fewer than all `count` entries."""
     return [*lines, f"and {count - len(lines)} more"] if count > len(lines) else lines
 
 
