@@ -60,9 +60,10 @@ class Watch:
             self._uncounted_bytes += arrival.whole("").output_bytes
 
     def take_uncounted_bytes(self) -> int:
-        """Return the bytes of output without token counts since the last call, with reasoning.
+        """Return and reset the size of the answers that came without token counts.
 
-        The caller estimates their cost, so that a budget still holds.
+        The size includes the model's reasoning. The caller estimates a cost from it, so that a
+        budget still holds.
         """
         taken, self._uncounted_bytes = self._uncounted_bytes, 0
         return taken
@@ -88,7 +89,8 @@ def _watch_of_caller() -> Watch | None:
     """Return the run's watch if a framework's model makes the current request.
 
     The agent's own tools and a graph's nodes share the run's context, so only the stack tells their
-    requests apart. A tool that reads `chunk.choices[0]` would fail on the chunk with the usage.
+    requests apart. Those must stay unchanged: asking for usage adds a last chunk without choices,
+    on which a tool that reads `chunk.choices[0]` would fail.
     """
     if (watch := _current.get()) is None:
         return None
@@ -98,7 +100,7 @@ def _watch_of_caller() -> Watch | None:
 
 @cache
 def install() -> None:
-    """Wrap the clients of `openai`, if it is installed. Importing it takes a second."""
+    """Wrap the clients of `openai` once, if it is installed. Its import takes about a second."""
     if find_spec("openai") is None:
         return
     import openai
@@ -226,7 +228,7 @@ class _Answer:
                 self._judge_stream()
 
     def _end(self) -> None:
-        self._feed(b"\n\n")
+        self._feed(b"\n\n")  # completes a last event that lacks its blank line
         self._judge_stream()
 
     def _judge_stream(self) -> None:
@@ -238,6 +240,7 @@ class _Answer:
         self._judge(mended(self._assembly.whole()))
 
     def _judge(self, found: Json) -> None:
+        """Raise if the whole answer `found` is broken, and otherwise report it to the watch."""
         completion = self._api.read_completion(found)
         if isinstance(completion, ModelError):
             if found.get("choices"):  # no framework looks for an error beside a choice's text

@@ -1,6 +1,6 @@
 """Sends one request to one other node, and says why if no reply arrives.
 
-The reason matters to the caller. If nobody listens, the request has certainly not run. After a
+The reason matters to the caller. If no node listens, the request has certainly not run. After a
 time-out it may have, so only a request that is safe to repeat may be sent again.
 """
 
@@ -27,7 +27,7 @@ class Asking(Protocol):
 
 
 class NoReply(Exception):
-    """The message says why in a few words, such as `no answer within 5 s`."""
+    """No reply has arrived. The message says why in a few words, such as `no answer within 5 s`."""
 
     def __init__(self, reason: Silence, message: str) -> None:
         super().__init__(message)

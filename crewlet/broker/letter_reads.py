@@ -32,7 +32,7 @@ class Place(Struct, frozen=True):
     at: datetime
 
     def covers(self, other: Place) -> bool:
-        """Whether `other` is this place or an earlier one.
+        """Whether `other` is this dead letter or an earlier one.
 
         The time is compared too, because positions restart if the stream is recreated.
         """
@@ -93,7 +93,7 @@ class ReadsLetters(Protocol):
 
 
 async def last_letter(broker: CompanyBroker) -> Place | None:
-    """Return a place that no stored dead letter comes after, or None if there is none."""
+    """Return a `Place` that covers all stored dead letters, or None if there are none."""
     if isinstance(broker, ReadsLetters):
         return await broker.last_letter()
     return next(map(place_of, await broker.dead_letters(1)), None)

@@ -47,7 +47,11 @@ log = structlog.get_logger(__name__)
 
 @dataclass
 class Chore:
-    """`every_s` is the wait between two rounds; with None, only `wake` begins the next."""
+    """Background work that is done in *rounds*, each one call of `round`.
+
+    `every_s` is the wait between two rounds, or a function that returns it. With None, only `wake`
+    begins the next round.
+    """
 
     name: str
     round: Callable[[], Awaitable[object]]
@@ -94,7 +98,7 @@ class Chores:
         return [run.chore for run in self._runs]
 
     def failing(self) -> list[Failure]:
-        """Return the failures that a person should hear of."""
+        """Return the failures that have lasted long enough for an alarm."""
         failures = filter(None, map(self._failure_of, self._runs))
         return [one for one in failures if self._has_lasted(one)]
 
@@ -163,7 +167,10 @@ class Chores:
         return failure
 
     def _failure_of(self, run: _Run) -> Failure | None:
-        """An endless round never returns, so it ends a failure by lasting."""
+        """Return the chore's current failure, or None.
+
+        An endless round never returns, so it counts as a success once it has run for RECOVERED_S.
+        """
         if run.chore.is_endless and run.round_began is not None:
             has_recovered = self._clock.monotonic() - run.round_began >= RECOVERED_S
             return None if has_recovered else run.failure
@@ -192,7 +199,7 @@ async def try_each(actions: Iterable[Callable[[], Awaitable[object]]]) -> None:
 
 
 async def _back_off(chore: Chore, failure: Failure, period_s: float | None) -> None:
-    """In an outage the chore keeps its usual pace. After a bug, each wait is doubled."""
+    """Wait after a failed round: for the usual period in an outage, doubling it after a bug."""
     doublings = 0 if failure.is_foreseen else min(failure.rounds - 1, MAX_DOUBLINGS)
     wait_s = min((period_s or FIRST_RETRY_S) * 2**doublings, LONGEST_RETRY_S)
     # No wake ends this pause, or a round that wakes its own chore and then fails would spin.

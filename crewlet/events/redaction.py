@@ -7,7 +7,7 @@ from typing import Any, Final
 import msgspec
 
 ERASED: Final = "erased"
-"""Names the field that marks an erased event. It is also its summary, and a task's reason."""
+"""The field that marks an erased event. The word is also its summary, and its task's reason."""
 
 _NO_TEXT: Final = frozenset(
     {

@@ -1,8 +1,8 @@
 """`Consents`: the interface through which the node reports acts that bear on a later merge.
 
-A person stops a turn, refuses work, or sets `automerge` (a yes in advance). A turn files an item or
-asks a colleague. The feature that merges work must know of each, and implements this class, so the
-callers need not import it.
+Examples: a person stops a turn, refuses work, or sets `automerge` (a yes in advance). A turn
+creates an item or asks a colleague. The feature that merges work must know of each such act. It
+implements this class, so that the callers need not import that feature.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ class Consents(ABC):
 
     @abstractmethod
     async def before_filing(self, turn: Turn) -> None:
-        """Store the turn's item or conversation as the origin of the items that it files."""
+        """Store the turn's item or conversation as the origin of the items that it creates."""
 
     @abstractmethod
     async def before_asking(self, turn_id: str, channel_id: str) -> None:
@@ -35,7 +35,7 @@ class Consents(ABC):
     async def touch_turn(self, turn_id: str, operation: str, by: str, event_id: str = "") -> None:
         """Store that the person `by` has acted on a running turn, such as with a note or a stop.
 
-        The act's text is not stored. If it has one, it is in the event `event_id`.
+        `operation` names the act. Its text is not stored; the event `event_id` has it, if any.
         """
 
     @abstractmethod
@@ -44,11 +44,11 @@ class Consents(ABC):
 
     @abstractmethod
     def signer(self, caller: Caller) -> Giver | None:
-        """Return who the caller is, or None for one who can approve nothing, such as an agent."""
+        """Return the caller's name and rights, or None if it can approve nothing, as an agent."""
 
     @abstractmethod
     async def giver(self, caller: Caller, *, handle: str = "", key: str = "") -> Giver:
-        """Return who gives an `automerge` for the seat `handle` or the item `key`.
+        """Return the caller as the giver of `automerge` for the seat `handle` or the item `key`.
 
         Raises Refused if the caller's `automerge` could merge none of that work.
         """
@@ -57,8 +57,8 @@ class Consents(ABC):
     async def automerge_item(self, key: str, giver: Giver, position: int = 0) -> None:
         """Set `automerge` on an item.
 
-        `position` is the place in the tracker's log of the change that it came with, such as a
-        comment. With 0, it follows the item's last change.
+        If `automerge` came with a change, such as a comment, `position` is that change's position
+        in the tracker's log. With 0, `automerge` counts as set after the item's last change.
         """
 
     @abstractmethod
@@ -71,9 +71,10 @@ class Consents(ABC):
 
     @abstractmethod
     async def before_verdict(self, run: Run, verdict: Verdict) -> None:
-        """If the answer refuses a merge, store that in the run's item or conversation.
+        """If a person's answer, `verdict`, refuses a merge, note it on the item or conversation.
 
-        The refusal then also holds other work that descends from there.
+        The refusal then also stops the merge of other work that descends from the run's item or
+        conversation.
         """
 
     @abstractmethod

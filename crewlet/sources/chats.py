@@ -24,7 +24,7 @@ class ChatVendor(Struct, frozen=True, kw_only=True):
     mentions_by_name: bool = False
     """A text mentions people by their names, though its event lists their ids."""
     hides_replies: bool = False
-    """An event may not say whether its message is a reply."""
+    """Some of the vendor's events do not say whether their message is a reply in a thread."""
 
 
 _VENDORS: Final = (
@@ -40,7 +40,7 @@ _VENDORS: Final = (
         new_messages=("posted",),
         post_chars=16_383,
         mentions_by_name=True,
-        hides_replies=True,  # that of an outgoing webhook
+        hides_replies=True,  # the events of its outgoing webhooks
     ),
 )
 

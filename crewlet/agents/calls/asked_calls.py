@@ -14,12 +14,13 @@ import msgspec
 from crewlet.agents.conversation.memory.conversation_log import ConversationLog
 
 NOTE: Final = "asked_calls"
-"""For each call's digest, the turn that has got its refusal, or WAITS."""
+"""The name of the log's note. It maps a call's digest to WAITS, or to the turn that was refused."""
 
 WAITS: Final = ""
+"""Takes the place of a turn's id while no turn has got the person's answer."""
 
 MAX_CALLS: Final = 100
-"""How many calls are noted. That of a cancelled task stays until newer ones push it out."""
+"""The most calls that are noted. A cancelled task's call stays until newer ones push it out."""
 
 
 class AskedCalls:
@@ -33,7 +34,7 @@ class AskedCalls:
         return digest in self._current()
 
     async def asking(self, digest: str) -> None:
-        """Call this before the request is stored, so that no crash leaves one without its note."""
+        """Note that a person is asked. Call it before storing the request, in case of a crash."""
         await self._save({digest: WAITS} | self._current())
 
     async def refused(self, digest: str) -> None:
@@ -43,12 +44,15 @@ class AskedCalls:
         await self._save({key: turn for key, turn in self._current().items() if key != digest})
 
     def _current(self) -> dict[str, str]:
-        """A refusal stands only for its own turn: the same call in a later one is a new call."""
+        """Return the calls that wait, or were refused in this turn.
+
+        A refusal counts only in its own turn: the same call in a later turn is a new call.
+        """
         noted = msgspec.json.decode(self._log.note(NOTE) or "{}", type=dict[str, str])
         return {digest: turn for digest, turn in noted.items() if turn in (WAITS, self._turn_id)}
 
     async def _save(self, calls: dict[str, str]) -> None:
-        """`calls` has the newest first."""
+        """Store the first MAX_CALLS of `calls`, which has the newest first."""
         if calls != self._current():
             newest = dict(list(calls.items())[:MAX_CALLS])
             await self._log.set_note(NOTE, msgspec.json.encode(newest).decode())

@@ -24,7 +24,7 @@ from crewlet.agents.workspaces.sandbox.confinement import HOSTS_FILE
 from crewlet.company.hosts import LOCALHOST, entry_for, is_host, rules_of
 
 FIRST_PORT: Final = 1024
-"""No process of a sandbox has the right to listen on a lower one."""
+"""The lowest port that is forwarded. No process of a sandbox may listen on a lower one."""
 
 _OWN: Final = IPv4Address("127.0.0.1")
 _FOR_NAMES: Final = IPv4Address("127.1.0.1")
@@ -56,7 +56,7 @@ def forwards_of(entries: Iterable[str]) -> list[Forward]:
     found: dict[tuple[str, int], Forward] = {}
     for rule in (rule for entry in entries for rule in rules_of(entry)):
         for port in (port for port in rule.ports if port >= FIRST_PORT):
-            if not isinstance(rule.hosts, str):
+            if not isinstance(rule.hosts, str):  # an IP network, and not a name
                 for address in _on_loopback(rule.hosts):
                     found.setdefault((address, port), Forward(address, port, address))
             elif is_host(rule.hosts):
@@ -66,6 +66,7 @@ def forwards_of(entries: Iterable[str]) -> list[Forward]:
 
 
 def _on_loopback(network: IPv4Network | IPv6Network) -> Iterator[str]:
+    """Yield one loopback address of the network, preferably 127.0.0.1, or nothing."""
     if _OWN in network:
         yield str(_OWN)
     elif network.is_loopback:

@@ -1,6 +1,6 @@
 """Computes the default memory limit of an agent's command: half of what the node may use.
 
-In a container that is the limit of its cgroup, which may be far less than the machine has.
+In a container, the node may use only its cgroup's limit, which can be far below the machine's.
 """
 
 from __future__ import annotations

@@ -89,7 +89,7 @@ def message_in(event: TurnEvent, company: Company) -> tuple[str, str] | None:
 
 
 def words_of_verdict(event: TurnEvent) -> Words | None:
-    """Return the text that came with the answer to one of the node's requests, or None.
+    """Return the text that came with a yes or a no to one of the node's requests, or None.
 
     An example is the reason for which an approval was refused. The resumed turn follows that text.
     `words_in` leaves it out, because a program with an API token may have sent the answer, and

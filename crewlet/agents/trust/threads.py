@@ -1,6 +1,6 @@
 """The types for a conversation's earlier messages, which a seat needs if it joins late.
 
-A feature reads them from the chat or the item.
+A feature supplies a `ReadThread` function, which fetches those messages from the chat or the item.
 """
 
 from __future__ import annotations
@@ -35,8 +35,8 @@ class Thread(Struct, frozen=True):
     """What a conversation contained before a turn's events. The oldest post is first.
 
     - `title`, `description`: those of the item or issue that the conversation is about.
-    - `last`: in a chat, the id of the newest post that the seat knows once it has read this.
-    - `unedited`: which of "title" and "description" are known to be unchanged since the filing.
+    - `last`: in a chat, the id of the newest post that the seat knows after reading this thread.
+    - `unedited`: which of "title" and "description" are known to have never been edited.
     - `rewritten`: for each of those two names, the time at which a person last edited that text.
     """
 

@@ -28,7 +28,7 @@ TRIES: Final = 50
 """The most tries of one `change`, if other writes keep coming first."""
 
 TABLES: Final[list[StoreTable[Any]]] = []
-"""The registry. A table enters it when its module is imported."""
+"""All declared tables. A table adds itself when its module is imported."""
 
 
 class Codec[T](Struct, frozen=True):
@@ -112,7 +112,7 @@ class StoreTable[T]:
         self.erasure = erasure
         self.until = until
         self.backup = backup
-        self._fixed = re.split(r"\{\w+\}", layout)
+        self._fixed = re.split(r"\{\w+\}", layout)  # the texts before, between and after variables
         # True for a layout like `due.{handle}.{event}`: only dots follow its first variable.
         self._has_only_prefix = self._fixed[1:] in ([], [*"." * (len(self._fixed) - 2), ""])
         # The bucket's other tables with more fixed text. A key that fits one of them is theirs.
@@ -188,7 +188,7 @@ class StoreTable[T]:
         return [row.value for row in await self.rows(store, prefix)]
 
     async def readable(self, store: Store, prefix: str = "") -> list[Row[T]]:
-        """Return the rows, and skip unreadable ones. So a missing row may still exist."""
+        """Return the readable rows. A row that is not in the result may still exist."""
         entries = await store.list(self.bucket, self.stored_key(prefix))
         return [row for entry in entries if (row := self.if_readable(store, entry))]
 
@@ -206,7 +206,7 @@ class StoreTable[T]:
         return {key: one for one in entries if (key := self.key_in(one.key)) is not None}
 
     async def write(self, store: Store, key: str, value: T, revision: int = 0) -> int:
-        """Replace the row of that revision, or create one. Return the new revision.
+        """Replace the row if it has `revision`, or with 0 create it. Return the new revision.
 
         Raises Conflict if another write came first."""
         encoded = self.codec.encode(value)
@@ -276,7 +276,10 @@ class StoreTable[T]:
         await store.delete(self.bucket, self.stored_key(key))
 
     async def discard(self, store: Store, key: str, revision: int = 0) -> None:
-        """Remove the row of that revision, by default the current one: see `archive.discard`."""
+        """Delete the row unless it was written after `revision`. 0 means its current revision.
+
+        Unlike `delete`, this leaves no tombstone if it can: see `archive.discard`.
+        """
         if not revision and (row := await self.read(store, key)):
             revision = row.revision
         if revision:
@@ -302,4 +305,5 @@ class StoreTable[T]:
 
 
 def _precision(table: StoreTable[Any]) -> list[int]:
+    """A sort key that puts a layout with more fixed text, compared from the left, later."""
     return [len(text) for text in table._fixed]

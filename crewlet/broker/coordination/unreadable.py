@@ -22,6 +22,7 @@ MOST: Final = 100
 """How many unreadable rows a node remembers. Further ones are only logged."""
 
 _found: Final = WeakKeyDictionary[Store, dict[str, tuple[Bucket, Entry]]]()
+"""The unreadable rows of each store, by `BUCKET/KEY`."""
 
 log = structlog.get_logger(__name__)
 

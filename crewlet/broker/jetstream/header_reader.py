@@ -28,7 +28,7 @@ UNUSED_NS: Final = 10 * 1_000_000_000
 
 
 class HeaderReader:
-    """One read runs at a time, because an account may limit the consumers of a stream."""
+    """Runs one read at a time, because a NATS account may limit the consumers of a stream."""
 
     def __init__(self, api: Api) -> None:
         self._api = api
@@ -49,7 +49,7 @@ class HeaderReader:
                 found += (page := await self._page(stream, name))
                 if len(page) < PAGE:
                     break
-            with contextlib.suppress(ApiError):  # it is gone with its server
+            with contextlib.suppress(ApiError):  # the consumer may be gone with its server
                 await self._api.call(f"CONSUMER.DELETE.{stream}.{name}")
         return found
 
@@ -57,13 +57,13 @@ class HeaderReader:
         connection = self._api.connection
         arrived: asyncio.Queue[NatsMessage] = asyncio.Queue()
         inbox = connection.new_inbox()
-        route = connection.route(inbox, arrived.put_nowait)
+        subscription = connection.route(inbox, arrived.put_nowait)
         request = msgspec.json.encode({"batch": PAGE, "no_wait": True})
         try:
             connection.send(f"$JS.API.CONSUMER.MSG.NEXT.{stream}.{name}", request, inbox)
             return await _collect(arrived, stream)
         finally:
-            connection.drop(route)
+            connection.drop(subscription)
 
 
 async def _collect(arrived: asyncio.Queue[NatsMessage], stream: str) -> list[Stored]:
@@ -75,8 +75,9 @@ async def _collect(arrived: asyncio.Queue[NatsMessage], stream: str) -> list[Sto
                 message = await arrived.get()
             if message.headers.get("Status") in ("404", "408"):  # no further message is stored
                 return page
+            # A delivery's reply subject, its *receipt*, has its sequence numbers. `turn` is that of
+            # the consumer, counted from 1, so a gap means that a message was lost.
             receipt = receipts.read(message.reply)
-            # `turn` counts the consumer's deliveries from 1. A gap means that a message was lost.
             if receipt is None or (receipt.turn - 1) % PAGE != len(page):
                 break
             at = receipts.stored_at(message.reply)

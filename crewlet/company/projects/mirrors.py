@@ -31,10 +31,12 @@ _SETTINGS: Final = {
     ".cargo/config.toml": r"^ *(?:registry|index) *= *",
     "pom.xml": r"<(?:repositories|pluginRepositories)>[\s\S]{0,500}?<url>\s*",
 }
-"""What stands before a mirror's URL in each kind of file."""
+"""For each file name or glob, the pattern of the text that precedes a mirror's URL."""
 
 
 class NamedMirror(Struct, frozen=True):
+    """A mirror, and the `file` that names it. `entry` is its form in the company file's hosts."""
+
     file: str
     host: str
     port: int
@@ -45,6 +47,7 @@ class NamedMirror(Struct, frozen=True):
 
 
 def mirrors_in(folders: Iterable[Folder]) -> tuple[NamedMirror, ...]:
+    """Return up to MAX_MIRRORS distinct mirrors. The public registries are left out."""
     public = Hosts([REGISTRIES])
     found: dict[str, NamedMirror] = {}
     for one in (one for folder in folders for one in _named_in(folder)):

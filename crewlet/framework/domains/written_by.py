@@ -17,7 +17,7 @@ from crewlet.storage.statelog.service import StateLogService
 NAME: Final = "written_by"
 
 TURNS: Final = "(SELECT value FROM json_each(?))"
-"""The ids of the turns, in SQL."""
+"""A subquery that yields the ids of the turns, for `WHERE turn IN ...`."""
 
 
 class Turns(Struct, frozen=True):
@@ -25,9 +25,10 @@ class Turns(Struct, frozen=True):
 
 
 def written_by(domain: str, sql: str) -> Question[Turns, list[Kept]]:
-    """Declare this read for the state log `domain`.
+    """Declare the read that lists what some turns have published in the state log `domain`.
 
-    `sql` must select the two fields of `Kept` for each row that was written by a turn in TURNS.
+    For each row that a turn in TURNS has written, `sql` must select the two fields of `Kept`: a
+    description, and the command that removes the row.
     """
 
     def run(tables: Tables, turns: Turns) -> list[Kept]:

@@ -20,7 +20,7 @@ from crewlet.sources.native import TRACKER
 Kind: TypeAlias = Literal["message", "open", "turn", "trace", "question", "log", "session"]
 """The kinds of `Part`.
 
-- `message` and `open` have an event's id. An `open` message had not ended when it was found.
+- `message` and `open` have an event's id. `open` is a message that was unfinished when found.
 - `turn` and `trace` have the id of a turn and of its trace.
 - `question` has the id of the channel of a question to a colleague.
 - `log` has the name of a conversation's log.
@@ -29,7 +29,7 @@ Kind: TypeAlias = Literal["message", "open", "turn", "trace", "question", "log",
 
 
 class Part(Struct, frozen=True, order=True, array_like=True):
-    """One thing of the conversation, which the seat `handle` has stored."""
+    """One thing that the seat `handle` has stored for the conversation, such as a turn or a log."""
 
     kind: Kind
     handle: str
@@ -62,8 +62,8 @@ class _Record(Struct, frozen=True):
 class Mentions(Struct, frozen=True, gc=False):
     """The fields of an event that say which conversation, turn or message it is about.
 
-    They decode much faster than the whole event. Event types keep these facts in different fields,
-    so use the properties where there is one.
+    They decode much faster than the whole event. Event types keep the same fact in different
+    fields, so read the seat, the conversation, the turn and the messages through the properties.
     """
 
     id: str
@@ -95,15 +95,17 @@ class Mentions(Struct, frozen=True, gc=False):
 
     @property
     def conversation(self) -> str:
-        place = self.payload if self.turn is None else self.turn.conversation
-        return self.conversation_key or (place.conversation_identity if place else "")
+        nested = self.payload if self.turn is None else self.turn.conversation
+        return self.conversation_key or (nested.conversation_identity if nested else "")
 
     @property
     def of_turn(self) -> str:
+        """The id of the turn that the event is about, or ''."""
         return self.turn_id if self.turn is None else self.turn.turn_id
 
     @property
     def messages(self) -> list[str]:
+        """The ids of the messages that the event refers to."""
         return [*self.triggers, *filter(None, (self.event_id, self.trigger_id, self.reply_id))]
 
     @property
@@ -111,7 +113,7 @@ class Mentions(Struct, frozen=True, gc=False):
         """For a recorded notification of the tracker, the conversations of the changed items."""
         if self.type != types.INBOUND_DELIVERY or self.vendor != TRACKER:
             return []
-        with suppress(msgspec.MsgspecError):  # a long body is cut
+        with suppress(msgspec.MsgspecError):  # a long body was cut, and is no valid JSON
             record = msgspec.json.decode(msgspec.json.decode(self.text, type=str), type=_Record)
             return [change.conversation for change in record.changes]
         return []
@@ -180,13 +182,15 @@ class Scope:
     def covers(self, event: Mentions) -> bool:
         """Whether the event belongs to the erased conversation.
 
-        One with the same conversation's name but later than `at` does not: it begins a new one.
+        An event after `at` begins a new conversation with the same name. It is covered only if it
+        is a known message, or is about a known turn or question.
         """
         if event.of_turn in self.turns or event.channel_id in self.questions:
             return True
         if self.is_own(event.seat, event.conversation) or self.conversation in event.changed:
             return event.timestamp <= self.at or event.id in self.messages
-        # A task's id is free again after a week, so another conversation may have had it too.
+        # An event of another conversation or turn is not covered, even if it names a known message:
+        # a task's id is free again after a week, so both conversations may have used it.
         if event.conversation or event.of_turn:
             return False
         return not self.messages.isdisjoint(event.messages)

@@ -33,7 +33,10 @@ Wait: TypeAlias = Callable[[Callable[[], Coroutine[Any, Any, Any]]], Any]
 
 
 class Begun(Struct, frozen=True):
-    """A step of `task`. If an earlier attempt has finished it, its JSON is `stored`."""
+    """A step of the task with the id `task`. `key` is the idempotency key for the step's function.
+
+    `stored` is the step's value as JSON if an earlier attempt has finished it, and otherwise None.
+    """
 
     task: str
     name: str
@@ -44,7 +47,8 @@ class Begun(Struct, frozen=True):
 class Steps:
     """The steps of one call of a handler. This class stores nothing, as outside a node.
 
-    After a `begin` without a stored value, the caller ends the step with `finish` or `abort`."""
+    `tasks_by_event` maps the id of each of the turn's events to the tasks that the event begins or
+    continues. After a `begin` without a stored value, the caller must call `finish` or `abort`."""
 
     def __init__(self, handle: str, tasks_by_event: dict[str, Sequence[str]]) -> None:
         self._handle = handle
@@ -52,7 +56,11 @@ class Steps:
         self._used: set[tuple[str, str]] = set()
 
     async def begin(self, name: str, event: str) -> Begun:
-        """`event` is the id of an event or of a task, or ''. Raises ValueError for a wrong call."""
+        """Begin the step `name`. Raises ValueError for a wrong call.
+
+        `event` says which task the step belongs to. It is the id of one of the turn's events or
+        tasks, or '' if the turn has only one task.
+        """
         task = self._claim(name, event)
         return Begun(task, name, step_key(self._handle, task, 0, name))
 
@@ -98,7 +106,10 @@ class Steps:
 
 
 def step_key(handle: str, task: str, since: int, name: str) -> str:
-    """A UUID that reveals none of its parts. `since` tells two tasks with one id apart."""
+    """Return the step's idempotency key, a UUID that reveals none of the arguments.
+
+    `since` is when the task was sent, or 0. It tells apart two tasks that have used the same id.
+    """
     return derived_id("step", handle, task, since, name)
 
 
@@ -166,7 +177,7 @@ async def _store(steps: Steps, step: Begun, result: object) -> bytes:
 
 
 def _encoded(name: str, result: object) -> bytes:
-    """The error never quotes the value, which may hold a secret."""
+    """Return the value as JSON, or raise StepFailed without quoting it: it may hold a secret."""
     final = "it has had its effect, so the task is not tried again"
     try:
         value = as_json(result)
@@ -186,7 +197,7 @@ def _decoded(name: str, value: bytes, shape: Any) -> Any:
         return msgspec.json.decode(value, type=shape, dec_hook=_pydantic_model)
     except (ValueError, TypeError) as error:
         detail = f" ({error})" if str(error).startswith(_WITHOUT_VALUE) else ""
-    # Outside the handler of the first error, whose text may quote the value.
+    # Raise outside `except`, so that the first error is not chained: its text may quote the value.
     wanted = getattr(shape, "__name__", shape)
     raise TypeError(f"the stored value of the step {name!r} does not fit {wanted}{detail}")
 

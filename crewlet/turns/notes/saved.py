@@ -1,7 +1,7 @@
 """Stores the unread notes of `seat tell`, so that they outlast the death of the turn's node.
 
-A seat has one row. A note enters it before the turn gets the note, and leaves it once its fate is
-recorded. The functions raise StoreUnavailable.
+A seat has one row. A note is added before the turn gets it, and is removed once the node has
+recorded whether the turn read it. The functions raise StoreUnavailable.
 """
 
 from __future__ import annotations
@@ -44,6 +44,6 @@ async def forget_note(store: Store, handle: str, id: str) -> None:
 
 
 async def notes_for(store: Store, handle: str, messages: Collection[str]) -> list[Note]:
-    """Return the unread notes to an earlier turn on one of the `messages`."""
+    """Return the unread notes of earlier turns that handled any of these message ids."""
     saved = await NOTES.get(store, handle) or []
     return [one.note for one in saved if any(id in messages for id in one.messages)]

@@ -16,8 +16,9 @@ from msgspec import Struct
 class Admission:
     """The places that an admitted turn has reserved. The turn's pipeline says when to free them.
 
-    `until_slot` frees its places when the turn has one of the node's slots for running turns, and
-    `until_start` when its handler is about to be called. `close` frees all that are left.
+    Two stacks hold the callbacks that free them. `until_slot` is closed once the turn has one of
+    the node's slots for running turns, and `until_start` when its handler is about to be called.
+    `close` frees all places that are left.
     """
 
     def __init__(self, count_start: Callable[[], Awaitable[None]]) -> None:
@@ -43,7 +44,7 @@ class Admission:
 class Limit:
     """One condition that turns wait for. `admitted` counts the turns with a place reserved here.
 
-    `has_room` must allow for those turns.
+    `has_room` says whether one more turn fits. It must count the admitted turns as started.
     """
 
     def __init__(self, has_room: Callable[[], bool]) -> None:

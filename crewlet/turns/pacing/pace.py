@@ -60,7 +60,8 @@ log = structlog.get_logger(__name__)
 class _SeatRate:
     """The limit for one seat's rate.
 
-    `rate` returns the rate in the current company file. `advance` makes the line look again.
+    `rate` returns the rate in the current company file, or None if the seat has none. `advance`
+    admits the waiting turns that fit by now.
     """
 
     def __init__(
@@ -90,7 +91,7 @@ class _SeatRate:
 
 
 class Pace:
-    """The line of one node, with a limit for each seat's rate and one for all background turns."""
+    """The waiting turns of one node, with a limit for each seat's rate and one for `background`."""
 
     def __init__(
         self, company: Callable[[], Company], turns: TurnRegistry, clock: Clock, store: Store
@@ -115,7 +116,8 @@ class Pace:
         window = self._rates[handle].window
         window.owned_at = self._clock.monotonic()
         if _is_slow(self._rate_of(handle)):
-            with suppress(UnreadableRow):  # the first window then has no burst, as for a fast rate
+            # Without the stored starts, the first period's turns are evenly spaced.
+            with suppress(UnreadableRow):
                 if starts := await STARTS.get(self._store, handle):
                     now = self._clock.now()
                     ages = [((now - at).total_seconds(), count) for at, count in starts]
@@ -138,7 +140,7 @@ class Pace:
         if seat is None or (rate := self._rates.get(handle)) is None:
             yield None
             return
-        is_chat = partition.letters[0].is_chat
+        is_chat = partition.letters[0].is_chat  # `letters` are the turn's messages
         is_background = seat.background and not is_chat
         limits = [rate.limit]
         if is_background:

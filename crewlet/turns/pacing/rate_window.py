@@ -45,7 +45,7 @@ class RateWindow:
     def wait_s(self, rate: Rate, now: float, admitted: int) -> float:
         """Return how long the next turn must wait, if `admitted` others are about to start.
 
-        It is infinite if that depends on when those start.
+        The result is infinite if it cannot be known before those others have started.
         """
         room = rate.turns - admitted
         if room <= 0:

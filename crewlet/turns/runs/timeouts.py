@@ -37,8 +37,8 @@ class RunTimeouts:
         self._store = store
         self._queue = queue
         self._clock = clock
-        self._times: dict[tuple[str, str], datetime] = {}
-        self._next: datetime | None = None
+        self._times: dict[tuple[str, str], datetime] = {}  # the deadlines, by seat and run id
+        self._next: datetime | None = None  # the deadline that the chore sleeps until
         self.chore = Chore("run-timeouts", self._fail_due, self._wait_s)
 
     def follow(self, run: Run) -> None:
@@ -53,6 +53,7 @@ class RunTimeouts:
             self.chore.wake.set()
 
     def _wait_s(self) -> float | None:
+        """Note the next deadline, and return how long to sleep. None if there is no deadline."""
         self._next = min(self._times.values(), default=None)
         if self._next is None:
             return None

@@ -56,7 +56,7 @@ class Thinking:
         self._mentions = 0
 
     def feed(self, piece: str, *, is_last: bool = False) -> str:
-        """Return the text that may be shown now."""
+        """Take the answer's next piece, and return the text that may be shown now."""
         self.was_untagged = False
         if self.has_closed:
             return piece
@@ -95,6 +95,7 @@ class Thinking:
         return False
 
     def _pass(self, length: int) -> None:
+        """Move the first `length` characters from `_held` to `_read`."""
         self._read.append(self._held[:length])
         self._held = self._held[length:]
 
@@ -117,7 +118,7 @@ def _ends_thinking(before: str, after: str) -> bool:
 
 
 def _is_quoted(before: str, line: str, after: str) -> bool:
-    """Whether the tag stands in a block of code, in quotation marks, or between brackets."""
+    """Whether the tag is in a block of code, in quotation marks, or between brackets."""
     is_in_block = len(_FENCE.findall(before)) % 2 == 1 or line in ("    ", "\t")
     is_in_span = any(line.count(mark) % 2 for mark in '`"')
     return is_in_block or is_in_span or line[-1:] + after[:1] in _PAIRS

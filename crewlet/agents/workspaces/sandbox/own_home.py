@@ -36,10 +36,13 @@ def with_own_home(
     _link(_listed_in_home(spec.read or ()), home)
     tools = tool_variables(spec, home, cache or folder / "cache")
     tools.pop("PATH", None)
-    if (home / ".cache").exists():  # `read` shows something there, such as Playwright's browsers
+    # If `workspace.read` shows something in ~/.cache, such as Playwright's browsers, tools must go
+    # on looking there.
+    if (home / ".cache").exists():
         del tools["XDG_CACHE_HOME"]
     if options := inherited.get("JAVA_TOOL_OPTIONS"):
         tools["JAVA_TOOL_OPTIONS"] = f"{tools.get('JAVA_TOOL_OPTIONS', '')} {options}"
+    # Python finds the packages of `pip install --user` through HOME, which is replaced here.
     if not spec.wrapper and Path(site.getusersitepackages()).is_dir():
         tools["PYTHONUSERBASE"] = site.getuserbase()
     kept = {name: value for name, value in inherited.items() if name not in _OF_THE_USERS_HOME}

@@ -14,7 +14,7 @@ from crewlet.turns.contract.turn import Turn
 
 
 class LazySetup:
-    """Whether `setup` is due in one turn."""
+    """Runs `setup` for one turn, and remembers whether it must run again."""
 
     def __init__(self, shell: Shell) -> None:
         self._shell = shell

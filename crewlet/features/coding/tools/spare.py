@@ -60,13 +60,15 @@ class Spare:
 
     def __init__(self) -> None:
         self._waiting: tuple[Plan, KeptChild, asyncio.Task[bool]] | None = None
+        """The sandbox's plan, its process, and the task that starts it (True on success)."""
 
     def start(self, plan: Plan) -> None:
         """Start a sandbox in the background. Call `take` first, so that none is waiting."""
         child = KeptChild()
 
         async def starts() -> bool:
-            with suppress(OSError, ValueError):  # the next call meets that error itself
+            # The next command then starts its own sandbox, and reports the error.
+            with suppress(OSError, ValueError):
                 await child.start(plan.argv, plan.variables, plan.folder)
                 return True
             return False
@@ -74,7 +76,7 @@ class Spare:
         self._waiting = (plan, child, asyncio.create_task(starts()))
 
     async def take(self, plan: Plan) -> KeptChild | None:
-        """Return the sandbox if it was started by an equal plan. Any other is ended."""
+        """Hand over the sandbox if it runs and has an equal plan. Else end it and return None."""
         if self._waiting is not None:
             planned, child, starting = self._waiting
             if planned == plan and await starting and child.exit_code is None:
@@ -90,7 +92,8 @@ class Spare:
             try:
                 await cancel_and_wait(starting)
                 if not starting.cancelled() and not starting.exception() and starting.result():
-                    # `close` could collect the exit code first, and asyncio would then warn.
+                    # Wait for the exit here. If `child.close` collected the exit code before
+                    # asyncio does, asyncio would log a warning.
                     child.kill(signal.SIGKILL)
                     await child.exited(TERM_GRACE_S)
             finally:

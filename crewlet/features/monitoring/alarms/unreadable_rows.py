@@ -34,7 +34,9 @@ async def drop_row(host: Host, args: DropRow, caller: Caller) -> Rows:
                 entry = await host.store.get(table.bucket, key)
         if entry is None:
             continue
-        table.if_readable(host.store, entry)  # only another node may have reported it so far
+        # Decode the row only so that this node notes a failure, which `still_unreadable` then
+        # lists. The alarm may have come from another node.
+        table.if_readable(host.store, entry)
         if args.row in await still_unreadable(host.store):
             await delete_unchanged(host.store, table.bucket, key, entry.revision)
             yield args

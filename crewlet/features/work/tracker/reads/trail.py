@@ -40,7 +40,7 @@ _ACT: Final = (
 
 
 class Change(Struct, frozen=True):
-    """An act outside any turn. For a comment, it has the `text` and if it answers a question."""
+    """An act outside any turn. For a comment, `is_answer` says that `text` answers a question."""
 
     act: Act
     text: str = ""
@@ -50,7 +50,7 @@ class Change(Struct, frozen=True):
 class Blocking(Struct, frozen=True, kw_only=True):
     """An item that blocks the traced item, or once did.
 
-    - `is_persons`: a person has linked it as a blocker, or has reopened it.
+    - `is_persons`: a person, and not only an agent, has linked it as a blocker or reopened it.
     - `assignees` are its present assignee, and the last one that a person has set.
     - `closing` is the act that closed it, or None if it is open.
     - `unlinking` is the act that removed the link, or None if it is still linked.
@@ -69,13 +69,15 @@ class Traced(Struct, frozen=True, kw_only=True):
     """What the trail has of one item.
 
     - `filing` is the act that created it.
-    - `filed_on` is the key of the item that the filing turn was working on, as its costs show.
+    - `filed_on`: if a turn created it, the key of the item that this turn was working on, which is
+      the one that the turn's cost was charged to. Otherwise ''.
     - `latest` is the position of its last change.
-    - `closing` is the last act that closed it, even if it is open again.
+    - `closing` is the last act that closed it, even if it is open again. None if it never closed.
+    - `assignments` are all changes of its assignee.
     - `changes` are its latest MAX_CHANGES changes outside turns, the oldest first. With `is_cut`,
       there are earlier ones too.
     - `yeses` are the positions of the comments that the node has taken as a yes to its parts.
-    - `purged_goal` is the key of its goal, if that goal was purged.
+    - `purged_goal` is the key of its goal if that goal was purged, and otherwise ''.
     """
 
     id: str
@@ -133,6 +135,7 @@ def _traced(tables: Tables, item: Item, purged_goal: str) -> Traced:
     filed_on = filing.turn and tables.one(paid_by, (filing.turn, item.id, item.opened))
     closings = _acts(tables, item, "field = 'state' AND new IN ('done', 'dropped')")
     changes = _changes(tables, item)
+    # The node notes a yes on a goal in a comment, whose `turn` is GOAL_YES and the yes's position.
     notes = tables.all(
         "SELECT turn FROM comment WHERE item = ? AND author = ? AND turn GLOB ?",
         (item.id, NODE, f"{GOAL_YES}[0-9]*"),
@@ -161,6 +164,7 @@ def _acts(tables: Tables, item: Item, where: str) -> list[Act]:
 
 
 def _changes(tables: Tables, item: Item) -> list[Change]:
+    """Return the latest changes outside turns. A count above MAX_CHANGES means some are cut."""
     rows = tables.all(
         f"""SELECT change.*, coalesce(substr(text, 1, {TEXT_CHARS}), ''), coalesce(answers, 0)
         FROM (SELECT {_ACT} FROM history WHERE item = ?1 AND turn = '' AND position > ?2
@@ -191,11 +195,11 @@ def _blockers(tables: Tables, item: Item) -> Iterator[Blocking]:
     for id, blocker in blockers.items():
         states = _acts(tables, blocker, "field IN ('created', 'state')")
         was_reopened = any(not one.turn and one.old in ("done", "dropped") for one in states)
-        named = _acts(tables, blocker, "field = 'assignee' AND turn = ''")
+        assigned_by_people = _acts(tables, blocker, "field = 'assignee' AND turn = ''")
         yield Blocking(
             key=blocker.key,
             is_persons=id in by_people or was_reopened,
-            assignees=(blocker.assignee, *(one.new for one in named[-1:])),
+            assignees=(blocker.assignee, *(one.new for one in assigned_by_people[-1:])),
             closing=None if blocker.open else states[-1],
             unlinking=unlinkings[id],
             is_part=_is_below(tables, blocker, item),
@@ -210,6 +214,8 @@ def _is_below(tables: Tables, item: Item, goal: Item) -> bool:
 
 
 class Names(Arguments, kw_only=True):
+    """The ids of items for LAST_ACT, or of turns for OPEN_FILINGS."""
+
     names: tuple[str, ...] = ()
 
 
@@ -221,7 +227,7 @@ def _last_act(tables: Tables, args: Names) -> int:
 
 
 def _open_filings(tables: Tables, args: Names) -> dict[str, str]:
-    """Return the turn that has filed each open item, by its key. `names` limits the turns."""
+    """Map each open item's key to the turn that created it. Any `names` select only those turns."""
     among = f" AND turn IN ({marks(len(args.names))})" if args.names else ""
     sql = "SELECT item.key, turn FROM item JOIN history ON position = opened AND n = 0 WHERE open"
     return dict(tables.all(sql + among, args.names))
@@ -232,6 +238,7 @@ def _scope(tables: Tables, args: OneItem) -> tuple[str, ...]:
 
 
 def _all(tables: Tables, args: Names) -> tuple[str, ...]:
+    """Return the empty scope, which means the whole tracker."""
     return ()
 
 
@@ -242,9 +249,10 @@ TRAIL_QUESTIONS: Final = (TRAIL, LAST_ACT, OPEN_FILINGS)
 
 
 async def open_filings(logs: StateLogService, turns: Sequence[str] = ()) -> dict[str, str]:
-    """Return the turn that has filed each open item, by its key. Raises LogRefusal.
+    """Map each open item's key to the id of the turn that created it, or ''. Raises LogRefusal.
 
-    It reads this node's copy as it is, and is empty without a tracker.
+    With `turns`, only the items of those turns are returned. The read uses this node's copy, which
+    may be behind. The result is empty if the company has no tracker.
     """
     if all(domain.name != NAME for domain in logs.domains()):
         return {}
