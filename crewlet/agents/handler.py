@@ -37,7 +37,7 @@ class LoopHandler:
 
     async def __call__(self, turn: Turn) -> Outcome:
         session = await agent_session(turn, flush=False)  # the loop flushes before it acts
-        if (answer := session.log.answer) is not None:
+        if (answer := session.log.answer) is not None:  # an earlier attempt has answered already
             return Ack(answer or None)
         return await unless_stopped(turn, session.log, partial(self._work, turn, session))
 

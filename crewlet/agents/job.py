@@ -27,7 +27,8 @@ class Job(Struct, frozen=True, kw_only=True):
     """Work that a node does for a seat: a turn, or a check outside any turn.
 
     - `agents` is None outside a node, and `fence` is None without a lease.
-    - `is_trusted`: only insiders have asked for the work, so it may read the seat's packages.
+    - `is_trusted` says that only insiders have asked for the work. It may then read the packages
+      that the seat has cached.
     - `workspace` and `gateway` are those that its processes get.
     - `checkpoint` raises TurnStopped after a stop, and `stopping` waits for one.
     """

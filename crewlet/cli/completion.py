@@ -93,6 +93,7 @@ class Verbs(Completer):
                 yield word, about, prefix
 
     def _next(self, words: list[str], prefix: str) -> Iterable[tuple[str, str]]:
+        """Return the words that may follow `words`, each with its description."""
         helping = words[:1] == [HELP]
         command, rest = find(words[1:] if helping else words)
         if isinstance(command, click.Group):

@@ -71,11 +71,12 @@ def step_doubt(cron: str) -> str:
             span, _, step = term.partition("/")
             if not step or int(step) in (1, size) or span[0] in "Ll":
                 continue
+            # Parse a rule with only this term, to see which values the term picks.
             alone = " ".join(term if at == index else "*" for at in range(len(_STEPS)))
             picked = sorted(map(str, getattr(CronSim(alone, datetime(2024, 1, 1)), name)), key=int)
             if len(picked) == 1:
                 when = f"{period}, {place} {picked[0]}"
-            elif span == "*" and index < 2 and 2 * int(step) > size:
+            elif span == "*" and index < 2 and 2 * int(step) > size:  # `*/45`: minutes 0 and 45
                 when = f"{place}s {' and '.join(picked)}"
             else:
                 continue

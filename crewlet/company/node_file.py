@@ -467,7 +467,7 @@ def _dashboard(block: SectionValues | None, report: Report) -> DashboardSettings
 
 def _artifacts_url_fault(url: str, dashboard: DashboardSettings | None) -> str:
     """Return what is wrong with `artifacts.url`, or ''."""
-    if url and (urlsplit(url).path.strip("/") if _is_address(url) else True):
+    if url and (not _is_address(url) or urlsplit(url).path.strip("/")):
         return "write a scheme and a host without a path, such as https://files.example.com"
     if url and dashboard and urlsplit(url.lower())[:2] == urlsplit(dashboard.url.lower())[:2]:
         return "artifacts need another host or port than the dashboard, because they run scripts"

@@ -103,6 +103,7 @@ class Report:
         return {re.sub(r"\[\d+\]$", "", each.path) for each in self._errors}
 
     def _refused(self) -> set[tuple[int, int]]:
+        """Return the line and column of each error."""
         return {(each.line, each.column) for each in self._errors}
 
     def _problem(self, mark: Mark, path: str, message: str, severity: Severity) -> Problem:

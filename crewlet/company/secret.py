@@ -19,7 +19,7 @@ class Secret:
 
     def __init__(self, text: str, variable: str = "") -> None:
         self.variable = variable
-        """The first variable that it came from, for a remedy."""
+        """The first environment variable that it came from, so that an error can name it."""
         self._text = text
 
     def reveal(self) -> str:

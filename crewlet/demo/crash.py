@@ -25,9 +25,10 @@ roles:
 KEY: Final = "OPS-1"
 
 SAYS: Final = "model: "
-"""Starts each line that the model prints for the command."""
+"""Starts each line that the model prints. `crewlet demo --crash` reads those lines."""
 
 THINKS: Final = "is asked for its second step"
+"""What the model prints just before it hangs."""
 HANGS: Final = "CREWLET_DEMO_HANGS"
 """With this variable, the model's second answer never comes."""
 

@@ -1,4 +1,7 @@
-"""Turns an action on the board into a line for the terminal and GitHub's webhooks. No I/O."""
+"""Turns an action on the demo's board into a line for the terminal and GitHub's webhooks. No I/O.
+
+The *board* is the demo's imitation of a repository's issues and pull requests.
+"""
 
 from __future__ import annotations
 
@@ -49,6 +52,7 @@ def describe(actions: Sequence[Json]) -> tuple[str, list[tuple[str, Json]]]:
                 "pull_request_review", "submitted", review=written | {"state": item["review"]}
             )
             return f"requested changes to {number}: {action['text']}", [review]
+    # The only other action is a merge.
     closed = [hook("pull_request", "closed"), hook("issues", "closed", items[item["closes"]])]
     return f"merged {number}, which closes #{item['closes']}", closed
 

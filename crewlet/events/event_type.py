@@ -33,15 +33,15 @@ class EventType(Struct, frozen=True):
     category: Category | None
     summary: str | Callable[[Event, str], str] = ""
     failed: bool | Callable[[Event], bool] = False
-    """If false, the body's field `failed` decides."""
+    """Whether an event is a failure, or a test for that. If False, the body's `failed` decides."""
     not_stored: str = ""
     """For a type without a category: why the event store leaves it out."""
     stored_with: str = ""
     """A field without which an event is not stored."""
     in_feed: bool = True
-    """False for what is no activity, or goes only to mailboxes."""
+    """Whether the live feed shows it. False for bookkeeping, and for mailboxes' own messages."""
     holds: bool = False
-    """Whether its seat may have other holds afterwards."""
+    """Whether such an event may add or lift a hold of its seat."""
     spends: bool = False
     """Whether its `spend` counts in the totals."""
 
@@ -81,6 +81,7 @@ def event_type[B: type[Body]](*args: Any, **facts: Any) -> Callable[[B], B]:
     stated = EventType(*args, **facts)
 
     def decorate(body: B) -> B:
+        # A class may have several of these decorators. `vars` leaves out a base class's types.
         body.TYPE, body.TYPES = stated.name, (stated, *vars(body).get("TYPES", ()))
         return body
 

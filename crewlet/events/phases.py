@@ -23,6 +23,7 @@ class Round(Struct, frozen=True, kw_only=True):
 
     model: Name = ""
     provider_key: Name = ""
+    """The model's name under `models` in the company file, such as `main`."""
     started_at: datetime | None = None
     ms: Amount = 0.0
     input_tokens: Count = 0
@@ -41,7 +42,10 @@ class Round(Struct, frozen=True, kw_only=True):
 
 
 def summed_by_model(rounds: Iterable[Round]) -> tuple[Round, ...]:
-    """One round for each model, with the tokens and the cost of all its rounds."""
+    """Return one round for each model, with the tokens and the cost of all its rounds.
+
+    A model's rounds of unknown cost are summed apart from its others.
+    """
     sums: dict[tuple[str, bool], Round] = {}
     added = ("ms", "input_tokens", "output_tokens", "cached_tokens", "cache_write_tokens")
     for one in rounds:

@@ -1,6 +1,6 @@
 """Verify and parse the webhooks of vendors.
 
-The web edge verifies a delivery (else 401), decodes it (else 400) and publishes its bytes. The
+The web server verifies a delivery (else 401), decodes it (else 400) and publishes its bytes. The
 router then calls `parse` on them. All functions are pure, and header lookup ignores case.
 
 Each vendor has a folder, and `generic/` serves any other sender of JSON. `source` is their base
@@ -100,7 +100,7 @@ def decode(vendor: str, headers: Mapping[str, str], body: bytes) -> Any:
 
 
 def readable(vendor: str, headers: Mapping[str, str], body: bytes) -> bool:
-    """Return whether the body matches its content type. If not, the edge answers 400."""
+    """Return whether the body matches its content type. If not, the node answers 400."""
     try:
         decode(vendor, headers, body)
     except Unreadable:

@@ -36,7 +36,7 @@ class VendorReading(Struct, frozen=True, kw_only=True):
     - `identity` names the conversation, such as `OWNER/REPO#7`. It is '' if the payload names none.
     - `sender` lists all names of the acting user, the display name first.
     - `addressed` are the users that the event is meant for. It may include the sender.
-    - `notify_followers` says to wake the conversation's followers, even if nobody is addressed.
+    - `notify_followers` says to wake the conversation's followers, even if it addresses no user.
     - `lookup` says that the event belongs to a conversation that the payload does not name.
     - `superseded` says that a later event of the conversation makes the `body` stale.
     - `occurrence` is the same in all deliveries of one event, so that duplicates can be dropped.

@@ -46,7 +46,7 @@ _HIDDEN: Final = (
         for tag in ("pre", "code", "a", "style", "script")
     ),
 )
-"""The opening and the closing of each HTML construct whose content mentions nobody."""
+"""The opening and the closing of each HTML construct in which a mention does not count."""
 
 _LINK: Final = re.compile(r"\[(?:[^\[\]]|\[bot\])*+\]\([^)\[\n]*+\)")
 _EMPHASIS_START: Final = re.compile(r"(?<![\w@])_{1,3}+(?=[^\s_])")

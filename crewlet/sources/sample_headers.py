@@ -44,7 +44,7 @@ def _built_in(vendor: str, sample: Sample, body: bytes, secret: bytes) -> dict[s
         case "slack":
             signature = "v0=" + _hex(first, f"v0:{now}:".encode() + body)
             return {"X-Slack-Request-Timestamp": now, "X-Slack-Signature": signature}
-    return {"Authorization": f"Token {first.decode('latin-1')}"}
+    return {"Authorization": f"Token {first.decode('latin-1')}"}  # Mattermost
 
 
 def _generic(rule: Rule, body: bytes, secret: bytes) -> dict[str, str]:

@@ -11,7 +11,7 @@ from crewlet.sources.notification import Parsed, Reply
 
 
 class Unverified(CrewletError):
-    """The signature or token of a delivery is missing or wrong. The edge answers 401."""
+    """The signature or token of a delivery is missing or wrong. The node answers 401."""
 
     code = "signature"
     blame = "caller"

@@ -81,6 +81,7 @@ class MattermostApi:
         return fields.obj(await self._call(f"/users/{user_id}"))
 
     async def _call(self, path: str, content: Sequence[str] | None = None) -> Any:
+        """GET the path, or POST `content` to it, up to TRIES times. Raises ApiError."""
         for attempt in range(TRIES - 1):
             try:
                 return await self._request(path, content)

@@ -1,4 +1,7 @@
-"""Ask Mattermost's API for what a frame leaves out. See `crewlet.sources.mattermost.posts`."""
+"""Asks Mattermost's API for what a *frame*, one message of its websocket, leaves out.
+
+The added facts are the frame's *context*. `crewlet.sources.mattermost.posts` reads them.
+"""
 
 from __future__ import annotations
 
@@ -51,7 +54,10 @@ class FrameContext:
         return context, fault
 
     async def answer(self, frame: Payload) -> Payload | None:
-        """Complete a person's reaction to an agent's post; None for any other. Raises ApiError."""
+        """Return the frame of a reaction with its channel and post added. Raises ApiError.
+
+        Return None unless it is a person's reaction to an agent's post.
+        """
         self._expire()
         reaction, _ = inner(fields.obj(frame, "data"), "reaction")
         post_id = identifier(reaction, "post_id")
@@ -75,6 +81,7 @@ class FrameContext:
         return {"event": POSTED, "data": data, "broadcast": {"channel_id": channel["id"]}}
 
     async def _look_up(self, names: Sequence[str]) -> None:
+        """Cache the user id of each name. A name that no user has gets ''."""
         if unknown := [name for name in names if name not in self._user_ids]:
             users = await self._api.users_by_name(unknown)
             self._user_ids |= dict.fromkeys(unknown, "")

@@ -16,11 +16,12 @@ class Api(Struct, frozen=True, kw_only=True):
 
     - `paths` matches the inference paths. The group `free` marks one that only counts tokens, and
       `model` names the model if the body does not.
-    - `limit` is where a request limits its output.
-    - `unbounded` are fields with which a request's size does not bound its cost, unless they
-      are 1. A dot leads into an object.
+    - `limit` is the path of keys to the request's limit on output tokens.
+    - `unbounded` are fields that let a request cost more than its size shows, such as a reference
+      to an earlier response. The value 1 is harmless. `a.b` is the field `b` of the object `a`.
     - `counts` and `usage` are not used: `Arrival` reads the counts of all APIs.
-    - `fields` are the top-level fields that reach no other host and choose no other model.
+    - `fields` are the top-level fields that reach no other host and choose no other model. They are
+      separated by spaces.
     - `last_events` are the types after which a client may close the stream.
     """
 

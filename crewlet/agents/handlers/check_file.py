@@ -1,4 +1,7 @@
-"""Checks the functions and programs that a company file names, and reports them by position."""
+"""Checks the functions and programs that a company file names, and reports them by position.
+
+Each mention of one is a `Reference`. One of the kind `nothing` marks an agent without a handler.
+"""
 
 from __future__ import annotations
 
@@ -19,6 +22,7 @@ from crewlet.company.references import Reference
 from crewlet.errors import ConfigError
 
 _KEY: Final = "key"
+"""A placeholder for the key's name in the errors of `load`. It is cut off again."""
 _GIVEN: Final = {"python": "the turn", "lookup": "the metadata"}
 """For each kind of function, how an error message describes its one argument."""
 

@@ -72,9 +72,9 @@ async def reporting_phases(turn: Turn, file: OutcomeFile) -> AsyncIterator[None]
 async def _report(turn: Turn, lines: list[tuple[int, bytes]], started_at: datetime) -> None:
     """Record and charge the phases. A faulty line is logged and changes no outcome.
 
-    An item without a start time follows the one before it, beginning at `started_at`.
+    A phase without a start time begins when the one before it ended, and the first at `started_at`.
     """
-    found: list[tuple[Phase, datetime, datetime]] = []
+    found: list[tuple[Phase, datetime, datetime]] = []  # each phase, its start and its end
     for number, text in lines:
         try:
             line = msgspec.json.decode(text, type=_Line)
@@ -93,6 +93,7 @@ async def _report(turn: Turn, lines: list[tuple[int, bytes]], started_at: dateti
 
 
 def _lines(turn: Turn, file: OutcomeFile) -> Iterator[tuple[int, bytes]]:
+    """Yield each line of the file that is not blank, with its number."""
     try:
         data = file.read(PHASE_FILE) or b""
     except Unreadable as error:

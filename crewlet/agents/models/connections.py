@@ -13,13 +13,13 @@ from crewlet.agents.waking_pool import WakingPool
 from crewlet.common import network
 
 CONNECT_S: Final = 20.0
-"""A host that drops packets is found after this time, however long a model may think."""
+"""The time limit for connecting. It is separate from the long time that a model may think."""
 
 KEEP_ALIVE_S: Final = 240.0
 """An idle connection is not used after this time. Some gateways forget one after 350 s."""
 
 MAX_STREAM_BYTES: Final = 64 * 1024 * 1024
-"""Each token of a stream comes in an envelope of up to 400 bytes; this allows for 128,000."""
+"""The longest response. A streamed token takes up to 400 bytes, so 128,000 tokens fit."""
 
 
 class Connections(httpx2.AsyncBaseTransport):
@@ -41,7 +41,7 @@ class Connections(httpx2.AsyncBaseTransport):
 
     async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
         """Raises Failed if the environment names an unusable CA bundle or proxy."""
-        # The vendors' SDKs set their own limits. The caller limits the silence.
+        # Replace the timeouts that a vendor's SDK has set. The caller limits the wait for data.
         request.extensions["timeout"] = httpx2.Timeout(None, connect=CONNECT_S).as_dict()
         response = await (self._given or self._pool(str(request.url))).handle_async_request(request)
         assert isinstance(response.stream, httpx2.AsyncByteStream)
@@ -53,7 +53,10 @@ class Connections(httpx2.AsyncBaseTransport):
             await pool.aclose()
 
     def _pool(self, url: str) -> httpx2.AsyncBaseTransport:
-        """A connection belongs to one loop, and a handler's thread may run its own."""
+        """Return the pool of the running event loop.
+
+        A connection belongs to one loop, and a handler's thread may run a loop of its own.
+        """
         loop = asyncio.get_running_loop()
         if loop not in self._pools:
             self._pools = {one: pool for one, pool in self._pools.items() if not one.is_closed()}

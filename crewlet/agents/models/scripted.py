@@ -19,6 +19,7 @@ from crewlet.agents.models.reply import BYTES_PER_TOKEN, Json
 URL: Final = "http://scripted.invalid/v1"
 ENDED: Final = "The script has ended."
 
+# The scripted models that replace real ones: by event loop, and by `base_url`.
 _stand_ins: Final[dict[asyncio.AbstractEventLoop | None, ScriptedModel]] = {}
 _served: Final[dict[str, ScriptedModel]] = {}
 

@@ -1,4 +1,8 @@
-"""A request to a server. It runs in its own task, so it can outlast the turn that waits for it."""
+"""One call of a tool at an MCP server, with the server's progress reports and questions.
+
+During a call, the server may ask for input with a `Form`. The call runs in its own asyncio task, so
+it can outlast the turn while a person answers.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +19,7 @@ from crewlet.agents.tools.limits import Overdue
 from crewlet.turns.contract.tool import ToolResult
 
 MAX_QUESTIONS: Final = 10
-"""In one call. Further ones are cancelled."""
+"""The most questions that a server may ask in one call. Further ones are cancelled."""
 
 CANCEL_S: Final = 2.0
 """How long a cancelled request may take to tell the server."""
@@ -25,7 +29,10 @@ CURRENT: Final[contextvars.ContextVar[RunningCall]] = contextvars.ContextVar("ru
 
 
 class RunningCall:
-    """Starts `request`, which reports to `on_progress`. `answered` counts the given replies."""
+    """Starts `request`, which passes on the server's messages to `on_progress` and `ask`.
+
+    `answered` counts the server's questions that have got a reply.
+    """
 
     def __init__(self, request: Callable[[RunningCall], Coroutine[Any, Any, ToolResult]]) -> None:
         self.answered = 0
@@ -84,6 +91,7 @@ class RunningCall:
             await asyncio.wait([self.task], timeout=CANCEL_S)
 
     def _answer(self, caller: Caller) -> Form | None:
+        """Let the caller answer the waiting questions. Return the first that it cannot, or None."""
         while self._questions:
             form, waiting = self._questions[0]
             if not waiting.done():  # the server may have withdrawn it
@@ -96,7 +104,7 @@ class RunningCall:
 
     def _on_end(self, task: asyncio.Task[ToolResult]) -> None:
         if not task.cancelled():
-            task.exception()  # the turn may never come back for it
+            task.exception()  # marks an error as seen: the turn may never come back to read it
         for _, waiting in self._questions:
             if not waiting.done():
                 waiting.set_result(CANCEL)

@@ -1,4 +1,7 @@
-"""Saves the sound objects of a damaged clone. Checkouts may borrow some that no server has."""
+"""Copies the intact git objects of a damaged clone into the clone that replaces it.
+
+Checkouts borrow objects from the clone, and may need some that can no longer be fetched.
+"""
 
 from __future__ import annotations
 

@@ -97,7 +97,7 @@ def _played(
 
     candidate = Candidate(file, handle)
     for number, task in enumerate(tasks, 1):
-        if not budget_usd >= MIN_USD:
+        if not budget_usd >= MIN_USD:  # unlike `<`, this also catches NaN
             raise Failed(f"the budget is used up before {task.name}; raise --budget", PARTIAL)
         note(f"{candidate.seat.handle} plays {task.name} ({number} of {len(tasks)})")
         result = play(candidate, task, folder / f"{number}-{task.name}", budget_usd)

@@ -34,7 +34,10 @@ the exit code tells how many applied the revision: 0 all, 4 some, 3 none.
 """
 
 WAIT_S: Final = 60.0
-"""Covers a node that missed the notice: it polls within 18 s and tries a revision three times."""
+"""The default of `--timeout`, long enough for a node that missed the revision's announcement.
+
+Such a node polls within 18 s, and tries a revision three times.
+"""
 
 LOOK_S: Final = 0.2
 
@@ -96,7 +99,7 @@ def _wait_for_nodes(data: Path, number: int, within_s: float) -> Nodes:
 
 def _node_state(row: Mapping[str, Any], number: int) -> dict[str, Any]:
     """Return a node's state for revision `number`. A later revision also counts as applied."""
-    behind = str(row.get("behind") or "")
+    behind = str(row.get("behind") or "")  # why the node could not apply the active revision
     if (row.get("revision") or 0) >= number:
         state = "applied"
     else:

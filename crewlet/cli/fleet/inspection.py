@@ -24,6 +24,7 @@ def _indented(row: Row) -> Row:
 
 
 def _trace_row(row: Row) -> Row:
+    """Format a row of `trace on`. `given` is the input that caused the change of state."""
     effects = row.get("effects")
     words = ", ".join(map(str, effects)) if isinstance(effects, list) else ""
     missed = row.get("missed")

@@ -44,7 +44,7 @@ def _all(call: StateCall, verb: str, args: Json, key: str, cursor: str) -> Itera
 
 
 def _print_rows(out: Output, rows: Any, columns: tuple[Column, ...]) -> None:
-    """Print times to the second in a table."""
+    """Print the rows. In a table, times are cut to whole seconds."""
     if out.format == "table":
         rows = ({**r, **{k: f"{r[k][:19]}Z" for k in ("at", "edited") if k in r}} for r in rows)
     out.rows(map(encode, rows), columns)

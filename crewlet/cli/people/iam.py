@@ -1,4 +1,4 @@
-"""`crewlet iam`: the people of a company with `iam: true`, and the trail of their changes."""
+"""`crewlet iam`: the people of a company with `iam: true`, and the history of their changes."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ def add(call: StateCall, out: Output, **args: Any) -> None:
 def set_(call: StateCall, out: Output, unlink: bool, **args: Any) -> None:
     """Change, disable or enable a person."""
     change = given_only({**args, "unlink": unlink or None})
-    if len(change) == 1:
+    if len(change) == 1:  # it has only the login
         raise click.UsageError("name a change, such as --role or --disable")
     _print(out, call("iam.set", change), CHANGED)
 

@@ -38,7 +38,7 @@ def describe(event: Event) -> str:
 
 
 def _without_default_summary(event: Event) -> Event:
-    """The node gives each listed event a `summary`, by default only its actor and type."""
+    """Remove the body's `summary` if it is the node's default, which has only actor and type."""
     bare = replace(event, body={key: raw for key, raw in event.body.items() if key != "summary"})
     return bare if bare.summary == event.summary else event
 
@@ -48,6 +48,7 @@ def _delivery(event: Event) -> str:
     name = "/".join(filter(None, (event.source, event.value("event", str, ""))))
     if woken := event.value("woken", list, []):
         return f"{name} woke {', '.join(map(str, woken))}"
+    # Here a verdict is what the source made of the webhook. `nothing`: it addresses no seat.
     verdicts = set(map(str, event.value("verdicts", list, [])))
     if not verdicts:
         why = "it was skipped"

@@ -43,6 +43,7 @@ COLUMNS: Final = (
 ON_A_TERMINAL: Final = (Column("second", "time (utc)", least=14), COLUMNS[1], COLUMNS[4])
 
 MOST: Final = 10_000
+"""The most past events that one command prints."""
 
 CATEGORIES: Final = (
     "lifecycle",
@@ -54,9 +55,10 @@ CATEGORIES: Final = (
     "system",
     "webhook",
 )
-"""Those of crewlet.events.types, which is too slow to import here."""
+"""A copy of `crewlet.events.types.CATEGORIES`. That module is too slow to import here."""
 
 NO_HEAD: Final = {"cursor": "", "coverage": {"nodes": [], "complete": True}}
+"""A search sends its cursor and coverage in a first row, the head. This replaces a missing one."""
 
 FROM_THE_BROKER: Final = frozenset({"follow", "last", "type", "seat", "since"})
 """With only these arguments, `--follow` reads the broker alone and waits for no other node."""
@@ -104,7 +106,10 @@ def events(follow: bool, last: int | None, data: Path, out: Output, **filters: A
     if not shown and out.format == "table" and last and not head["cursor"]:
         click.echo("crewlet: no matching event is stored", err=True)
     if not follow:
-        if "cursor" in args or shown < last or shown == MOST or sys.stderr.isatty():
+        # A script that got all the events that it asked for needs no hint about older ones.
+        is_paging = "cursor" in args
+        may_be_cut_short = shown < last or shown == MOST
+        if is_paging or may_be_cut_short or sys.stderr.isatty():
             history.say_cursor(head["cursor"], "events")
         history.check_complete(head["coverage"])
 
@@ -112,7 +117,7 @@ def events(follow: bool, last: int | None, data: Path, out: Output, **filters: A
 def _search(
     data: Path, args: Mapping[str, object], *, follow: bool
 ) -> tuple[Mapping[str, Any], Iterator[bytes]]:
-    """Return the cursor and the coverage, and the events."""
+    """Return the head (see NO_HEAD) and the events, each as JSON."""
     if follow and set(args) <= FROM_THE_BROKER:
         return NO_HEAD, ask(data, "events", args, follow=follow)
     rows = ask(data, "history.search", args, follow=follow)
@@ -138,7 +143,7 @@ event.listing = events
 
 
 def _table_row(row: bytes) -> bytes:
-    """Return the table columns of an event, including its summary (contract 179)."""
+    """Return the table columns of an event, including its summary."""
     from crewlet.cli.records.event_text import describe
     from crewlet.errors import CorruptEvent
     from crewlet.events import decode

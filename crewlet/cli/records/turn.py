@@ -155,6 +155,7 @@ def _running_on(key: str, data: Path) -> list[Mapping[str, Any]]:
 
 
 def _check_item(key: str, data: Path) -> None:
+    """Raise Failed if the item cannot be read, as when its key is misspelt."""
     try:
         list(ask(data, "state.read", {"verb": "work.show", "args": {"key": key, "comments": 1}}))
     except Failed:

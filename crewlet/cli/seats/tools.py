@@ -178,6 +178,7 @@ def logout(handle: str, server: str, data: Path, out: Output) -> None:
 def _decoded(text: str) -> dict[str, Any]:
     try:
         value = json.loads(sys.stdin.buffer.read() if text == "-" else text)
+        # Only a check: `loads` accepts NaN and unpaired surrogates, and this raises for them.
         json.dumps(value, allow_nan=False, ensure_ascii=False).encode()
     except (ValueError, RecursionError) as error:
         raise click.UsageError(f"ARGUMENTS is not valid JSON: {error}") from None

@@ -125,6 +125,7 @@ def _notes(company: Company, folder: Path, settings: NodeSettings | None) -> lis
 
 
 def _crowding(company: Company, settings: NodeSettings | None) -> list[str]:
+    """Return notes on seats whose backlog can take all slots of the node."""
     from crewlet.company import NodeIdentity
     from crewlet.turns.pacing.pace import crowding
 

@@ -70,6 +70,7 @@ def doctor(company: Path, offline: bool, data: Path, out: Output) -> int:
         if _has_valid_file(found):
             async for line in forges(load_company(company), offline=offline):
                 add(Finding(*line))
+        # A turn is tried only if the file, the sandbox and the repositories work.
         needed = (one for one in found if one.check.startswith(("file", "sandbox", "repository")))
         if all(one.state != "failed" for one in needed):
             await try_turns(load_company(company), folder, add, offline=offline, node_data=data)

@@ -30,7 +30,7 @@ def set_(name: str, data: Path, out: Output) -> None:
     from crewlet.errors import ConfigError
 
     try:
-        env_file.check(name, "value")
+        env_file.check(name, "value")  # refuse a bad name before asking for the value
         env_file.check(name, value := _value(name, env_file.MAX_VALUE_BYTES))
     except ConfigError as error:
         raise Failed(str(error), USAGE) from None

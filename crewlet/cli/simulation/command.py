@@ -1,4 +1,8 @@
-"""`crewlet simulate`: runs a fleet with seeded faults in virtual time."""
+"""`crewlet simulate`: runs a fleet with seeded faults in virtual time.
+
+A `Task` here is one seed to run, and a *campaign* is the run of all of them. A seed's *decisions*
+are its random choices of faults. To *shrink* a failed seed is to find the fewest that still fail.
+"""
 
 from __future__ import annotations
 

@@ -71,6 +71,7 @@ def ls(call: StateCall, out: Output, limit: int, web: bool, **filters: Any) -> N
     A search covers titles, bodies and comments, also of closed items. WAITS names open items that
     block one, and the seats that owe it an answer."""
     if web:
+        # `given` keeps the flag `unassigned` even if it is False.
         if given(filters).keys() - {"unassigned"} or filters["unassigned"]:
             raise click.UsageError("--web opens the whole board; filter it there")
         open_page(call.data, out, "work")
@@ -118,7 +119,7 @@ def show(call: StateCall, out: Output, key: str, web: bool) -> None:
     while item["comments"] and (first := item["comments"][0]["number"]) > 1:
         earlier = call("work.show", {"key": key, "comments": BATCH, "comments_before": first})
         item["comments"][:0] = earlier["comments"]
-    with suppress(Failed):  # a turn may not read them
+    with suppress(Failed):  # the node refuses these reads to a turn's process
         if branches := branches_of(call.data, item["key"]):
             item["branches"] = branches
         if item["state"] not in ("done", "dropped"):

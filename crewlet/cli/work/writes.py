@@ -36,6 +36,7 @@ _LISTS: Final = {
     "followers": ("follower", "HANDLE"),
     "references": ("reference", "TEXT"),
 }
+"""For each list of an item, the noun in its `--add-` and `--remove-` options, and their metavar."""
 _CLEARABLE: Final = ("assignee", "body", "budget", "due", "parent", "priority", *_LISTS)
 
 

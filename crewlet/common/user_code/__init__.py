@@ -77,6 +77,11 @@ def checked(
 
 
 def _module(name: str, path: str, folder: Path | None) -> ModuleType:
+    """Import the module `name`, in which the caller will look for the attribute `path`.
+
+    If both `folder` and an installed package have that name, the installed one wins if it has the
+    attribute. The standard library and `actors` never win over the folder.
+    """
     if folder is None:
         return importlib.import_module(name)
     if str(folder) not in sys.path:
@@ -98,6 +103,7 @@ def _is_hidden(top: str, folder: Path) -> bool:
     if own is None:
         return False
     first = importlib.util.find_spec(top)
+    # A spec without an `origin` is a folder without `__init__.py`.
     if first is None or first.origin is None:
         return first is not None and own.origin is not None
     if own.origin is None:  # a plain folder counts only if it has Python files

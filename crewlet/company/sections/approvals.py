@@ -113,10 +113,12 @@ class ApprovalSettings(Struct, frozen=True, kw_only=True):
     expire_s: float = float(EXPIRE_S)
     remind_s: float = float(REMIND_S)
     notify: tuple[str, ...] = ()
+    """The arguments of `notify.command`, or () if there is none."""
     notify_url: Secret | None = None
     loop_guard: int = LOOP_TURNS
     stalled_after_s: float = float(STALLED_AFTER_S)
     report: str = ""
+    """The cron rule of `notify.report`, or '' if no report is sent."""
     alarms_after_s: float = float(ALARMS_AFTER_S)
 
 
@@ -163,6 +165,7 @@ def _approvers(record: SectionValues, directory: Directory) -> tuple[str, ...]:
 
 
 def _entries(settings: ApprovalSettings) -> dict[str, object]:
+    """Return the settings by name, for comparing two revisions of the company file."""
     others = structs.asdict(settings)
     return {**labelled("approvers of")(others.pop("approvers")), **others}
 

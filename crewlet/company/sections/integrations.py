@@ -110,7 +110,7 @@ class Integrations(Struct, frozen=True, kw_only=True):
         return found
 
     def names(self) -> list[str]:
-        """Return what `of` finds: the configured vendors and generic sources."""
+        """Return the names of the configured vendors and generic sources, as `of` takes them."""
         vendors = [vendor for vendor in self.__struct_fields__ if self.of(vendor) is not None]
         return [*vendors, *(f"{PREFIX}{name}" for name in self.generic)]
 

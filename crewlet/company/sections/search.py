@@ -71,6 +71,7 @@ EMBEDDINGS: Final = {
 
 def missing_extra(embeddings: Embeddings) -> str:
     """Say how to install what these embeddings lack on this machine; empty if nothing."""
+    # An endpoint needs only the first of the modules, numpy.
     if all(map(find_spec, _LOCAL_MODULES[: 1 if embeddings.model else None])):
         return ""
     return f"the extra `search` is missing; install it with `{extra_command('search')}`"

@@ -10,6 +10,7 @@ from crewlet.events.event_type import Body, event_type
 from crewlet.events.phases import Spend
 
 Signal: TypeAlias = Literal["correction", "recovery", "failure"]
+"""What happened in a turn that makes it worth a reflection."""
 Via: TypeAlias = Literal["get_page", "search", "prefetch", "skill_loaded", "skill_injected"]
 Skipped: TypeAlias = Literal["", "off", "cap", "budget", "model", "duplicate"]
 

@@ -33,6 +33,7 @@ class GitHubThread:
         own = f"{repo}/commits/{sha}/comments" if sha else f"{repo}/issues/{number}/comments"
         self._pull = pull = f"{repo}/pulls/{number}"
         self._comments = own
+        # The path for replies in the review thread, or '' outside one.
         self._replies = thread and f"{pull}/comments/{thread}/replies"
         is_pull = thread or place.kind == "pull"
         self._lists = [own, f"{pull}/comments", f"{pull}/reviews"] if is_pull else [own]

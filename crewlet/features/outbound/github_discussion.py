@@ -67,6 +67,7 @@ class GitHubDiscussion:
             if kind == "RATE_LIMITED" or is_throttled(reason):
                 raise PostFailed("outage", reason, retry_after_s=THROTTLED_S)
             denied = kind in ("FORBIDDEN", "INSUFFICIENT_SCOPES") and kind_of(reason) == "refused"
+            # An error at the repository itself means that the token cannot see it.
             if denied or fields.at(error, "path") == ["repository"]:
                 raise self._api.refused(reason)
             if kind in ("NOT_FOUND", "FORBIDDEN", "UNPROCESSABLE"):

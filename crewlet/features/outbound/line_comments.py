@@ -56,7 +56,7 @@ async def _read(poster: Poster, turn: Turn, event: TurnEvent, seen: set[int]) ->
     place = place_of(turn.conversation.conversation_identity, [event])
     if place is None:
         return ""
-    text = event.body.partition("\n\n")[2]  # below the line with the verdict
+    text = event.body.partition("\n\n")[2]  # below the line with the review's state
     at = moment(str(facts.get("timestamp"))) or event.timestamp
     async with poster.connect(turn.seat.handle, place) as connection:
         from crewlet.features.outbound.gitea import GiteaThread  # `connect` has loaded it

@@ -1,7 +1,7 @@
 """The rule that verifies and parses a generic source. It comes from the company file.
 
-The edge stores the rule, without the secret, among a delivery's headers. Any node therefore parses
-the delivery with the rule that was in force when it arrived.
+The node that receives a webhook stores the rule, without the secret, among its headers. Any node
+therefore parses the delivery with the rule that was in force when it arrived.
 """
 
 from __future__ import annotations

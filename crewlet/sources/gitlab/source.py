@@ -22,6 +22,7 @@ _DESCRIBED: Final = (*rules.ITEMS, "note", "pipeline", "push", "tag_push")
 """The kinds of event whose content the body and the metadata already cover."""
 
 _CONTEXT: Final = (*rules.ITEMS, "object_kind", "project", "repository", "user")
+"""For other kinds of event, the payload's fields are added to the text, except these."""
 
 
 class GitLab(Source):
@@ -34,7 +35,8 @@ class GitLab(Source):
     def verify(self, headers: Mapping[str, str], body: bytes, secret: bytes) -> bool:
         """Return whether the delivery is signed with a signing token or has the secret token.
 
-        Only a signature protects the body. Its age is measured from `:received`.
+        Only a signature protects the body. Its age is measured from the time of arrival, which the
+        node adds as the pseudo-header `:received`.
         """
         if is_token(header(headers, "X-Gitlab-Token"), secret):
             return True

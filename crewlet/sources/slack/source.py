@@ -164,7 +164,7 @@ def _notification(event_type: str, reading: SlackReading, subject: str, body: st
 
 
 def _verdict(reading: SlackReading, event_type: str, partition: str) -> Verdict:
-    """Return `wake` if somebody is addressed, `follow` to tell only followers, or `nothing`."""
+    """Return `wake` if a user is addressed, `follow` to tell only followers, or `nothing`."""
     if event_type == actions.SLASH_COMMAND:
         return "wake" if reading.addressed else "nothing"
     if not reading.from_human or not partition:

@@ -83,6 +83,7 @@ class _WithoutSecrets:
             result = await self._tools.call(name, arguments)
         except Exception as error:
             result = ToolResult(failure_of(error).message, failed=True)
+        # The tools of a state log, such as the tracker's, return stored documents as JSON.
         of_log = any(tool.name == name and tool.exact_argument for tool in await self.tools())
         if of_log and not result.failed:
             text = masked_document(result.text.encode()).decode()

@@ -129,7 +129,7 @@ def command(
     for number, path in enumerate(sorted(paths)):  # a folder sorts before its contents
         parameters += ["-D", f"P{number}={path}"]
         rules += _rules(f"P{number}", paths[path])
-    # Tools list these on their search for a project's root. That shows only names.
+    # Tools list the parent folders when they look for a project's root. A listing shows only names.
     parents = {parent for path in paths if paths[path] == "write" for parent in path.parents}
     for number, parent in enumerate(sorted(parents)):
         parameters += ["-D", f"L{number}={parent}"]

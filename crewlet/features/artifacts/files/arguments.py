@@ -81,6 +81,7 @@ class Publish(Publishing, frozen=True, kw_only=True):
 class AddVersion(Publishing, frozen=True, kw_only=True):
     item_id: str = ""
     files: dict[str, str]
+    """The SHA-256 of each file, by its path. The bytes must be stored already."""
 
 
 class Upload(Arguments, frozen=True, kw_only=True):
@@ -96,6 +97,7 @@ class NewShare(OfArtifact, frozen=True, kw_only=True):
 
 
 class SetShare(OfArtifact, frozen=True, kw_only=True):
+    # The fields are those of `records.Share`. An empty `digest` ends all links to the artifact.
     digest: str = ""
     valid_s: int = 0
     holder: str = ""

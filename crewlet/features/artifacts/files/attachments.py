@@ -31,6 +31,7 @@ MAX_PICTURE_BYTES: Final = 3 * MIB
 """The most bytes of pictures in one result. Anthropic refuses one above 5 MB in base64."""
 
 PIECE_CHARS: Final = 4000
+"""The most characters of one text file in one result."""
 
 ALONE: Final = "give its id as `attachment` to see it"
 DAMAGED: Final = (
@@ -45,7 +46,7 @@ async def purge(access: Access, item: Purge) -> None:
     asked = Purging(key=item.key, if_match=item.if_match, uploaded=uploaded)
     write = partial(access.service.write, by=access.by)
     for id in (await access.read(UNSHARED, asked)).value:
-        with suppress(Rejected):  # the link is dead
+        with suppress(Rejected):  # the item links an artifact that no longer exists
             found = (await access.read(questions.SHOW, ShowArtifact(artifact=id))).value
             if found.note == ATTACHMENT and not found.turn:
                 await write(commands.TRASH, SetTrashed(artifact=id, trashed=True))
@@ -86,7 +87,7 @@ async def _file(access: Access, id: str) -> tuple[str, bytes]:
 
 
 def _piece(data: bytes, offset: int) -> dict[str, Any]:
-    """Return a piece of a text file; nothing for any other file."""
+    """Return a row's fields with a part of the text from `offset` on, or {} if it is no text."""
     text = data.decode("utf-8-sig", "replace")
     if "\0" in text or text.startswith("%PDF-"):
         return {}

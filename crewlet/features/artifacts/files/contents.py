@@ -1,4 +1,9 @@
-"""Moves the bytes of files to and from the blobs, and tells the log where they are."""
+"""Moves the bytes of files to and from the blobs, and tells the log where they are.
+
+A *content* is the bytes of one file, named by their SHA-256. Its *pieces* are the blobs that hold
+them. To *stage* a content is to record it in the log. If no version of an artifact uses it within
+24 hours, its *grace period*, it is deleted.
+"""
 
 from __future__ import annotations
 

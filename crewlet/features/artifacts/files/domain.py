@@ -16,6 +16,7 @@ _WRITTEN: Final = written_by(
     " printf('crewlet artifact trash %s && crewlet artifact purge %s', id, id) FROM artifact"
     f" WHERE id IN (SELECT artifact FROM version WHERE turn IN {TURNS}) ORDER BY id",
 )
+"""For an erasure: the artifacts that given turns wrote, each with the command that deletes it."""
 
 ARTIFACTS: Final = Domain(
     name=names.DOMAIN,

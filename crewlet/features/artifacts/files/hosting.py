@@ -14,7 +14,12 @@ from crewlet.storage.statelog.refusals import ReadRefused, WriteRefused
 
 @dataclass
 class Hosting:
-    """`blobs` is None if the broker has none. An address is empty while its port is closed."""
+    """The node's blob store and web addresses, as the operations on artifacts use them.
+
+    - `blobs` holds the files' bytes. It is None if the broker cannot store blobs.
+    - `max_bytes` is the size with which the first write sets up the blob store.
+    - `dashboard_url` and `files_url` are empty while the node does not listen there.
+    """
 
     blobs: Blobs | None
     max_bytes: int
@@ -22,7 +27,10 @@ class Hosting:
     files_url: str = ""
     _ensured: bool = False
     acting_token: Callable[[str], Awaitable[str]] | None = None
-    """Returns `NAME/ID` of the named token while it may act, else ''. It comes with the port."""
+    """Given an API token's name, returns its `NAME/ID` if it may act now, and otherwise ''.
+
+    The web server that serves the files sets this. Without that server it is None.
+    """
 
     @asynccontextmanager
     async def store(self, *, writes: bool) -> AsyncIterator[Blobs]:
@@ -42,6 +50,7 @@ class Hosting:
                 "or purge artifacts, whose bytes are freed after 24 hours",
             ) from None
         except LogRefused as error:
+            # If the blob store is gone, the next write creates it again.
             self._ensured &= not isinstance(error, LogMissing)
             raise (WriteRefused if writes else ReadRefused)("broker_refused", str(error)) from error
         except LogError as error:  # also for a write, which has appended no record yet

@@ -183,6 +183,7 @@ async def show(access: Access, args: ShowArtifact) -> Answer[ArtifactDetail]:
     # If the node cannot tell which links are still open, it lists all, and does not fail.
     with suppress(ReadRefused, Refused, StoreUnavailable):
         shares = [one for one in shares if await _is_open(access, one, "stale")]
+    # Show only the person who made a link, and not the API token that follows the space.
     shares = [replace(one, holder=one.holder.partition(" ")[0]) for one in shares]
     return replace(answer, value=replace(answer.value, shares=shares))
 
@@ -212,7 +213,8 @@ async def share(access: Access, args: NewShare) -> Written:
     token = secrets.token_urlsafe(24)
     valid_s = max(1, round(args.days * 86_400))
     login = access.caller.person if access.caller and access.company.iam else ""
-    if not (holder := login and await _holder(access, login, "linearizable")) and login:
+    holder = login and await _holder(access, login, "linearizable")
+    if not holder and login:
         raise Rejected("forbidden", f"a link lasts while its author may share, and {login} may not")
     if access.caller and (name := access.caller.token):
         acting_token = access.use(Hosting).acting_token

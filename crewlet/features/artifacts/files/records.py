@@ -18,6 +18,8 @@ COLLECT: Final = "collect"
 
 
 class Content(Struct, frozen=True):
+    """The bytes of one file. `pieces` has the ids of the blobs that hold them, in order."""
+
     sha256: str
     size: int
     pieces: tuple[str, ...]
@@ -50,10 +52,13 @@ class Purge(Struct, frozen=True):
 
 
 class Share(Struct, frozen=True):
-    """Adds the link whose token has this SHA-256. An empty digest ends all of the artifact's.
+    """Adds a link that opens the artifact `id` without a login, for `valid_s` seconds.
 
-    `holder` is `LOGIN/ID/EPOCH` of the person who made it, if any. If a token made it, a space
-    and the token's `NAME/ID` follow."""
+    - `digest` is the SHA-256 of the secret in the link. If it is empty, the record instead ends all
+      links to the artifact.
+    - `holder` is `LOGIN/ID/EPOCH` of the person who made the link, if any. If an API token made it,
+      a space and the token's `NAME/ID` follow. The link ends when their access does.
+    """
 
     id: str
     digest: str
@@ -62,6 +67,9 @@ class Share(Struct, frozen=True):
 
 
 class Collect(Struct, frozen=True):
-    """Notes blobs that no content has, and gives up those that have been unnamed long enough."""
+    """Frees the blobs that no version has used for 24 hours.
+
+    `strays` has the ids of newly found blobs that belong to no file. Their 24 hours start now.
+    """
 
     strays: tuple[str, ...] = ()

@@ -20,6 +20,7 @@ class Artifact(Struct, frozen=True):
     head: int = 0
     trashed: int = 0
     stamp: int = 0
+    """The log position of its last change, as an integer that sorts in the log's order."""
 
     @property
     def name(self) -> str:
@@ -80,4 +81,5 @@ def not_uploaded(sha256: str) -> Rejected:
 
 
 def is_piece(tables: Tables, id: str) -> bool:
+    """Whether the blob `id` holds a part of any stored file."""
     return tables.one("SELECT 1 FROM piece WHERE id = ?", (id,)) is not None

@@ -68,6 +68,7 @@ async def _get(access: Access, args: ReadFile) -> Answer[Any]:
 
 
 def _piece(data: bytes, offset: int) -> dict[str, Any]:
+    """Return the reply's fields with the text from `offset` on, or with why it is not shown."""
     end = offset + PIECE_CHARS
     try:
         text = decoded(data)
@@ -90,6 +91,7 @@ async def _publish(access: Access, args: ArtifactPublish) -> Written:
 
 
 async def _from_workspace(access: Access, folder: str) -> dict[str, bytes]:
+    """Read a folder of the turn's checkout. Raises Rejected unless `workspace.tools` allows it."""
     turn = access.turn
     workspace, spec = (open_workspace(turn), spec_of(turn)) if turn else (None, None)
     setting = "none" if spec is None else spec.tools

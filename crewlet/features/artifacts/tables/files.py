@@ -82,7 +82,7 @@ async def export_file(access: Access, args: DataExport) -> Answer[Any]:
 
 
 async def _sheet(access: Access, store: str, args: DataImport) -> tuple[Sheet, int]:
-    """Return the sheet, and the number of stored rows that it overwrites."""
+    """Parse the file. Return it as a `Sheet`, and the number of stored rows that it overwrites."""
     stores = (await access.read(questions.LIST, Arguments())).value.stores
     present = next((one for one in stores if one.store == store), None)
     options = Options(

@@ -29,8 +29,11 @@ SORTED_CHARS: Final = 200
 """Texts are ordered by this many characters, which a cursor carries."""
 
 _Place: TypeAlias = tuple[bool, Any, int]
-"""Where a row stands in ascending order: whether its cell comes after all others, the cell, and
-the row's number."""
+"""A row's sort key, which is also the cursor of a page that ends with the row.
+
+It has a flag that puts empty cells last, the cell, and the row's number. For a descending order the
+flag is inverted and the number negated, so that reversing the sort affects only the cells.
+"""
 
 
 def store_scope(tables: Tables, args: OfStore) -> tuple[str, ...]:

@@ -109,6 +109,7 @@ class Runners:
             trace = Trace.joined(left.traceparent)
             whose = handle, seat.agent_id if seat else "", left.turn_id, trace
             for note in left.notes:
+                # This publishes that the note was not delivered, in any phase or round.
                 Fates(host.queue, host.clock, *whose)(note, False, "", 0)
             folder.save_notes("", "", ())
 
@@ -148,6 +149,7 @@ class Runners:
         live = (run for run in rows if run.process and (run.process.place or handle) == place)
         run = next((run for run in live if run.origin.node == host.node_id), None)
         async with self._clearing:
+            # If the seat has had a turn during the reads above, they are out of date.
             if self._is_used(place) or host.turns.tally(handle).turns != turns:
                 return
             if run is not None and await host.runs.programs.end_if_over(run):

@@ -109,7 +109,7 @@ async def set_up(
     branch_diff = await shell.git(
         "diff", "--quiet", f"origin/{workspace.base}...HEAD", timeout_s=TRIAL_S
     )
-    if branch_diff.code == 1:
+    if branch_diff.code == 1:  # the branch differs from its base, which may be the cause
         return SetUp(f"On this branch, {_problem(ended)}", has_failed=True)
     if checkout is not None and await checkout.unpushed():
         on_base = await _run_on_base(turn, workspace, checkout, script)

@@ -183,7 +183,7 @@ def _owe_again(channel: Channel, given: Owed) -> Channel:
     stored = channel.reply
     assert stored is not None
     _check_participant(channel, reply)
-    if not stored.by:
+    if not stored.by:  # the system has given up on an answer
         if not reply.by:
             return channel
         raise ReplyRefused(over(channel))

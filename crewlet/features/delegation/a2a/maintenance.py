@@ -67,6 +67,7 @@ class UndeliveredReplies:
     """Tracks the channels whose answer is stored but not delivered, and when to check each."""
 
     def __init__(self) -> None:
+        # By channel id: the monotonic time of its next check, and the number of checks so far.
         self._waiting: dict[str, tuple[float, int]] = {}
 
     def heard(self, entry: Entry, now: float) -> None:
@@ -183,6 +184,7 @@ class ChannelMaintenance:
         now = self._clock.now()
         if channel.closed_at is not None:
             return Facts(now)
+        # `proof` is an event's id. Once the ledger has it, the answering turn has completed.
         proof = channel.reply.proof if channel.reply is not None else ""
         seat = self._company().seat(channel.target)
         request = request_id(channel.id)

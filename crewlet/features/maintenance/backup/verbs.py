@@ -85,7 +85,10 @@ class Backups:
 
     @VERBS.add("backup.collect", Collect, target=this_node, people_only=True)
     async def collect(self, args: Wanted, caller: Caller) -> Rows:
-        """The caller moves the files away, because the node's user may not reach their place."""
+        """Make a backup in a scratch folder, and yield a `Step` for each finished file.
+
+        The caller moves the files to their destination, where the node's user may lack access.
+        """
         if (state := self._host.state_logs.folder) is None:
             raise Refused("no_folder", "this node has no data folder, so it stores nothing")
         with self._alone():
@@ -111,6 +114,7 @@ class Backups:
         folder = Path.cwd() / parent / f"{self._host.clock.now():%Y%m%dT%H%M%S.%fZ}"
         task = asyncio.create_task(self._store(folder, args), name="backup")
         task.add_done_callback(_log_failure)
+        # While an earlier backup runs, the new task fails as `busy`. `stop` needs the earlier one.
         if self._storing is None or self._storing.done():
             self._storing = task
         await asyncio.wait({task}, timeout=ANSWER_S)

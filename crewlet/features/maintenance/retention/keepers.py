@@ -62,6 +62,7 @@ class NodeRetention:
         if (keeper := self.keeper(domain)) is None:
             raise Refused("no_copy", f"this node runs no copy of {domain}; use a data node")
         own = keeper.position()
+        # A `finding` says that the copy does not fit the log. Its records are still worth a backup.
         if keeper.replica.health().closed or (own.finding and not own.seq):
             raise Refused("no_copy", f"this node has no copy of {domain} to back up: {own.error}")
         return keeper

@@ -280,7 +280,7 @@ class RetentionVerbs:
             position=at.position,
             identity=at.identity,
             until=moment(at.at_us) if at.seq else None,
-            fault=own.error if own.finding else "",
+            fault=own.error if own.finding else "",  # a finding: the copy does not fit the log
         )
 
     @VERBS.add("retention.backed-up", BackedUp, people_only=True)

@@ -42,7 +42,7 @@ class Report(Struct, frozen=True, omit_defaults=True):
 
     alarms: tuple[Alarm, ...]
     absent: tuple[Absent, ...] = ()
-    """For a node that has not run long enough to know them itself."""
+    """The broker's servers that are missing or behind. The asking node may be too new to know."""
 
 
 class NodeAlarms:
@@ -102,6 +102,7 @@ class NodeAlarms:
         return self._dated("unanswered", [rules.silent(node, what, now) for node in nodes], now)
 
     def _dated(self, kind: str, alarms: list[Alarm], now: datetime) -> list[Alarm]:
+        """Return the alarms with the times when each was first seen, and remember them."""
         self._last[kind] = rules.dated(alarms, self._last.get(kind, ()), now)
         return self._last[kind]
 
@@ -151,6 +152,7 @@ async def alarms_of_fleet(alarms: NodeAlarms, caller: Caller) -> tuple[list[Alar
 
 
 async def _ask(host: Host, peer: str, caller: Caller) -> list[Report]:
+    """Return a list with the peer's one report, or [] if the peer does not answer."""
     return await ask_peer(
         host.broker, peer, "alarms.local", Nothing(), caller, Report, within_s=PEER_S
     )

@@ -79,6 +79,7 @@ class Survey:
         self._host = host
         self._vitals = host.vitals
         self._dead: DeadLetters | None = None
+        # The counts of dead letters and the last one's position, when `_dead` was computed.
         self._counted: tuple[Counts, Place | None] | None = None
 
     async def mail(self) -> Mail | None:

@@ -1,4 +1,8 @@
-"""The arguments and the results of the commands and questions about people."""
+"""The arguments and the results of the writes and reads about people.
+
+The *trail* is the history of changes to people. To *adopt* the human seats of the company file is
+to add a person for each of them, which happens once, when `iam` is first turned on.
+"""
 
 from __future__ import annotations
 
@@ -50,7 +54,7 @@ class EndAll(Arguments, frozen=True, kw_only=True):
 
 
 class Adopt(Arguments, frozen=True, kw_only=True):
-    """The human seats of a company that has just turned identity on; `last` ends the series."""
+    """People to add for the human seats. Many take several writes, and `last` marks the final."""
 
     people: tuple[AddPerson, ...]
     last: bool
@@ -61,6 +65,7 @@ class SignIn(Arguments, frozen=True, kw_only=True):
 
     email: str
     subject: str
+    """Names the visitor's account at the sign-in provider."""
     login: str = ""
     role: Role | None = None
 
@@ -71,7 +76,7 @@ class Find(Arguments, frozen=True, kw_only=True):
 
 
 class Found(Struct, frozen=True):
-    """`adopted`: the human seats have got their people."""
+    """The person, or None. `adopted` says whether the human seats were already adopted."""
 
     person: Person | None
     adopted: bool

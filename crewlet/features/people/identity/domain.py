@@ -78,7 +78,7 @@ def apply(tables: Tables, stored: Stored) -> Applied:
             rows.save(tables, effect.after)
         elif effect.before is not None:
             tables.execute("DELETE FROM person WHERE login = ?", (effect.login,))
-        else:
+        else:  # it concerns all people: a new epoch ends their tokens and sessions
             tables.execute("UPDATE person SET epoch = epoch + 1")
         _add_to_trail(tables, effect, stored)
     if _ends_adoption(tables, args):

@@ -119,6 +119,7 @@ def left_disabled(tables: Tables, email: str, subject: str) -> bool:
         " ORDER BY number"
     )
     people: dict[str, dict[str, str]] = {}
+    # By field and value, such as ("email", ADDRESS): was the last removed person with it disabled?
     barred: dict[tuple[str, str], bool] = {}
     for login, act, changes in tables.all(of_logins, (email or None, subject or None)):
         person = people.setdefault(login, {})

@@ -45,8 +45,8 @@ async def add(host: Host, new: Teammate, caller: Caller) -> list[str]:
         person = AddPerson(login=new.login, role=new.role, seat=handle, email=new.email)
         await access.write(domain.ADD, person)
     elif hire is None or (known.seat, known.role) != (handle, new.role):
-        # This is not the repeat of an interrupted call. Going on would give somebody else with the
-        # same name a login link to this person's account.
+        # This is not the repeat of an interrupted call. Going on would give another person with
+        # the same name a login link to this person's account.
         fix = f"choose another login; `crewlet invite {argument(new.login)}` makes a link for them"
         raise Refused("taken", f"the person {new.login} exists; {fix}")
 

@@ -44,6 +44,7 @@ async def adopt_seats(access: Access) -> None:
         for seat in access.company.seats
         if not seat.is_agent
     ]
+    # Even without people one record is written, because it marks the seats as adopted.
     for start in range(0, len(people) or 1, ADOPTED_AT_ONCE):
         end = start + ADOPTED_AT_ONCE
         some = Adopt(people=tuple(people[start:end]), last=end >= len(people))
@@ -108,7 +109,7 @@ async def _write_and_warn(access: Access, command: Command[Any], args: Any) -> W
     If the reads for the warnings fail, the write is made anyway: an admin must be able to end
     access.
     """
-    exact = dataclasses.replace(access, surface="operator")
+    exact = dataclasses.replace(access, surface="operator")  # its reads see every confirmed write
     before = None
     with suppress(LogRefusal):
         before = (await exact.read(domain.FIND, Find(by="login", value=args.login))).value.person

@@ -1,6 +1,6 @@
 """Describes which tools a seat has in a turn that an outsider has caused. No I/O.
 
-An *outsider* is anybody who is not a member of the company, such as the author of a public issue.
+An *outsider* is a sender who is not a member of the company, such as the author of a public issue.
 """
 
 from __future__ import annotations

@@ -101,7 +101,7 @@ def _text(event: yaml.ScalarEvent, text: str, start: int, end: int) -> Span:
     if block := style in ("|", ">"):
         end = line_end(text, start + len(text[start:end].rstrip()))
     elif not style and (typed := text[end - len(value) : end]).replace("\t", " ") == value:
-        value = typed
+        value = typed  # the parser's value has spaces where the text has tabs
     data = _scalar(value, plain=not style, block=block)
     return Span(kind="text", start=start, end=end, data=data, style=style)
 

@@ -79,6 +79,8 @@ ReadItem: TypeAlias = Callable[[], Awaitable[tuple[ItemBudget, ...]]]
 
 
 class _OfItem(Struct):
+    """The budgets of a turn's item as last read, and the function that reads them again."""
+
     budgets: tuple[ItemBudget, ...]
     read: ReadItem
 
@@ -135,7 +137,7 @@ class Budgets:
             return account.unpublished.pop(id, None) is not None
 
         if (phase := self._interrupted.phases.pop(id, None)) is not None:
-            for budget in phase[1]:
+            for budget in phase[1]:  # the budgets whose accounts have the copies
                 self._corrections.start(self._write(budget, forget))
 
     async def admit(self, turn: Turn) -> None:
@@ -190,7 +192,7 @@ class Budgets:
                 raise refusal
             await asyncio.sleep(pause_s)
             turn.checkpoint()
-        return Reservation("", wanted)
+        return Reservation("", wanted)  # no budget covers the turn
 
     async def reserve_for_company(
         self,
@@ -292,7 +294,7 @@ class Budgets:
     async def _current_budgets(self, turn: Turn) -> tuple[Budget, ...]:
         """Return the turn's budgets, after reading those of its item again."""
         if (item := self._items.get(turn.turn_id)) is not None:
-            with suppress(CrewletError, TimeoutError):  # the last reading stands
+            with suppress(CrewletError, TimeoutError):  # then the last reading is used
                 async with asyncio.timeout(STORE_S):
                     item.budgets = await item.read()
         return self._budgets_of(turn)

@@ -65,10 +65,12 @@ class SeatDay[T](Struct, frozen=True, kw_only=True):
 
 
 class Progress(Struct, frozen=True, kw_only=True):
-    """How far a node has published each file of its event store, as of `at`.
+    """How far a node has published the usage in its event store, as of `at`.
 
-    `starts` keeps the first microsecond of the days that it has counted, so that no event is in
-    two days after a change of the time zone."""
+    - `cursors` has the last counted row of each file of the event store.
+    - `starts` has the first microsecond of each day that the node has counted. It keeps an event
+      from counting in two days after a change of the time zone.
+    """
 
     node: str
     at: datetime

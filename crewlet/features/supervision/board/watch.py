@@ -194,7 +194,7 @@ class Watch:
     def _stop_if_ended(self, rules: Rules) -> bool:
         """Stop the turn if its work has been ended, and return whether it has.
 
-        The work is ended by an act of somebody else during the turn, such as closing the item, or
+        The work is ended by another author's act during the turn, such as closing the item, or
         if every message of the turn is overruled.
         """
         turn_id = self._turn.turn_id

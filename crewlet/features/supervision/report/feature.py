@@ -74,7 +74,7 @@ async def setup(host: Host) -> Parts:
 
 
 def _notifies(company: Company) -> bool:
-    """Whether the company file names anyone, or a URL, to send notices to."""
+    """Whether the company file names a command or a URL to send notices to."""
     return bool(company.approvals.notify) or company.approvals.notify_url is not None
 
 

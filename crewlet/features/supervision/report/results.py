@@ -1,4 +1,7 @@
-"""The arguments and the answer of `crewlet report` and `GET /report`."""
+"""The arguments and the answer of `crewlet report` and `GET /report`.
+
+A *chase* is the node's comment on an item that has stalled.
+"""
 
 from __future__ import annotations
 

@@ -170,7 +170,7 @@ class ItemBudgets:
         return None
 
     async def _decide(self, turn: Turn, asked: Raise) -> Decision:
-        """Return the people's decision on the raise. If nobody was asked yet, this asks them."""
+        """Return the people's decision on the raise. If they were not asked yet, ask them."""
         arguments = {"item": asked.item, "from_usd": asked.from_usd, "to_usd": asked.to_usd}
         call = ToolCall(turn.turn_id, RAISE, json.dumps(arguments))
         return await self._approver.decide(turn, call, fence=fence_of(turn))

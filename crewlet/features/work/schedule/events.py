@@ -151,7 +151,10 @@ def task_id(claim: Claim) -> str:
 
 
 def _trace(key: str, child: str = "") -> Trace:
-    """Derive a trace from the fire's key, so that every node builds the same one."""
+    """Derive a trace from the fire's key, so that every node builds the same one.
+
+    Without `child` this is the fire's root span, and with it the span of that name below the root.
+    """
     trace_id = _digits(key, 32)
     span_id = _digits(f"{key}/", 16)
     parent = span_id if child else ""

@@ -91,6 +91,7 @@ def next_fire(entry: Schedule, now: datetime) -> Fire | None:
 
 
 def _check(one: ActiveEntry, looked: datetime, now: datetime) -> _EntryAgenda:
+    # A fire is due `shift` after the time that its cron rule names, so look that much earlier.
     shift = timedelta(seconds=one.entry.shift_s)
     after = max(looked - shift, one.since - _JUST_BEFORE)
     until = now - shift

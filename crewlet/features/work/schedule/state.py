@@ -1,7 +1,9 @@
 """The scheduler's shared state: since when each entry is active, and the time of the last check.
 
-It is one row of the coordination store, written when an entry is added or removed or a check finds
-something. An empty check is not saved, because repeating it is harmless.
+An *entry* is one schedule of the company file.
+
+The state is one row of the coordination store. It is written when an entry is added or removed, or
+a check finds something. An empty check is not saved, because repeating it is harmless.
 """
 
 from __future__ import annotations
@@ -27,9 +29,10 @@ NOBODY: Final[Mapping[str, tuple[str, ...]]] = {}
 
 
 class EntryState(Struct, frozen=True, kw_only=True):
-    """Since when an entry is unchanged, and the result of its last instant.
+    """Since when an entry is unchanged, and the result of its last fire.
 
-    `without` lists the target seats that had no mailbox then.
+    - `last` is that fire's local time as text. It and `outcome` are empty before the first fire.
+    - `without` lists the target seats that had no mailbox then.
     """
 
     since: datetime
@@ -45,7 +48,7 @@ class ScheduleState(Struct, frozen=True, kw_only=True):
     entries: Mapping[str, EntryState] = field(default_factory=dict)
 
     def taken_up(self, entries: Sequence[Schedule], now: datetime) -> ScheduleState:
-        """Return the state for today's schedules. New and changed ones are active from `now`."""
+        """Return the state for these schedules. New and changed ones are active from `now`."""
         return ScheduleState(
             looked=_clamped(self.looked, now),
             entries={entry.id: _known(self.entries.get(entry.id), now) for entry in entries},

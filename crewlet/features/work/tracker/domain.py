@@ -20,6 +20,7 @@ _WRITTEN: Final = written_by(
     "SELECT 'the item ' || key, 'crewlet work purge ' || key FROM item"  # noqa: S608 - constants
     f" WHERE id IN (SELECT item FROM history WHERE turn IN {TURNS}) ORDER BY opened",
 )
+"""For an erasure: the items that given turns wrote to, each with the command that deletes it."""
 
 TRACKER: Final = Domain(
     name=NAME,

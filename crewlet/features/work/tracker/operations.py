@@ -270,7 +270,7 @@ async def _write_or_claim(access: Access, args: UpdateItem) -> Written:
     key = written.result.get("key", args.key)
     if args.state in UNFINISHED:
         await gate.moved_back(access.turn, key)
-    note = await gate.claim(access.turn, key, claimed)
+    note = await gate.claim(access.turn, key, claimed)  # `claimed` is None if no state is kept back
     return _with_note(written, note)
 
 
@@ -362,7 +362,8 @@ async def _is_reply(access: Access, args: AddComment) -> bool:
     Such a comment answers the agent's open question, as a reply in a chat does.
     """
     by = access.by
-    if by.role != OPERATOR or not by.seat or by.assistant or args.ask or args.answers:
+    is_from_person_with_seat = by.role == OPERATOR and by.seat and not by.assistant
+    if not is_from_person_with_seat or args.ask or args.answers:
         return False
     item = await _as_known(access, Show(key=args.key, comments=1))
     assignee = item.assignee if item and item.assignee else ""

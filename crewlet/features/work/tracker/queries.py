@@ -117,5 +117,9 @@ class LabelsWith(Arguments, kw_only=True):
 
 
 def start_of(since: str) -> int:
-    """Return the packed position of a token, or 0 for none. Raises ValueError."""
+    """Turn a log position, as callers write it, into the integer that the tables store.
+
+    An empty `since` gives 0, the start of the log. Arguments also call this only to validate
+    `since`: it raises ValueError for a text that is no position on the tracker's log.
+    """
     return packed(Position.parse(since)) if since else 0

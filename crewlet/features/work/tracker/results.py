@@ -1,4 +1,7 @@
-"""What the tracker's reads answer. Times are RFC 3339 in UTC, and positions are tokens."""
+"""What the tracker's reads answer.
+
+Times are RFC 3339 in UTC. A position is a text that names one record of the tracker's log.
+"""
 
 from __future__ import annotations
 
@@ -19,8 +22,10 @@ class Related(Struct, frozen=True):
 
 class OpenQuestion(Struct, frozen=True):
     comment: int
+    """The number of the comment that asks."""
     by: str
     ask: str
+    """The handle of the seat that is asked."""
 
 
 class Summary(Struct, frozen=True, kw_only=True):
@@ -70,7 +75,9 @@ class CommentView(Struct, frozen=True, kw_only=True, omit_defaults=True):
     options: tuple[str, ...] = ()
     answered_in: int = 0
     answers: int = 0
+    """The number of the comment whose question this one answers, or 0."""
     choice: str = ""
+    """The option of that question that this answer has chosen, if any."""
 
 
 class Entry(Struct, frozen=True, kw_only=True, omit_defaults=True):

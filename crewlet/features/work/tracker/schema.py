@@ -13,8 +13,9 @@ STREAM: Final = "CREWLET_TRACKER_LOG"
 
 _SEQ_BITS: Final = 48
 
-# No table has a rowid: a node that applies a retained record late would number its rows otherwise.
-# `opened`, `changed` and `position` are packed positions. An empty text means "none".
+# No table has a rowid, because all nodes must have equal rows. A node that can apply a record only
+# after an upgrade applies it late, and would give its rows other numbers.
+# `opened`, `changed` and `position` are log positions (see `packed`). An empty text means "none".
 SCHEMA: Final = (
     "CREATE TABLE project (key TEXT PRIMARY KEY, last_number INTEGER NOT NULL) WITHOUT ROWID",
     # Keeps the keys of moved and purged items, so that a key never names a second item.
@@ -37,7 +38,8 @@ SCHEMA: Final = (
     "CREATE INDEX item_due ON item (due) WHERE due != ''",
     "CREATE INDEX item_moved ON item (project, home) WHERE home != project",
     "CREATE TABLE body (item TEXT PRIMARY KEY, text TEXT NOT NULL) WITHOUT ROWID",
-    # When the title, body or project last changed. It is part of each copy's digest.
+    # `stamp` is the log position at which the item's title, body or project last changed. The table
+    # is part of the digest by which nodes compare their copies.
     "CREATE TABLE searched (item TEXT PRIMARY KEY, stamp INTEGER NOT NULL) WITHOUT ROWID",
     "CREATE INDEX searched_stamp ON searched (stamp, item)",
     # `kind` is labels, followers or references.
@@ -88,7 +90,7 @@ def packed(position: Position) -> int:
 
 
 def token(number: int) -> str:
-    """Return the token of a packed position."""
+    """Undo `packed`, and return the position as the text that callers see."""
     return str(Position(STREAM, number >> _SEQ_BITS, number & ((1 << _SEQ_BITS) - 1)))
 
 

@@ -26,7 +26,11 @@ class Superseded(CrewletError):
 
 
 class _Row(Struct, frozen=True):
-    """`fence` is the revision of the writer's lease, which is higher for each later holder."""
+    """The stored cursor.
+
+    - `through` is the log position (generation and sequence) up to which all wakes are published.
+    - `fence` is the revision of the writer's lease, which is higher for each later holder.
+    """
 
     through: Mark = NEVER
     fence: int = 0
@@ -50,12 +54,12 @@ class Cursor:
         self._store = store
         self._key = domain
         self._revision = fence
-        self._fence = fence % ERA
+        self._fence = fence % ERA  # only this part of a revision means the same on all nodes
         self._resource = resource
         self._known: Row[_Row] | None = None
 
     async def advance(self, through: Mark = NEVER) -> Mark:
-        """Move the cursor forward, shut out earlier holders, and return where it stands.
+        """Move the cursor forward, shut out earlier holders, and return its position.
 
         Raises Superseded and StoreUnavailable."""
         try:
@@ -64,7 +68,8 @@ class Cursor:
             fence = (await CURSORS.get(self._store, self._key) or _Row()).fence
             if not await self._holds_lease():
                 raise
-        # There is no later holder, so the fence is one that a restored broker has lost.
+        # This node still has the lease, so no later holder wrote the higher fence. It dates from
+        # before a restore of the broker, which set the revisions back, and may be overwritten.
         return await self._advance(through, fence)
 
     async def _holds_lease(self) -> bool:

@@ -30,7 +30,7 @@ MAX_WAITING: Final = 1000
 
 RESEND_S: Final = 60.0
 RESENDS: Final = 600
-"""How often a notice that has reached nobody is tried again: for ten hours, one night."""
+"""How often a notice that has reached no person is tried again: for ten hours, one night."""
 
 NOTICES: Final = StoreTable[tuple[Delivery, Change, str] | None](
     FIRES,

@@ -39,8 +39,10 @@ def item_told(
     is_withheld = is_for_insiders(setting, writes=True) and serves_outsider(turn)
     if not key or setting in ("read", "none") or is_withheld:
         return notes
+    # PART marks the wake of a goal's assignee about one of the goal's parts.
     is_about_parts = all(PART in event.metadata for event in turn.events)
     must_wait = around is not None and bool(around.waits_for) and not is_about_parts
+    # Neither a reviewer nor a seat whose item is blocked is told to do the item's work.
     sentences = [] if state_of(turn).reviews or must_wait else [_task(company, turn, key)]
     sentences.append(notes.instructions)
     if around and around.has_open_parts and not is_about_parts:

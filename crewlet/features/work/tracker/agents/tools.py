@@ -103,6 +103,7 @@ async def get(access: Access, args: Get) -> Answer[Any]:
 async def _whole(access: Access, args: Get) -> Answer[Any]:
     """Return the body or one comment from `args.offset` on, as much as fits into TEXT_BYTES."""
     number = args.whole if isinstance(args.whole, int) else 0
+    # Comments are numbered from 1, so `number` 0 means the body.
     show = Show(key=args.key, comments=1, comments_before=number + 1)
     answer = await operations.show(access, show)
     item = answer.value

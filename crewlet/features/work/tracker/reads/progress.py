@@ -65,7 +65,9 @@ class OpenItem(Struct, frozen=True, kw_only=True):
     askers: dict[int, str] = {}
     """For each open question, the seat that its answer would wake."""
     last_acts: tuple[Act, ...] = ()
+    """Each author's last comment and last change outside a turn, as entries of the history."""
     since_questions: tuple[Act, ...] = ()
+    """The entries that asked the open questions, and later changes of state and assignee."""
     chases: tuple[datetime, ...] = ()
     """The times of the node's last two comments that chase the item, newest first."""
     stopped: datetime | None = None

@@ -71,7 +71,11 @@ class CreateItem(CreateByPerson, kw_only=True):
 
 
 class UpdateItem(UpdateByPerson, kw_only=True):
-    """With `by_model` it may not undo a person's decision. `stopped` records a person's Stop."""
+    """An update, with what the node adds to the caller's arguments.
+
+    - `by_model` says that a model makes it. It may then not undo a person's decision.
+    - `stopped` is `HANDLE TURN_ID` of a turn that a person has stopped, or empty. It becomes a tag.
+    """
 
     mentions: tuple[str, ...] = ()
     by_model: bool = False

@@ -79,7 +79,7 @@ def _give_key(tables: Tables, change: Change, project: str) -> None:
     change.note("key", item.key, row[0])
     item.key = row[0]
     item.project = project
-    item.home = item.home or project
+    item.home = item.home or project  # its first project, which stays the same after a move
 
 
 def _set_state(tables: Tables, change: Change, state: str) -> None:
