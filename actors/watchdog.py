@@ -47,7 +47,7 @@ class Watchdog:
         self._stalled = stalled
         self._now = now
         self._loop: asyncio.AbstractEventLoop | None = None
-        self._last_beat_at = float("inf")
+        self._last = float("inf")  # the time of the last heartbeat
         self._timer: asyncio.TimerHandle | None = None
         self._off = threading.Event()
         self._thread: threading.Thread | None = None
@@ -71,7 +71,7 @@ class Watchdog:
 
     def _beat(self) -> None:
         assert self._loop is not None
-        self._last_beat_at = self._now()
+        self._last = self._now()
         self._timer = self._loop.call_later(self._beat_s, self._beat)
 
     def _watch(self) -> None:
@@ -83,8 +83,8 @@ class Watchdog:
                 return
             now = self._now()
             if not self._loop.is_running():
-                self._last_beat_at = now
-            lag_s = now - self._last_beat_at
+                self._last = now
+            lag_s = now - self._last
             if lag_s <= self._limit_s:
                 was_late = False
             elif was_late:

@@ -6,6 +6,8 @@ previous incarnation's deliveries before the new one attaches.
 
 A consumer is an actor, here called the `owner`, and `life` numbers its incarnations. Each broker
 call runs as an effect, and its result goes to the `_on_...` method that `_ends` has for its kind.
+
+To *recall* a fetch is to end it early. A *verdict* says how a delivery is settled.
 """
 
 from __future__ import annotations
@@ -165,7 +167,7 @@ class PendingCleanup(Struct, frozen=True):
 
 
 def key_of(delivery: Delivery) -> tuple[Mailbox, str]:
-    """Identify a delivery. A later delivery of the same message has another receipt."""
+    """Identify a delivery. Its receipt differs from that of a later delivery of the message."""
     return delivery.mailbox, delivery.receipt
 
 
@@ -281,7 +283,7 @@ class Gateway(Actor):
             wanted = entry.wanted
             begin = self._broker.begin if wanted.epoch > 0 else None
             self.tell(entry.owner, BoxAttached(wanted.box, wanted.life, entry.ticket, begin))
-            if not isinstance(entry.attachment, LeasedAttachment):  # only a consumer needs sweeps
+            if not isinstance(entry.attachment, LeasedAttachment):  # a leased mailbox needs none
                 self._sweep_in(entry.ticket, SWEEP_S + entry.ticket % SWEEP_SPREAD)
         else:
             self._drop(entry)

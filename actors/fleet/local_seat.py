@@ -58,7 +58,10 @@ class LocalSeat:
         self.number = number
         self.claimed_on = row.revision if row else 0
         self.outrun = -1
-        """`claimed_on` once the store has refused that revision as outdated; otherwise -1."""
+        """A revision of the lease row that is known to be outdated, or -1 if none is.
+
+        Either the store refused to acquire the seat on it, or this node's release has replaced it.
+        """
         self.machine = handoff.Handoff()
         self.address: Address | None = None
         self.companions: dict[str, Address] = {}

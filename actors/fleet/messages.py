@@ -38,8 +38,8 @@ class SeatEstablished(Struct, frozen=True):
 class SeatDropped(Struct, frozen=True):
     """The seat was released, lost or not acquired.
 
-    If another write to the lease row came before this node's, `outrun` is the revision that this
-    node had read. A new attempt with that revision would fail too. Otherwise `outrun` is -1.
+    `outrun` is a revision of the seat's lease row that a later write has replaced, or -1 if none is
+    known. An attempt to acquire the seat with that revision would fail.
     """
 
     handle: str

@@ -2,6 +2,8 @@
 
 The board lists the live nodes and each seat with its holder. A seat that has just become free is
 left for a while to the node that should get it. After that, any node may acquire it.
+
+A `Placeable` is a seat or singleton with its demands on a node. Its `Place` adds who holds it now.
 """
 
 from __future__ import annotations
@@ -47,7 +49,7 @@ class PlacementView:
         self.changes_at = float("inf")
 
     def protocol_conflict(self, now: float) -> str:
-        """Why this node may claim nothing; empty if it may. Logs each change of the answer."""
+        """Why an older node keeps this one from acquiring seats, or "". Logs each change of it."""
         node = self._spec.node
         protocol = self._spec.protocol
         older = self._view.older_peers(node, protocol, now)
@@ -121,6 +123,7 @@ class PlacementView:
     def left_alone_s(self, lease: Lease, now: float) -> float:
         """Seconds for which a released seat is reserved for another live node; 0 if it is not."""
         successor = lease.preferred if lease.released else ""
+        # There is no next owner, or it is this node, or it has failed to start the seat before.
         if successor in ("", self._spec.node, lease.about.get(UNPREPARED)):
             return 0.0
         if not self._view.is_live(successor, now):

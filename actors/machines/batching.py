@@ -15,9 +15,11 @@ IDLE_WAIT_S: Final = 3600.0
 keeps it alive through outages."""
 
 SUSPECT: Final = 3
-"""If the first message of an attachment has more deliveries than this, messages run one at a time
-until one has no more than this. A message that crashes the process then cannot use up the
-deliveries of the rest of its batch."""
+"""A message with more deliveries than this is suspected of crashing the process.
+
+If an attachment begins with such a message, messages run one at a time until one is not suspect. A
+crash then cannot use up the deliveries of the rest of a batch.
+"""
 
 
 def partitions(drain: Iterable[ReceivedMessage]) -> Sequence[Partition]:

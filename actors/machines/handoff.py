@@ -1,5 +1,8 @@
 """State machine for one seat on one node: acquire, establish, hold, release.
 
+To *claim* a seat is to write the lease row that acquires it. To *establish* it is to start its
+actor and attach its mailboxes.
+
 A seat leaves a node in one of two ways:
 
 - Voluntary: running turns may finish, other messages are requeued, and the lease row is marked
@@ -177,8 +180,8 @@ class Handoff:
         self.reason = ""
         self.beats = 0
         self.was_held = False
-        self._given_up: GiveUp | None = None
-        self._writing = False
+        self._given_up: GiveUp | None = None  # an order to release that came during the claim
+        self._writing = False  # a `WriteRelease` has no answer yet
         self._unprepared = False
         self._to = ""
         self._ordered = False

@@ -147,8 +147,8 @@ Effect: TypeAlias = Look | Write | Wake | Began | Renewed | Doubted | Ended | Ta
 class SessionMachine:
     """The session state machine of one process.
 
-    `owner` identifies this process. A row with the same non-empty `seal` belongs to a predecessor
-    that is certainly dead, and is taken over without a wait.
+    `owner` identifies this process, and `seal` its data folder, if it has one. A row with the same
+    seal belongs to a predecessor that is certainly dead, and is taken over without a wait.
 
     The session is valid until `valid_until`. New turns may start only until `start_until`.
     """
@@ -230,6 +230,7 @@ class SessionMachine:
         elif lease is None or lease.released or lease.owner == self._owner or self._dead(lease):
             self._take(lease)
         elif self._seen is None or self._seen[0] != lease.revision:
+            # A new revision proves a renewal only within an era: a new era changes all revisions.
             if self._seen is not None and era_of(self._seen[0]) == era_of(lease.revision):
                 self._do(Taken(lease))
             self._seen = (lease.revision, now)

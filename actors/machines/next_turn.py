@@ -1,4 +1,7 @@
-"""Chooses the next turn among the partitions that a consumer has fetched ahead."""
+"""Chooses the next turn among the partitions that a consumer has fetched ahead.
+
+A partition's `letters` are its messages.
+"""
 
 from __future__ import annotations
 
@@ -38,7 +41,7 @@ def in_order(waiting: Sequence[Partition], head_starts: Mapping[str, float]) -> 
 def may_start(partition: Partition, running: Collection[Partition], at_once: int) -> bool:
     """Whether the partition may start beside the running ones.
 
-    A conversation has one turn at a time, and the last of the `at_once` places is kept for a chat.
+    A conversation has one turn at a time, and one of the `at_once` turns is kept for a chat.
     """
     if not running:
         return True

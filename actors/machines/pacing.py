@@ -24,7 +24,7 @@ AGE: Final = 1.0002
 samples, but a queue that builds up within a thousand still counts as slow."""
 
 QUICK_S: Final = 0.01
-"""Longest quick interval between the release of a seat and the next owner's claim.
+"""A hand-off counts as quick if the next owner acquires the seat within this time of its release.
 
 Measured with 1,000 seats: a drain took 6 s. With half of this value and of
 `actors.fleet.seat_supervisor.QUICK_S` it took 7 to 9 s, and each seat was unowned half as long.
@@ -43,7 +43,7 @@ class AdaptiveLimit:
     """A concurrency limit that grows after quick operations and shrinks after slow ones.
 
     An operation is quick if it takes at most `quick_s`, or at most twice the best time. With
-    `doubling`, the limit doubles each round until the first operation that is not.
+    `doubling`, the limit doubles each round until the first slow operation.
     """
 
     def __init__(self, quick_s: float, *, doubling: bool = False) -> None:

@@ -291,6 +291,8 @@ class _Shares:
                 room[place.preferred] -= 1
         for place in self._free:
             if place.handle not in given:
+                # The best node has not failed to start this seat, has room, has not let the seat
+                # wait, and then has the most room.
                 late = place.preferred if place.waits else ""
                 avoided = place.avoid
                 id = min(
@@ -307,10 +309,11 @@ class _Shares:
         once, each takes its own stretch of that sequence, in the order of their ids.
         """
         room = self.assigned()[1] if self.able else {}
-        turns = sorted((turn, id) for id, lacks in room.items() for turn in range(lacks))
+        round_robin = sorted((lap, id) for id, lacks in room.items() for lap in range(lacks))
         others = (place.holder for place in self.places if place.holder not in self.able)
+        # How many seats the nodes with lower ids release. A free seat has the holder "".
         before = sum("" < holder < me for holder in others)
-        successors = [to for _, to in turns[before:]]
+        successors = [to for _, to in round_robin[before:]]
         successors += [""] * (len(mine) - len(successors))
         pairs = zip(mine, successors, strict=False)
         return [(place, "" if to == place.avoid else to) for place, to in pairs]
@@ -322,18 +325,19 @@ class _Shares:
         has moved here last of all.
         """
         over = {id: max(0, held - self._quota(id)) for id, held in sorted(self._held.items())}
+        # All nodes compute the same list `lacking`, and those with lower ids use its start.
         before = sum(count for id, count in over.items() if id < me)
         lacking = [id for id in sorted(room) for _ in range(max(0, room[id]))]
         successors = lacking[before : before + over[me]]
         if not successors:  # common case: avoid sorting thousands of seats
             return []
 
-        def last(place: Place) -> tuple[bool, bool, str]:
-            meant = place.preferred == me
-            return meant and place.ordered, meant, place.handle
+        def release_order(place: Place) -> tuple[bool, bool, str]:
+            handed_to_me = place.preferred == me
+            return handed_to_me and place.ordered, handed_to_me, place.handle
 
         moves: list[GiveUp] = []
-        left = sorted(mine, key=last)
+        left = sorted(mine, key=release_order)
         for to in successors:
             place = next((place for place in left if place.avoid != to), None)
             if place is not None:
