@@ -30,7 +30,9 @@ def archive_of(store: Store) -> Archive:
 class PlainArchive:
     """Each value of a bucket with history has a copy in a second bucket, at `KEY.REVISION`.
 
-    `names` and `following` read all values that they select, so listings are slower."""
+    `names` and `following` read all values that they select, so listings are slower. A `selection`
+    is one key, a prefix with a final dot, or "" for all keys. A `place` is a revision here.
+    """
 
     def __init__(self, store: Store) -> None:
         self._store = store

@@ -35,6 +35,7 @@ class JetStreamBlobs:
 
     @property
     def piece_bytes(self) -> int:
+        # A connection through a leaf names a JetStream domain.
         return LEAF_PIECE_BYTES if self._api.connection.domain else MAX_BLOB_BYTES
 
     async def ensure(self, max_bytes: int) -> None:
@@ -63,7 +64,8 @@ class JetStreamBlobs:
 
     async def has(self, id: str) -> bool:
         check_blob(id)
-        return bool((await self._page(topics.blob(id), 0))[0])
+        subjects, _total = await self._page(topics.blob(id), 0)
+        return bool(subjects)
 
     async def ids(self) -> frozenset[str]:
         found: list[str] = []

@@ -1,7 +1,8 @@
 """Stores, lists and deletes dead letters: messages that a mailbox has given up on.
 
 They are all in one stream. Each has the message's body, and headers that say where it failed and
-why. A dead letter's id is its sequence in that stream.
+why. A dead letter's id is its sequence in that stream. A `Place` is a cursor in the stream: a
+sequence, and the time at which it was stored.
 """
 
 from __future__ import annotations
@@ -79,7 +80,7 @@ class DeadLetters:
         return Place(state["last_seq"], timestamp(state["last_ts"]))
 
     async def after(self, place: Place | None) -> AsyncGenerator[DeadLetter]:
-        """The dead letters that `place` does not cover, oldest first."""
+        """The dead letters after `place`, or all if that is None, oldest first."""
         start = 1 if place is None else await self._first_after(place)
         async for page in self._history.since(names.DLQ, topics.ALL_DEAD_LETTERS, start):
             for letter in filter(None, map(_letter, page)):
@@ -89,8 +90,8 @@ class DeadLetters:
     async def _first_after(self, place: Place) -> int:
         """Return the first sequence that may have been stored after `place`.
 
-        The time is asked too, because a stream that was recreated or has lost its end gives out the
-        same sequences again.
+        It searches by time too, because a stream that was recreated or has lost its end gives out
+        the same sequences again.
         """
         later = place.at + timedelta(microseconds=1)
         by_time, _ = await self._history.page(names.DLQ, topics.ALL_DEAD_LETTERS, later, 1)

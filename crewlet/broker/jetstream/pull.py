@@ -7,6 +7,9 @@ if the pull ends with fewer. Most of this module deals with ending a pull early:
 sent to a reader who has gone stays in flight until the ack window ends. So the client unsubscribes
 and then waits for a barrier, a round trip that proves that all sent messages have arrived. If that
 is uncertain, it has the lost deliveries requeued (`Pull.mend`).
+
+A pull is *young* while unsubscribing could lose a message in spite of the barrier (`YOUNG_S`,
+`BRIEF_EXPIRY_S`). A *route* is a subscription, and a *verdict* an ack or a nak.
 """
 
 from __future__ import annotations
@@ -34,9 +37,11 @@ from crewlet.broker.jetstream.wire.subscription import NatsMessage, Route, statu
 log = structlog.get_logger(__name__)
 
 EXPIRY_S: Final = (400.0, 600.0)
-"""How long a pull waits at an exclusive server; random, so that pulls do not all expire together.
-It is long because pulling again is the cost of an idle mailbox, and this server loses a pull only
-together with the connection."""
+"""How long a pull waits at an *exclusive* server, which only this process can reach.
+
+The time is random, so that pulls do not all expire together. It is long because pulling again is
+the cost of an idle mailbox, and such a server loses a pull only together with the connection.
+"""
 
 TOGETHER_S: Final = 0.25
 """Pulls expire at multiples of this. A pull that expires alone costs client and server three times
@@ -47,12 +52,12 @@ SHARED_EXPIRY_S: Final = (0.8 * PULL_LIFETIME_S, PULL_LIFETIME_S - TOGETHER_S)
 a cluster may lose it while the connection stays up."""
 
 BRIEF_EXPIRY_S: Final = (0.5, 0.75)
-"""How long a pull waits at a replicated durable. That sends a message only once a majority has
+"""How long a pull waits at a replicated durable, which sends a message only once a majority has
 recorded the delivery. If the reader unsubscribes in between, the message stays in flight for the
 ack window. So a reader that stops lets its pull run out."""
 
 MOST_BRIEF: Final = 250
-"""A client with more attachments has long pulls: each brief one is a request every second."""
+"""The most attachments with which a client uses brief pulls: each costs a request every second."""
 
 GRACE_S: Final = 6.0
 """A pull that has not ended this long after its expiry counts as lost."""
@@ -71,6 +76,7 @@ YOUNG_S: Final = 2.3
 (nats-server 2.15.1, measured). The rest is for the request's travel time."""
 
 PAUSE_S: Final = (0.05, 0.15)
+"""The bounds of the random pause after a refused pull."""
 
 ID_HEADER: Final = "Nats-Msg-Id"
 
@@ -84,6 +90,7 @@ _EXPIRED: Final = frozenset({"404", "408"})
 _TOO_LARGE: Final = "409 message size exceeds maxbytes"
 
 _HARMLESS: Final = _EXPIRED | {"up", "", _COMPLETED}
+"""The reasons for an empty pull that are no refusal. `Pull._wait` explains the reasons."""
 
 _BEHIND_OTHERS: Final = "408 requests pending"
 """Earlier pulls want all that is there. While the durable is paused, every pull gets this."""
@@ -107,8 +114,12 @@ class Recovery(Protocol):
 
 
 class Pull:
-    """One attachment to a shared mailbox. It allows one `fetch` at a time, and `recall` beside
-    it."""
+    """One attachment to a shared mailbox, which sends one pull after the other.
+
+    It allows one `fetch` at a time, and `recall` beside it. `epoch` is that of the reader's lease,
+    or 0 without one. `replicated` says that the durable has replicas, and `leaves` that the server
+    accepts leaves.
+    """
 
     def __init__(
         self,
@@ -133,6 +144,8 @@ class Pull:
         self._route: Route | None = None
         self._inbox = ""
         self._number = 0  # of the current pull; it ends the pull's reply subject
+        # A pull asks for `_most` messages, and is complete with `_wanted`. That is fewer if its
+        # final status has overtaken some of them.
         self._wanted = self._most = 0
         self._arrived: list[Delivery] = []
         self._end: asyncio.Future[str] | None = None
@@ -144,21 +157,23 @@ class Pull:
         self._budget = budget or PullBudget()
         self._backlog = True  # whether messages are probably waiting in the mailbox
         self._max_bytes = MOST_BYTES
-        self._max_batch = 0
+        self._max_batch = 0  # the server's limit for one pull; 0 while none is known
         self._refusals = 0
         self._recovery = recovery
         self._expiry_s = expiry_s
         self._broken = False  # whether deliveries may have been lost on their way here
         self._leaves = leaves
-        self._runs_out = replicated and mailbox.topic != topics.INBOUND  # its ack window is short
-        self._young_until = 0.0  # until then, to unsubscribe may lose a message
+        # Whether to use brief pulls. The router's mailbox needs none, as its ack window is short.
+        self._runs_out = replicated and mailbox.topic != topics.INBOUND
+        self._young_until = 0.0  # before this time, unsubscribing may lose a message
         self._over_there = asyncio.Event()  # set when the server has ended the current pull
         self.distant = replicated or leaves  # if so, a barrier does not prove that all arrived
         self.fetching = False
         self.released = False
         self.abandoned = False
-        self.cleanup: asyncio.Task[None] | None = None
-        self.watcher: asyncio.Task[None] | None = None  # of a copy's source; ends with the pull
+        self.cleanup: asyncio.Task[None] | None = None  # requeues what a failed fetch brought
+        # For another group on a seat's topic: watches that its messages are copied (copies.py).
+        self.watcher: asyncio.Task[None] | None = None
 
     @property
     def mailbox(self) -> Mailbox:
@@ -205,14 +220,15 @@ class Pull:
         self.abandoned = self.released = True
         await self.recall()
         await self.quiet()
-        self.leftovers()
+        self.leftovers()  # discards them
 
     async def mend(self) -> None:
         """If deliveries may have been lost on their way here, have them requeued."""
         if self._broken and self._connection.connected:
             await self._grown()
             self._broken = False
-            self._broken = not await self._recovery.repair(self) or self._broken
+            repaired = await self._recovery.repair(self)
+            self._broken = not repaired or self._broken  # a new loss may have set it meanwhile
 
     async def quiet(self) -> None:
         """End the pull at the server. Afterwards `leftovers` has all that was sent, unless the
@@ -257,7 +273,9 @@ class Pull:
         """After an election, end the pull, because it may have died with the old leader.
 
         A young pull may have reached the new leader instead, which is about to send a message.
-        Only the owner of a lease can have that requeued, so any other reader waits for it."""
+        Only the owner of a lease can have a lost message requeued, so any other reader keeps the
+        pull until it is no longer young.
+        """
         young_s = self._young_until - time.monotonic()
         if self._epoch > 0 or young_s <= 0:
             self.came_up(repair=self._epoch > 0)
@@ -298,7 +316,8 @@ class Pull:
             self._most = self._max_batch = int(limit[1])
             return
         self._refusals += 1
-        if reason in (_BEHIND_OTHERS, _TOO_LARGE) and self._refusals == 1:
+        may_pass_at_once = reason in (_BEHIND_OTHERS, _TOO_LARGE) and self._refusals == 1
+        if may_pass_at_once:
             return
         log.debug("broker_pull_ended", mailbox=str(self._mailbox), reason=reason)
         if self._refusals == WARN_AFTER:
@@ -308,7 +327,12 @@ class Pull:
         await self._wait(min(random.uniform(*PAUSE_S), left_s))  # noqa: S311
 
     async def _pull_in_budget(self, left_s: float) -> str:
-        """Pull for as many bytes as the connection's other pulls leave room for."""
+        """Pull for as many bytes as the connection's other pulls leave room for.
+
+        While there are few pulls, each asks for the large amount. Otherwise an idle mailbox asks
+        for a small one, and a mailbox with a backlog waits for one of the budget's few large pulls.
+        Return the reason for which the pull ended.
+        """
         budget = self._budget
         self._max_bytes = budget.backlog_bytes
         if not budget.crowded:
@@ -348,9 +372,11 @@ class Pull:
         self._wanted = self._most
         brief = self._runs_out and self._budget.pulls <= MOST_BRIEF
         least_s, most_s = BRIEF_EXPIRY_S if brief else self._expiry_s
-        if self._number == 1 + self._budget.crowded:  # or pulls would expire as they attached
+        # Mailboxes that were attached together would keep expiring together, so the first pull that
+        # waits gets any expiry from 0 on. In a crowded budget, that is the second pull.
+        if self._number == 1 + self._budget.crowded:
             least_s = 0.0
-        expiry_s = min(left_s, _with_others(random.uniform(least_s, most_s)))  # noqa: S311
+        expiry_s = min(left_s, _rounded_up(random.uniform(least_s, most_s)))  # noqa: S311
         self._connection.send(
             self._subject, self._request(expiry_s), f"{self._inbox}.{self._number}"
         )
@@ -374,15 +400,23 @@ class Pull:
         )
 
     async def _wait(self, timeout_s: float) -> str:
-        """Wait for the end of the pull; returns the reason, or an empty string after the
-        timeout."""
+        """Wait for the end of the pull, and return the reason.
+
+        That is the server's status (see `_reason`), or one of this client's own:
+
+        - "": `timeout_s` has passed;
+        - "full": all requested messages have arrived;
+        - "recalled": `recall` has ended the fetch;
+        - "lost", "up": the connection was lost; or it is back, or the durable has a new leader;
+        - "admitted": the budget has room for this mailbox's large pull.
+        """
         loop = asyncio.get_running_loop()
         self._end = loop.create_future()
-        clock = loop.call_later(timeout_s, self._ended, "")  # less than half of asyncio.timeout
+        timer = loop.call_later(timeout_s, self._ended, "")  # cheaper than asyncio.timeout
         try:
             return await self._end
         finally:
-            clock.cancel()
+            timer.cancel()
             self._end = None
 
     def _ended(self, reason: str) -> None:
@@ -409,6 +443,7 @@ class Pull:
     async def _grown(self) -> None:
         """Wait until the last pull is safe to unsubscribe from: it has ended, or had time to."""
         left_s = self._young_until - time.monotonic()
+        # Without leaves, an abandoned or disconnected pull has nothing to gain from waiting.
         needless = not self._leaves and (self.abandoned or not self._connection.connected)
         if left_s > 0 and not needless and not self._over_there.is_set():
             with contextlib.suppress(TimeoutError):
@@ -441,6 +476,7 @@ class Pull:
         number = self._number
         reason = _reason(message)
         left = message.headers.get(_LEFT, "0" if reason == _COMPLETED else "")
+        # How many messages the server has delivered that have not arrived yet (see LATE_S).
         late = self._most - int(left) - len(self._arrived) if left.isdigit() else 0
         if late <= 0:
             self._over(number, reason)
@@ -455,7 +491,7 @@ class Pull:
             self._ended(reason)
 
 
-def _with_others(expiry_s: float) -> float:
+def _rounded_up(expiry_s: float) -> float:
     """Round an expiry up to the next multiple of `TOGETHER_S` on the clock."""
     return expiry_s - (time.monotonic() + expiry_s) % TOGETHER_S + TOGETHER_S
 

@@ -18,7 +18,7 @@ from crewlet.broker.replication import Replica, Replication, peer_id
 
 POLL_S: Final = 0.05
 UNUSED_S: Final = 30
-"""After this time the server deletes the probe of a client that was killed."""
+"""After this time the server deletes the consumer of `wait_until_applied` by itself."""
 
 
 def replication_of(streams: Iterable[Mapping[str, Any]]) -> Replication:
@@ -43,7 +43,7 @@ def replication_of(streams: Iterable[Mapping[str, Any]]) -> Replication:
                 is_known = peer_id(one["name"]) == peer
                 behind.append(Replica(stream, peer, one["name"] if is_known else ""))
         if len(followers) < info["config"]["num_replicas"] - 1:
-            behind.append(Replica(stream, ""))
+            behind.append(Replica(stream, ""))  # a replica that the leader does not even list
     if not holders:
         raise Unavailable("no stream has a leader")
     return Replication(behind=tuple(behind), holders=tuple(sorted(holders)))

@@ -124,7 +124,7 @@ class RewindDetector:
         repair: Callable[[], Awaitable[None]],
         begin_era: Callable[[CheckedApi], None],
     ) -> None:
-        self._unchecked_api = api
+        self._plain = api  # the API of the check itself
         self._connection = api.connection
         self._repair = repair
         self._begin_era = begin_era
@@ -198,11 +198,11 @@ class RewindDetector:
         if not self._connection.connected:
             return False
         try:
-            api.outdated = api.outdated or await is_lost(self._unchecked_api, api.seen)
+            api.outdated = api.outdated or await is_lost(self._plain, api.seen)
             if api.outdated:
                 await self._repair()
                 log.error("broker_went_back", was_at=api.seen.last)
-                self.api = CheckedApi(self, self._unchecked_api)
+                self.api = CheckedApi(self, self._plain)
                 self._begin_era(self.api)
         except (ApiError, Unavailable) as error:
             log.debug("broker_not_checked", error=str(error))

@@ -254,8 +254,8 @@ async def stuck(api: Api, mailbox: Mailbox, info: Mapping[str, Any]) -> Sequence
     If the stream holds more delivered messages of the topic than are stuck, another group still
     needs some. They cannot be told apart, so nothing is returned until that group has settled
     them."""
-    number = int(info["num_redelivered"])
-    if info["num_ack_pending"] != 0 or number == 0:
+    stuck_count = int(info["num_redelivered"])
+    if info["num_ack_pending"] != 0 or stuck_count == 0:
         return []
     last = int(info["delivered"]["stream_seq"])
     seen = 0
@@ -269,8 +269,8 @@ async def stuck(api: Api, mailbox: Mailbox, info: Mapping[str, Any]) -> Sequence
         at = message.sequence
         seen = seen + 1
         size = size + len(message.body)
-        if seen > number:
-            log.info("broker_sweep_postponed", mailbox=str(mailbox), stuck=number)
+        if seen > stuck_count:
+            log.info("broker_sweep_postponed", mailbox=str(mailbox), stuck=stuck_count)
             return []
         if not found or (len(found) < STUCK_LIMIT and size <= MOST_BYTES):
             found.append(_delivery(mailbox, message, int(info["delivered"]["consumer_seq"])))
@@ -285,8 +285,8 @@ async def _next(api: Api, mailbox: Mailbox, sequence: int) -> Stored | None:
 def _delivery(mailbox: Mailbox, message: Stored, turn: int) -> Delivery:
     """Return a stored message as a delivery that can be settled.
 
-    Its receipt is made up. That works, because the server reads only the message's sequence from
-    it.
+    Its receipt, the ack subject, is made up. That works, because the server reads only the
+    message's sequence from it. `turn` is the durable's count of deliveries.
     """
     stream = names.stream_for(mailbox)
     consumer = names.consumer(mailbox)

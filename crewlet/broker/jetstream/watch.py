@@ -75,7 +75,7 @@ class JetStreamWatch:
         self._bucket = bucket
         self._prefix = prefix
         self._heard = heard
-        self._head = len(names.keys_of(bucket, ""))
+        self._head = len(names.keys_of(bucket, ""))  # the length of a subject before its key
         self._open = True
         self._made = ""  # when the bucket's stream was created
         self._reported = Reported()
@@ -219,7 +219,7 @@ class JetStreamWatch:
         receipt = receipts.read(message.reply) if receipts.is_receipt(message.reply) else None
         if receipt is None:
             self._heartbeat(one, message)
-        elif receipt.turn != one.seen + 1:
+        elif receipt.turn != one.seen + 1:  # `turn` is the delivery's number
             log.warning("store_watch_gap", bucket=self._bucket.name)
             self._again()
         else:

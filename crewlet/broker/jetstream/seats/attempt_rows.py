@@ -64,6 +64,8 @@ class _Row(NamedTuple):
 
 
 class _Claim(NamedTuple):
+    """The claiming owner's lease epoch, and the claim's sequence in the bucket's stream."""
+
     epoch: int
     sequence: int
 
@@ -117,7 +119,7 @@ class AttemptRows:
             reply = self._connection.start_request(_row_of(mailbox), row.body, SAVE_S, headers)
             reply.add_done_callback(partial(self._on_reply, mailbox, row))
             self._unconfirmed[mailbox] = row
-            self._connection.flush()  # the turn that follows may end the process
+            self._connection.flush()  # now, in case the turn that follows crashes the process
 
     async def delete(self, mailbox: Mailbox) -> None:
         """Delete the mailbox's row. Its claim stays, because the seat keeps its owner."""
@@ -165,6 +167,7 @@ class AttemptRows:
             del self._unconfirmed[mailbox]
 
     def _on_reply(self, mailbox: Mailbox, row: _Row, reply: asyncio.Future[NatsMessage]) -> None:
+        """Handle the reply to `send`. A refused row is repeated, unless a newer one replaced it."""
         if reply.cancelled() or reply.exception() or not reply.result().data:
             return
         if b'"error"' not in reply.result().data:

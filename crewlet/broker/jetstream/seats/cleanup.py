@@ -40,9 +40,9 @@ class SeatCleanup:
 
     def __init__(self, stream: SeatStream) -> None:
         self._stream = stream
-        self._settled: dict[str, set[int]] = {}
-        self._unowned: dict[str, int] = {}
-        self._void: set[tuple[str, int]] = set()
+        self._settled: dict[str, set[int]] = {}  # by topic: the positions to delete
+        self._unowned: dict[str, int] = {}  # by topic: delete all up to this position
+        self._void: set[tuple[str, int]] = set()  # the `in_flight` of `reset`: not to be deleted
         self._task: asyncio.Task[None] | None = None
         self._search: asyncio.Task[None] | None = None
 

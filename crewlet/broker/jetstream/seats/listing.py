@@ -26,9 +26,10 @@ async def list_seats(
 
     It takes two requests, and up to two more for each mailbox of another node that holds messages.
     """
-    digest = "" if pattern.endswith(">") else ".*"
+    # A marker, the message that says that a mailbox exists, has one more segment than the topic.
+    last_segment = "" if pattern.endswith(">") else ".*"
     (_, markers), (_, counts) = await asyncio.gather(
-        stream.counts(f"{topics.EXISTS_PREFIX}{pattern}{digest}"), stream.counts(pattern)
+        stream.counts(f"{topics.EXISTS_PREFIX}{pattern}{last_segment}"), stream.counts(pattern)
     )
     states = []
     filled = []
@@ -49,7 +50,7 @@ async def list_seats(
 async def peek_seat(
     api: Api, stream: SeatStream, mailbox: Mailbox, most: int, after: int = 0
 ) -> Sequence[Waiting]:
-    """The oldest messages that are not settled."""
+    """The oldest `most` messages above the position `after` that are not settled."""
     if most <= 0 or not await stream.exists(mailbox):
         return []
     if (box := stream.leased.get(mailbox)) is not None and box.opened:
@@ -71,7 +72,7 @@ async def _state(stream: SeatStream, mailbox: Mailbox, stored: int) -> MailboxSt
         return box.state(stored)
     attempts, _ = await stream.rows.load(mailbox)
     tried = [one.position for one in attempts]
-    if tried:  # the record is not rewritten when its messages are purged
+    if tried:  # the record may still name messages that have been deleted since
         oldest = await stream.read(mailbox, 0, 1, leader=False, wait_s=WAIT_S)
         tried = [one for one in tried if oldest and one >= oldest[0].position]
     in_flight = min(stored, len(tried))

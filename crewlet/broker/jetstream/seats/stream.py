@@ -5,8 +5,11 @@ stay until their owner, the node that holds the seat's lease, deletes them. The 
 them are one row for each mailbox in the bucket `attempts`.
 
 A position is a sequence number of the stream. Each client keeps an index of the mailboxes that
-exist and of the newest position on each topic, so that an idle seat costs no requests. Another
-group that reads a seat's topic gets a copy in a stream of its own (`copies.py`).
+exist and of the newest position on each topic, so that an idle seat costs no requests. The server
+*announces* each stored message to each client, which keeps the index current (`announcements.py`).
+
+Another group that reads a seat's topic gets a copy in a stream of its own (`copies.py`). A *digest*
+here is the short hash that names a mailbox in the subject of its marker.
 """
 
 from __future__ import annotations
@@ -54,6 +57,7 @@ MARKER_TRIES: Final = 100
 MARKER_RETRY_S: Final = 0.02
 
 _START: Final = 0, datetime.fromtimestamp(0, UTC)
+"""The position and the time before all messages."""
 
 log = structlog.get_logger(__name__)
 
@@ -88,6 +92,7 @@ class SeatStream:
         self._seen = _START  # the highest position read or listed, and a time when it was stored
         self._checked_until = _START[1]
         self._replicated = False
+        # Until `_prepare` has run again: the stream may not exist; the broker was restored.
         self._missing = self._rewound = False
         self._latest: dict[str, int] = {}  # by topic: no known message is above this position
         self._previous: dict[str, int] = {}  # the highest known position below the latest
@@ -123,9 +128,11 @@ class SeatStream:
             self._missing |= error.code == STREAM_MISSING
             raise
         self._replicated = info["config"]["num_replicas"] > 1
-        same = info["created"] == self._created and not self._rewound
+        is_same_stream = info["created"] == self._created and not self._rewound
         last = info["state"]["last_seq"]
-        if not same or (not self._replicated and await self._lost_writes(known, newest, last)):
+        if not is_same_stream or (
+            not self._replicated and await self._lost_writes(known, newest, last)
+        ):
             await self._load_index(info["created"])
         self._missing = self._rewound = False
 
@@ -138,8 +145,9 @@ class SeatStream:
         position, at = newest
         if last < max(position, known):
             return True
-        newer = await self._first_since(">", at)
-        return newer is not None and newer <= position
+        # In an intact stream, each message that was stored after `at` has a higher position.
+        next_in_time = await self._first_since(">", at)
+        return next_in_time is not None and next_in_time <= position
 
     def _newest(self) -> tuple[int, datetime]:
         """The highest position that this client has seen, and a time when it was stored."""
@@ -200,18 +208,18 @@ class SeatStream:
         Call `on_stored` first."""
         position = message.position
         noted = max(self._noted, self.announcements.cursor)
-        if position > noted + 1 or not self.announcements.live or self._missing:
+        follows_a_gap = position > noted + 1
+        if follows_a_gap or not self.announcements.live or self._missing:
             return
         self._noted = max(noted, position)
         if self._latest.get(topic) == position and topic in self._previous:
             self.leased.on_published(topic, message, self._previous[topic])
 
     def _index(self, topic: str, digest: str, *, exists: bool) -> None:
-        """Note whether the mailbox with this `digest` exists: the seat's own, or another
-        group's."""
+        """Note whether the topic's mailbox with this `digest` exists."""
         own = mailbox_of(topic)
         self._deletions += not exists
-        if own is None or topics.digest(own) != digest:
+        if own is None or topics.digest(own) != digest:  # the mailbox of another group
             digests = self._copied.pop(topic, set())
             if digests := digests | {digest} if exists else digests - {digest}:
                 self._copied[topic] = digests
@@ -411,7 +419,7 @@ class SeatStream:
         for digest in await self._copies_of(topic, highest):
             await self._copies.wait_until_copied(digest, highest)
         self._check_index()
-        await self.checked(WAIT_S)  # after a rewind, the positions name other messages
+        await self.checked(WAIT_S)  # on a restored broker, the positions may name other messages
         self._check_index()
         if removal.through:
             await self._purge(topic, removal.through)
@@ -429,15 +437,21 @@ class SeatStream:
         await self.rows.delete(mailbox)
 
     async def _copies_of(self, topic: str, position: int) -> set[str]:
-        """Digests of the other groups' mailboxes that may need the message at `position`. Markers
-        and messages are announced in one order, so the index knows unless it is behind."""
+        """Digests of the other groups' mailboxes that may need the message at `position`.
+
+        Markers and messages are announced in one order. So once the announcements have reached
+        `position`, the index has all such mailboxes. Before that, the leader is asked.
+        """
         if self.announcements.cursor >= position:
             return set(self._copied.get(topic, ()))
         own = mailbox_of(topic)
         return await self.digests(topic) - ({topics.digest(own)} if own else set())
 
     def _check_index(self) -> None:
-        """After a reconnect, positions are not used until `_prepare` has found the same stream."""
+        """Raise Unavailable after a reconnect, until `_prepare` has checked the positions.
+
+        A replicated stream loses no writes in a crash, so its positions may be used at once.
+        """
         self._connection.check_live()
         if self._missing or not (self.announcements.live or self._replicated):
             raise Unavailable("the client is reconnecting to the seats' stream")

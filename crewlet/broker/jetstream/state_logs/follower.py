@@ -1,7 +1,9 @@
 """Follows a state log through an ephemeral consumer without acks.
 
-Two pulls are open at all times, so a new record is delivered at once. Deliveries are numbered, and
-the heartbeats of a pull repeat the last number, so a lost delivery is noticed."""
+A *pull* is a request for the next records. Two are open at all times, so a new record is delivered
+at once. Deliveries are numbered (`Receipt.turn`), and the heartbeats of a pull repeat the last
+number, so a lost delivery is noticed.
+"""
 
 from __future__ import annotations
 
@@ -41,8 +43,8 @@ UNUSED_S: Final = 30
 
 EARLY_PULLS: Final = 40
 EARLY_PAUSE_S: Final = 0.05
-"""A cluster confirms a consumer before each server knows the way to it. Until it has answered,
-this many pulls that find no responder are repeated."""
+"""A cluster confirms a new consumer before each server knows the way to it. So before the
+consumer's first answer, up to EARLY_PULLS pulls that find no responder are repeated."""
 
 _HEARTBEAT: Final = "100"
 _NO_RESPONDER: Final = "503"
@@ -181,7 +183,7 @@ class JetStreamFollower:
                 self._give_up("the last delivery was lost")
         elif code == _EXPIRED or words in _EXHAUSTED:
             self._pulls.pop(message.subject, None)
-            # After the report of the records before it, which may pause this follower.
+            # Pull only after the pull's records are reported: the listener may then call `pause`.
             self._loop.call_soon(self._pull)
         else:
             self._give_up(f"the server ended the pull: {code} {words}".rstrip())

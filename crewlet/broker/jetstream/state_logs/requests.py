@@ -39,6 +39,7 @@ _TOO_MANY_REQUESTS: Final = 10167
 _NO_LEADER: Final = 10008
 _OFFLINE: Final = 10118
 _REPEATED: Final = (MEETS_ANOTHER, _ID_IN_FLIGHT, _TOO_MANY_REQUESTS, _NO_LEADER, _OFFLINE)
+"""JetStream's codes of passing errors, after which a request is sent again."""
 
 _TOO_LARGE: Final = 10054
 _STORE_FAILED: Final = 10077
@@ -47,7 +48,7 @@ _SERVER_FULL: Final = 10023
 _SEALED: Final = 10109
 _OTHER_STREAM: Final = 10060
 _REFUSED_APPENDS: Final = (_ACCOUNT_FULL, _SERVER_FULL, _SEALED, _OTHER_STREAM)
-"""Errors that prove that an append was not stored. After an unknown one, it may yet be."""
+"""Errors that prove that an append was not stored. After an unknown error, it may yet be."""
 
 _LAST: Final = re.compile(r"wrong last sequence: (\d+)")
 

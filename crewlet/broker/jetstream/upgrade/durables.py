@@ -2,7 +2,7 @@
 
 JetStream reports how many messages of a durable are pending, but not which. Where the stream also
 holds messages that only another group needs, the durable is probed. A probe that proves nothing
-counts the messages as open: a message may then be delivered again, but none is lost.
+counts the messages as unsettled: a message may then be delivered again, but none is lost.
 """
 
 from __future__ import annotations
@@ -45,6 +45,7 @@ class Durable(Struct, frozen=True, kw_only=True):
     - `delivered` is the position of the last message that it has delivered.
     - `deliveries` counts all deliveries so far.
     - `pending` counts the messages in flight.
+    - `redelivered` counts the unsettled messages that were delivered more than once.
     """
 
     name: str
@@ -163,7 +164,8 @@ class OldDurables:
         if now.deliveries != durable.deliveries + len(received):
             raise _probed_twice(durable)
         repeated = {one.sequence for one in received if one.count > 1}
-        return not len(repeated) == now.pending == now.redelivered
+        counts_agree = len(repeated) == now.pending == now.redelivered
+        return not counts_agree
 
     async def _hand_back(self, durable: Durable, positions: Sequence[int]) -> None:
         """Send a nak for each position, so that a message in flight is delivered again."""

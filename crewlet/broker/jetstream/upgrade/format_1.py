@@ -238,7 +238,7 @@ class Format1Migration:
         try:
             await self._api.ask(row, record, headers={EXPECT: "0"})
         except ApiError as error:
-            if error.code != WRONG_SEQUENCE:
+            if error.code != WRONG_SEQUENCE:  # that error means that the row exists, and it stays
                 raise
         reached("migration_after_attempts")
 

@@ -7,6 +7,9 @@ These use private members of the pinned nats-py (docs/internals/adr/0003):
 * a delivery reaches its receiver inside the read loop, without a queue and a task per message;
 * `barrier` waits for all commands: nats-py writes its PING ahead of those in its buffer;
 * an abandoned PING does not kill the read loop (a cancelled pong future does, in nats-py).
+
+In this file a *route* is a subscription, a *barrier* is a round trip of PING and PONG, and a
+*verdict* is an ack or a nak.
 """
 
 from __future__ import annotations
@@ -148,7 +151,7 @@ _ROWS: Final = "$KV."
 
 
 def addressed(subject: str, domain: str) -> str:
-    """The subject that reaches a JetStream of this domain; itself without one."""
+    """Rewrite a subject so that it reaches the JetStream of `domain`, unless that is empty."""
     if not domain or subject[0] != "$":
         return subject
     if subject.startswith(_API):
@@ -372,7 +375,7 @@ class NatsConnection:
         client._transport.write(_PING)
         over: asyncio.Future[None] = loop.create_future()  # a pong that is cancelled kills nats-py
         pong.add_done_callback(lambda _: _end(over))
-        self.lost()
+        self.lost()  # installs the callback that ends all barriers if the connection is lost
         self._barriers.add(over)
         try:
             async with asyncio.timeout(wait_s):
@@ -425,6 +428,7 @@ class NatsConnection:
 
     async def check_subscriptions(self, number: int, wait_s: float) -> None:
         """Raise BrokerRefused unless the connection may have `number` subscriptions in all."""
+        # No request reports the limit, so try it out with subscriptions that are dropped again.
         spare = range(number - len(self._routes))
         routes = [self.route(self.new_inbox(), lambda _: None) for _ in spare]
         try:

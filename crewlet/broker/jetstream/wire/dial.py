@@ -23,7 +23,7 @@ log = structlog.get_logger(__name__)
 Hook = Callable[[], Awaitable[None]]
 
 RECORD_BYTES: Final = 8 * 1024 * 1024
-"""The largest body of a message: the contract's record size."""
+"""The largest body of a message, as tests/contract.md promises it."""
 
 HEADROOM_BYTES: Final = 64 * 1024
 """What headers may add to a body, those of a dead letter included."""
@@ -32,7 +32,8 @@ PENDING_BYTES: Final = 64 * 1024 * 1024
 """What may wait for a stalled or absent server before sending is refused."""
 
 OLDEST: Final = (2, 14, 1)
-"""Earlier servers lose, at a restart, a message that has reached their delivery limit."""
+"""The oldest usable nats-server. At a restart, earlier ones lose a message that has reached their
+delivery limit."""
 
 RECONNECT_S: Final = (0.1, 0.2)
 CONNECT_S: Final = 2
