@@ -59,8 +59,8 @@ class Backlog:
         self._jobs: deque[tuple[Callable[[], Any], Future[Any]]] = deque()
         # Each counter has one thread that changes it, so `add` needs no lock.
         self._added = self._added_bytes = self._done = self._done_bytes = 0
-        self._work = threading.Event()
-        self._hurry = threading.Event()
+        self._work = threading.Event()  # set while events or jobs wait
+        self._hurry = threading.Event()  # set by a job, which ends the wait for more events
         self._thread: threading.Thread | None = None
         self._ended = False
 

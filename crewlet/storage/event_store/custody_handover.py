@@ -53,7 +53,7 @@ class Handover:
         self._gaps = gaps
         self._clock = clock
         self._mark = mark
-        self._waiting: deque[tuple[int, bytes]] = deque()
+        self._waiting: deque[tuple[int, bytes]] = deque()  # time in microseconds, and JSON
         self._bytes = 0
         self.chore = Chore("hand-over", self._send_all, None, linger_s=LINGER_S)
         self._batch: Batch | None = None
@@ -65,7 +65,7 @@ class Handover:
 
     def add(self, event: Event, body: bytes) -> None:
         """Queue a published event, or note a gap if the queue is full. Never waits."""
-        if types.category(event.type) is None:
+        if types.category(event.type) is None:  # such events are not stored
             return
         at = micros(event.timestamp)
         if len(self._waiting) >= MAX_EVENTS or self._bytes + len(body) > MAX_BYTES:

@@ -37,7 +37,7 @@ OVERLAP: Final = 2 * MINUTE
 """How long before the newest stored event a refill from the broker begins."""
 
 LONGEST_SLEEP: Final = 7 * DAY
-"""A shorter jump forward looks like a laptop that slept, which has missed no event of its own."""
+"""If the clock jumps forward by less, no gap is noted: a machine that slept published nothing."""
 MEMORY_BYTES: Final = 64 * MIB
 TURNS_KEPT: Final = 4000
 """For how many recent turns the work item is cached."""
@@ -71,11 +71,11 @@ class Writer:
         self._clock = clock
         self._retention = Retention(self._now(), clock.monotonic(), keep_days)
         self._kept = keep_days * DAY
-        self._full = ""
+        self._full = ""  # why writing has stopped for lack of space; empty if it has not
         self._full_until_s = 0.0
-        self._unusable: dict[int, tuple[float, str]] = {}
-        self._broken: list[int] = []
-        self._items: dict[str, str] = {}
+        self._unusable: dict[int, tuple[float, str]] = {}  # by day: when to retry, and the problem
+        self._broken: list[int] = []  # the days whose corrupt file was set aside
+        self._items: dict[str, str] = {}  # each recent turn's work item
         self._tidied_s = -TIDY_S
 
     def open(self) -> None:

@@ -29,7 +29,7 @@ class Member(Struct, frozen=True):
 class Missing(Struct, frozen=True):
     """Why a node's part of an answer was missing.
 
-    For a node that has left, `ends` is when its last events expire, so that no read lacks it.
+    For a node that has left, `ends` is when its last events expire, so that no answer misses them.
     """
 
     node: str

@@ -61,7 +61,8 @@ class LocalHistory:
     """Turns a `Question` into a `Reply` of at most `room` bytes, plus its envelope.
 
     A question called `rows` is answered by the method `_rows`, and so on. A page that does not fit
-    is cut, and its `stop` says where the next one goes on.
+    is cut, and its `stop` says where the next one goes on. A `Mark` is a turn's start, its end or
+    an amount that it spent (see turns.py).
     """
 
     def __init__(

@@ -75,7 +75,11 @@ def answer_of(events: Sequence[StoredEvent]) -> str | None:
 
 
 def asked_of(events: Sequence[StoredEvent]) -> str:
-    """Return the colleagues that the turn asked, if its answer is only the receipts for that."""
+    """Return the colleagues that the turn asked, joined by commas, or "" if it has a real answer.
+
+    A *receipt* is the text that confirms that a question was sent. The colleagues are returned only
+    if the turn's answer consists of nothing but receipts.
+    """
     receipt = ASK_RECEIPT.format(handle=r"([\w-]+)", channel=r"[\w-]+")
     answer = answer_of(events) or ""
     if re.sub(receipt, "", answer).strip():

@@ -96,6 +96,7 @@ def fold_turn(marks: Sequence[Mark], restarts: Mapping[str, int] | None = None) 
     first = (starts or ends or marks)[0]
     began = marks[0].key.microseconds
     last_start = starts[-1].key.microseconds if starts else began
+    # An end counts only if no attempt has started after it.
     end = ends[-1] if ends and ends[-1].key.microseconds >= last_start else None
     was_killed = bool(starts) and last_start < (restarts or {}).get(starts[-1].node, 0)
     spend = total(mark.spend for mark in marks)
@@ -147,7 +148,7 @@ def _selected(marks: Iterable[Mark], wanted: Filter) -> list[Mark]:
 
 
 def position(marks: Sequence[Mark], wanted: Filter) -> Key | None:
-    """Return a turn's place in a listing: its earliest selected start, or its earliest failure."""
+    """Return a turn's sort key: its earliest selected start or failure; None if none is."""
     for mark in _selected(marks, wanted):
         return mark.key if wanted.failed else Key(mark.key.microseconds, mark.turn)
     return None

@@ -135,8 +135,8 @@ class DerivedCopy:
         self._identity = ""
         self._first = 0
         self._seq = 0
-        self._was_whole = False
-        self._doubt = asyncio.Event()
+        self._was_whole = False  # whether the table has ever had the whole log
+        self._doubt = asyncio.Event()  # set when the follower may have missed records
         self._progress = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
 
@@ -192,6 +192,7 @@ class DerivedCopy:
                         break
                     continue
             await progress.wait()
+        # A follower does not report purges, so drop the rows that the log no longer has.
         if state.first != self._first and state.identity == self._identity:
             self._first = state.first
             self._forget([name for name, held in self._held.items() if held.seq < state.first])

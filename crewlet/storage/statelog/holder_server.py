@@ -34,7 +34,11 @@ class _Unsupported(Exception):
 
 
 class HolderServer:
-    """`slot_of` returns the slot of a domain, or None if the node does not run it."""
+    """Answers the requests of other nodes.
+
+    A *domain* is the data of one state log, and its *slot* holds this node's replica of it across
+    restarts. `slot_of` returns that slot, or None if the node does not run the domain.
+    """
 
     def __init__(self, slot_of: Callable[[str], ReplicaSlot | None], clock: Clock) -> None:
         self._slot_of = slot_of

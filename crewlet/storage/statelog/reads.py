@@ -24,10 +24,13 @@ class Health(Struct, frozen=True, kw_only=True):
 
     - `position`: the checkpoint. `reached` also counts the barriers after it.
     - `floor`: the published trim floor, None if unknown. `below_floor`: the next record is gone.
+    - `wrong_stream`: the copy came from another log. `truncated`: a peer has records that the log
+      has lost.
     - `halted`: the applier met a gate that it cannot read. `stalled`: it has failed for a minute.
     - `closed`: the file is not open, so there are no rows.
     - `problem`: the last error of the applier, until an attempt succeeds.
-    - `scope_unknown`: the envelope of one of the `retained` records cannot be read.
+    - `retained` counts the records that the copy keeps because it cannot apply them yet.
+      `scope_unknown`: the envelope of one of them cannot be read.
     """
 
     position: Position
@@ -82,10 +85,10 @@ Plan: TypeAlias = Refuse | Barrier | Wait | Serve
 
 def fault_of(freshness: Freshness, stream: str) -> str:
     """Return why a request is invalid on every node, or "" if it is valid."""
-    floor = freshness.min_position
-    if floor is not None and floor.stream != stream:
-        return f"min_position {floor} is on another log; this read is about {stream}"
-    if freshness.level == "session" and floor is None:
+    least = freshness.min_position
+    if least is not None and least.stream != stream:
+        return f"min_position {least} is on another log; this read is about {stream}"
+    if freshness.level == "session" and least is None:
         return (
             "read_level=session needs min_position, the position of the write to read back; "
             "otherwise ask for linearizable, or for stale with max_lag_seq"
@@ -108,9 +111,9 @@ def plan(freshness: Freshness, health: Health) -> Plan:
         return refusal
     if freshness.level == "linearizable":
         return Barrier() if health.mode == "normal" else Refuse("maintenance", health.mode)
-    floor = freshness.min_position
-    if floor is not None and floor.mark > (health.position.generation, health.reached):
-        return Wait(floor.mark)
+    least = freshness.min_position
+    if least is not None and least.mark > (health.position.generation, health.reached):
+        return Wait(least.mark)
     return Serve()
 
 
@@ -142,8 +145,8 @@ def _needs_later_records(freshness: Freshness, position: Position) -> bool:
     """Whether a read must include writes that a restored log may have lost.
 
     Barriers do not count: in a restored log they take the sequences of the lost records."""
-    floor = freshness.min_position
-    return freshness.level == "linearizable" or (floor is not None and floor.mark > position.mark)
+    least = freshness.min_position
+    return freshness.level == "linearizable" or (least is not None and least.mark > position.mark)
 
 
 def too_stale(freshness: Freshness, lag: Lag | None) -> Refuse | None:

@@ -1,7 +1,9 @@
 """Runs a node's replica of each domain in use, and sends reads and writes to it.
 
 A domain is one kind of data on a state log, such as the tracker. Each data node applies the log's
-records to its own SQLite copy.
+records to its own SQLite copy. A `Replica` runs that copy, and a *slot* holds the replica across
+its restarts. The *floors* here are not trim floors: each is a position that later reads must
+include, such as that of this node's last write.
 """
 
 from __future__ import annotations
@@ -175,8 +177,10 @@ class StateLogService:
             lag_known=surface != "replication" or _knows_lag(self.slot(question.domain)),
         )
         level = str(chosen.freshness.level)
-        if level == "linearizable" and (none := self.register[question.domain].no_barrier):
-            raise BadParams(f"{question.domain} cannot be read at linearizable: {none.reason}")
+        if level == "linearizable" and (no_barrier := self.register[question.domain].no_barrier):
+            raise BadParams(
+                f"{question.domain} cannot be read at linearizable: {no_barrier.reason}"
+            )
         try:
             answer = await self._read(question, args, chosen.freshness, surface)
         except (LogRefusal, Rejected) as refused:

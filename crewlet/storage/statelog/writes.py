@@ -72,9 +72,9 @@ def after_conflict(*, expected: int, last: int, generation_start: int, first: in
     must apply it first.
     """
     if last == 0 and (expected < first or expected <= generation_start):
-        return Resend(0)
+        return Resend(0)  # the subject has no record left
     if 0 < last <= generation_start:
-        return Resend(last)
+        return Resend(last)  # its last record is of an earlier generation, and no longer counts
     if last > expected:
         return DecideAfter(last)
     return Refuse("skew", f"this node applied record {expected}, and the broker names {last}")

@@ -36,7 +36,10 @@ BARRIER_BODY: Final = b"{}"
 
 
 class Appender:
-    """Appends barriers, one at a time. Reads that arrive while one is in flight share the next."""
+    """Appends barriers, one at a time. Reads that arrive while one is in flight share the next.
+
+    A *flight* is one such append with the readers that wait for it. It *lands* with its result.
+    """
 
     def __init__(self, domain: Domain, logs: StateLogs, applier: Applier) -> None:
         self._domain = domain
@@ -110,7 +113,7 @@ class Appender:
             return full
         applier = self._applier
         epoch = applier.progress.epoch
-        reached = applier.reached
+        _generation, reached_seq = applier.reached
         applied = applier.checkpoint.seq
         try:
             ack = await self._logs.append(
@@ -123,9 +126,9 @@ class Appender:
             return self.refusal_of(error) or Refuse(silence, str(error))
         if ack.duplicate:
             return Refuse("broker_refused", "it took the barrier for a duplicate")
-        if ack.seq <= reached[1]:
+        if ack.seq <= reached_seq:
             applier.doubt()  # the log is shorter than this copy knew it
             code = "wrong_stream" if ack.seq <= applied else "behind"
-            return Refuse(code, f"the log ends at {ack.seq}, and this copy was at {reached[1]}")
+            return Refuse(code, f"the log ends at {ack.seq}, and this copy was at {reached_seq}")
         applier.acknowledge_barrier(ack.seq, epoch)
         return (applier.checkpoint.generation, ack.seq)

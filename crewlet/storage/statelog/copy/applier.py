@@ -121,7 +121,9 @@ class Applier:
         self._task: asyncio.Task[None] | None = None
         self._follower: Follower | None = None
         self._paused = self._loaded = self._tried = self._stopped = False
+        # Where the log began at the last check, and below which sequence the wakes are deleted.
         self._checked_first = self._wakes_floor = 0
+        # Each is empty, or says why the copy cannot go on. `_halted`: a gate cannot be read.
         self._wrong_stream = self._halted = self._foreign = self._problem = self._corrupt = ""
         self._failing_since: float | None = None
         self._busy_since: float | None = None
@@ -198,7 +200,7 @@ class Applier:
 
     @contextlib.contextmanager
     def watching(self, op_id: str) -> Iterator[list[Outcome]]:
-        """Collect the verdicts on an operation's records, which may precede the broker's answer."""
+        """Collect the outcomes of an operation's records, which may precede the broker's answer."""
         outcomes: list[Outcome] = []
         self._watched.setdefault(op_id, []).append(outcomes)
         try:
@@ -296,7 +298,7 @@ class Applier:
                 self._problem = ""
                 await self._work.wait()
                 continue
-            # Only an adoption or a cleared finding, which change the epoch, cut the delay short.
+            # A new epoch, as after an adoption or a cleared `wrong_stream`, cuts the delay short.
             epoch = self.progress.epoch
             delay = next(waits)
             await self._waiters.until(lambda: self.progress.epoch != epoch, delay)  # noqa: B023

@@ -47,7 +47,9 @@ class Reader:
         if isinstance(plan, Refuse):
             _refuse(plan, health)
         if not isinstance(plan, Serve):
-            if health.retained and question.point:  # no wait would change this refusal
+            # A question about one object is refused if a record that this copy cannot apply touches
+            # it. No wait changes that, so `coverage` is run first, only to raise the refusal.
+            if health.retained and question.point:
                 await self.run(
                     lambda tables: questions.coverage(tables, self._stream, question, args),
                     light=question.light,

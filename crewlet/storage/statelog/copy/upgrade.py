@@ -32,7 +32,7 @@ class Migration:
         if self._domain.migrate is None:
             return True
         steps = self._steps or self._domain.migrate(Writing(db))
-        self._steps = None
+        self._steps = None  # so that the next call starts a new pass if this one raises
         deadline = time.thread_time() + STEP_S
         with db:
             while (more := next(steps, _END) is not _END) and time.thread_time() < deadline:

@@ -147,12 +147,12 @@ class Writer:
         """Decide and append until the write has an outcome, or CONTEND_S has passed."""
         op = call.op
         deadline = self._clock.monotonic() + CONTEND_S
-        path, first = self._read(lambda tables: self._begin(tables, call))
-        if first is None and await self._locks.wait(path, CONTEND_S):
+        path, first_decision = self._read(lambda tables: self._begin(tables, call))
+        if first_decision is None and await self._locks.wait(path, CONTEND_S):
             call.locked = path
         while self._clock.monotonic() < deadline or call.confirmed:
-            decision = first or self._decide_anew(call)
-            first = None
+            decision = first_decision or self._decide_anew(call)
+            first_decision = None
             if isinstance(decision, Written):
                 return decision
             if operation_id.age(op.id, self._clock.now()) > _MAX_AGE:
@@ -220,7 +220,7 @@ class Writer:
         return call.unknown if written and written.outcome == "pending" else written
 
     async def _append(self, call: _Call, proposal: Proposal) -> Written | None:
-        """Append a record and wait for its verdict. Return None to decide again."""
+        """Append a record and wait until the copy has handled it. Return None to decide again."""
         if call.op.command is not decisions.EVICT:
             full = await self._appender.lack_of_room(proposal.record.subject, proposal.data)
             if full is not None:
@@ -293,6 +293,7 @@ class Writer:
                 step = await self._after_conflict(expect or 0, conflict.last)
                 if isinstance(step, Refuse) and not await self._is_settled():
                     call.unsure.add(message_id)
+                # The copy has meanwhile handled a record of this operation, so one was stored.
                 if isinstance(step, Refuse) and len(call.outcomes) > outcomes_before:
                     return call.outcomes[-1].mark[1]
             except LogError as error:

@@ -110,8 +110,9 @@ class Holders:
         self._clock = clock
         self._mode = mode
         self._random = randomness or random.SystemRandom()
+        # By domain: when its holders were last listed, and their rows.
         self._known: dict[str, tuple[float, Sequence[NodePosition]]] = {}
-        self._failed_at: dict[tuple[str, str], float] = {}
+        self._failed_at: dict[tuple[str, str], float] = {}  # by domain and node
 
     @staticmethod
     def may_help(refusal: LogRefusal) -> bool:
@@ -230,6 +231,7 @@ class Holders:
     async def _by_lag(self, domain: str, max_age_s: float, began: float) -> list[str]:
         """The holders in the order to ask. Without the store, the last known list serves."""
         read_at, rows = self._known.get(domain, (-math.inf, ()))
+        # An empty list is read again for each request, and another one after `max_age_s`.
         if self._broker.connected and (read_at < began - (max_age_s if rows else 0.0)):
             with contextlib.suppress(StoreUnavailable, TimeoutError):
                 async with asyncio.timeout(LIST_S):

@@ -74,10 +74,10 @@ class LogKeeper:
         self._server = SnapshotServer(self._offer, replica.snapshot, self.scratch)
         self._served: Subscription | None = None
         self._tasks: list[asyncio.Task[None]] = []
-        self._due = asyncio.Event()
-        self._lost = asyncio.Event()
+        self._due = asyncio.Event()  # set to run a heartbeat at once
+        self._lost = asyncio.Event()  # set while the copy needs an adoption
         self._flushed: Checkpoint | None = None
-        self._unread_since: float | None = None
+        self._unread_since: float | None = None  # since when the floor could not be read
         self._problem = ""
         self._had_records = False
         self._purged = 0

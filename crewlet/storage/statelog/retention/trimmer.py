@@ -169,7 +169,10 @@ class Trimmer:
 
 
 def _sealed(positions: list[NodePosition] | None, newest: NodePosition | None) -> str:
-    """Return a node that runs in the mode `seal` and is not evicted, or ""."""
+    """Return a node that runs in the mode `seal`, which stops all trimming, or "" if none does.
+
+    An evicted node does not count.
+    """
     evicted = newest.evicted if newest else ()
     sealing = (row.node for row in positions or () if row.mode == "seal")
     return next((node for node in sealing if node not in evicted), "")

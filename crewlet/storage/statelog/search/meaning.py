@@ -23,6 +23,8 @@ class Indexed(NamedTuple):
 
 
 class ByWords(NamedTuple):
+    """A document's score by words, where higher is better, and whether it has all of them."""
+
     bm25: float
     has_all: bool
 

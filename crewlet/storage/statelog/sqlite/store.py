@@ -139,6 +139,7 @@ class Store:
         This replaces SQLite's automatic checkpoint, which could run on the event loop.
         """
         self._wal_pages = pages
+        # With a writer's thread, only its jobs may checkpoint: a small write runs on the loop.
         if pages >= WAL_PAGES and (self._writer is None or self._writer_job):
             with contextlib.suppress(apsw.Error):  # the next commit tries again
                 db.wal_checkpoint(name, apsw.SQLITE_CHECKPOINT_PASSIVE)
