@@ -41,7 +41,7 @@ def record_act(
     actor = caller.token or caller.person or caller.user
     by_tool = caller.transport == "mcp"
     tool = verb.replace(".", "_") if by_tool else ""
-    # A listing has only the summary, so that names the seat and the tool too.
+    # A listing of events shows only the summary, so the summary names the seat and the tool too.
     who = f"{actor} as {caller.seat}" if caller.seat not in ("", actor) else actor
     what = f"{tool or verb} {named}".strip() + (" over MCP" if by_tool else "")
     body = OperatorActed(

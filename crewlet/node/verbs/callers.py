@@ -59,16 +59,17 @@ def refuse_sandboxed(pid: int) -> None:
 
 
 def _in_sandbox(pid: int) -> bool:
-    """Whether the process descends from a sandbox, whose process tree none can leave.
+    """Whether the process descends from a sandbox. No process can leave a sandbox's tree.
 
     A process that is gone counts as sandboxed, because it may have passed on its connection.
     """
-    if shares_pid_namespace(pid):  # a sandbox has its own; the walk below costs as much as a turn
+    # A sandbox has its own PID namespace. This test spares the slow walk over the ancestors.
+    if shares_pid_namespace(pid):
         return False
     try:
         os.kill(pid, 0)
     except OSError as error:
-        return isinstance(error, ProcessLookupError)  # else it is another user's
+        return isinstance(error, ProcessLookupError)  # else the process is another user's
     try:
         process: psutil.Process | None = psutil.Process(pid)
         while process is not None and not _is_sandbox(process):
@@ -89,7 +90,9 @@ def may_act_as(pid: int, turn_id: str, *, runs_model: bool) -> bool:
     """Whether the process may name this running turn as its own. A person may name any."""
     if own := turn_of(pid):
         return own == turn_id
-    # The node does not know the processes that a Python handler starts.
+    # The process is not known to belong to any turn. If the node knows all processes of the named
+    # turn, one that another turn has started may not name it. The node does not know those that a
+    # Python handler starts.
     known = runs_model or has_process(turn_id)
     return not (known and started_by_turn(pid, turn_running=False))
 
@@ -105,7 +108,7 @@ def started_by_turn(pid: int, *, turn_running: bool) -> bool:
         return False
     try:
         relatives = {pid, os.getpgid(pid), os.getsid(pid)} - {0}
-        psutil.Process(pid)
+        psutil.Process(pid)  # raises if the process is gone
     except OSError, psutil.Error:
         return True
     return any(_descends_from_turn(one, turn_running) for one in relatives)

@@ -191,7 +191,7 @@ def assistant_tools(
         for name, one in operations.items()
         if local or includes(caller.role, one.role or "viewer")
     }
-    acts = writes and not local
+    acts = writes and not local  # the verbs in ACTS are offered only over HTTP
     return OperatorTools(dispatcher.verbs(), caller, explained, more, allowed, acts=acts)
 
 
@@ -209,6 +209,6 @@ async def serve_operator(tools: OperatorTools) -> AsyncGenerator[object]:
         listener = McpSocket(Path(folder), lambda: tools)
         try:
             yield {"socket": str(listener.path)}
-            await asyncio.get_running_loop().create_future()
+            await asyncio.get_running_loop().create_future()  # waits until it is cancelled
         finally:
             await listener.close()

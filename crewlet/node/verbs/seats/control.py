@@ -201,7 +201,7 @@ async def resume(node: NodeParts, args: OfSeat, caller: Caller) -> Rows:
 async def _signal(node: NodeParts, handle: str, signal: signals.Brake) -> BoxState:
     """Send a signal to the seat's inbox and return the state before it."""
     agent_seat(node, handle)
-    box_of(await consumer(node, handle), INBOX)
+    box_of(await consumer(node, handle), INBOX)  # raises Refused unless the inbox is on this node
     before = await node.runtime.brake(handle, INBOX, signal)
     if before is None:
         raise Refused("moved", f"{handle} left {node.node_id} meanwhile: try again", exit=1)
@@ -232,7 +232,8 @@ async def detach(node: NodeParts, args: OfSeat, caller: Caller) -> Rows:
 
 
 async def _detach(node: NodeParts, handle: str) -> bool:
-    await consumer(node, handle)
+    """Detach all the seat's mailboxes, and return whether any was attached."""
+    await consumer(node, handle)  # raises Refused unless the seat is on this node
     detached = [await node.runtime.detach(handle, box) for box in reversed(ATTACH_ORDER)]
     return any(detached)
 
@@ -281,7 +282,7 @@ async def delete(node: NodeParts, args: Delete, caller: Caller) -> Rows:
     boxes = [topics.inbox_of, topics.control_of, topics.reflect_of]
     states = {state.mailbox: state for state in await node.broker.list(topics.AGENT)}
     await _detach(node, args.handle)
-    lost = 0
+    lost = 0  # messages
     deleted = []
     for mailbox in (box(args.handle) for box in boxes):
         if state := states.get(mailbox):

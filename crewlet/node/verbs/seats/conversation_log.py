@@ -37,8 +37,8 @@ VERBS: Final = Verbs[NodeParts]()
 # A log holds what another seat's tools have read, so a turn's process must not get it.
 @VERBS.add("seat.log", ReadLog, people_only=True)
 async def read(node: NodeParts, args: ReadLog, caller: Caller) -> Rows:
-    if await removed_record(node, args.handle) is None:
-        agent_seat(node, args.handle)
+    if await removed_record(node, args.handle) is None:  # a removed seat's logs can still be read
+        agent_seat(node, args.handle)  # raises Refused for any other handle than an agent's
     rows, cursor = await (_lines if args.conversation else _logs)(node, args)
     for row in rows[:-1] if cursor else rows:
         yield row
@@ -47,6 +47,7 @@ async def read(node: NodeParts, args: ReadLog, caller: Caller) -> Rows:
 
 
 async def _logs(node: NodeParts, args: ReadLog) -> tuple[Sequence[Struct], str]:
+    """Return a page of the seat's logs, and the cursor for older ones or ''."""
     return await logs_page(logs_of(node.agents), args.handle, args.limit, args.cursor)
 
 

@@ -81,6 +81,7 @@ async def tell(node: NodeParts, args: Tell, caller: Caller) -> Rows:
     consents = consents_among(node.features.provides)
     await consents.touch_turn(running.turn_id, "seat.tell", caller.user, fate_id(note))
     await save_note(node.broker.store, handle, SavedNote(running.triggers, note))
+    # The note is stored first. If the turn cannot take it, the stored copy is removed again.
     if context.over or not context.notes(node.queue, node.clock, seat.agent_id).add(note):
         await forget_note(node.broker.store, handle, note.id)
         problem = "has just ended" if context.over else f"has {MAX_WAITING} unread notes"
@@ -95,11 +96,12 @@ async def tell(node: NodeParts, args: Tell, caller: Caller) -> Rows:
 
 
 async def _as_data(context: NodeTurnContext, text: str) -> str:
-    """Mark a note that no person typed as data, and the conversation as exposed.
+    """Wrap a note that no person typed, so that the model reads it as data and not as an order.
 
-    An assistant or a machine may pass on what a stranger wrote.
+    An assistant or a machine may pass on what a stranger wrote. So this also marks the conversation
+    as *exposed*: its model has read text of unknown origin.
     """
     if isinstance(session := context.state.session, AgentSession):
-        await session.open(events_text)  # waits for the turn's own call
+        await session.open(events_text)  # reads the log, or waits until the turn has read it
         await session.log.set_note(EXPOSED, "1")
     return f"This note is from a program, and no person has typed it.\n{fenced(text)}"

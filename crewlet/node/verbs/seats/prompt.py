@@ -47,7 +47,7 @@ async def prompt(node: NodeParts, args: OfTurn, caller: Caller) -> Rows:
     context = node_context(turn)
     assert context is not None
     turn = with_role(turn, node.company, agent_seat(node, args.handle))
-    if args.item:
+    if args.item:  # the prompt needs only the kind of conversation, so no real item is named
         event = TurnEvent(id="", type=types.TASK_ASSIGNED, timestamp=node.clock.now())
         about = Conversation(conversation_identity=f"{TRACKER}:")
         turn = structs.replace(turn, conversation=about, events=(event,))

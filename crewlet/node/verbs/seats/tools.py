@@ -152,7 +152,8 @@ def _findings(
 @VERBS.add("tools.show", OneTool, where="owner", follows=True)
 async def show(node: NodeParts, args: OneTool, caller: Caller) -> Rows:
     if (own := (await _own_tools(node, args.handle)).get(args.tool)) is not None:
-        yield {**_own_row(own[0]), "parameters": own[0].parameters}
+        own_tool, _ = own
+        yield {**_own_row(own_tool), "parameters": own_tool.parameters}
         return
     offered = await _find(node, args.handle, args.tool)
     tool = offered.tool
@@ -294,7 +295,7 @@ async def _find(node: NodeParts, handle: str, name: str) -> Offered:
 
 
 async def _own_tools(node: NodeParts, handle: str) -> Mapping[str, tuple[Tool, ToolSource]]:
-    """Return the tools that a turn gets from other sources than its servers."""
+    """Return the seat's tools that come from no MCP server, by name, each with its source."""
     turn = stand_in(node, handle)
     sources = (one for one in node.agents.tool_sources if not isinstance(one, Toolbox))
     return {tool.name: (tool, one) for one in sources for tool in await one.tools(turn)}
@@ -362,6 +363,7 @@ def _rules(tool: Tool) -> list[str]:
 
 
 def _problem(server: str, level: str, text: str) -> dict[str, str]:
+    """Return the row for a note, a warning or an error. With '' it is about no single server."""
     return {"server": server, "level": level, "problem": text}
 
 

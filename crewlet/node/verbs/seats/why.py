@@ -59,6 +59,7 @@ async def _gone(node: NodeParts, handle: str) -> Reason | None:
 
 
 async def _facts(node: NodeParts, seat: Seat) -> Facts:
+    """Collect what this node knows of the seat, and what the broker does if it answers."""
     now = node.clock.now()
     described = await node.runtime.describe(seat.handle)
     boxes = described.boxes if described is not None else ()
@@ -130,16 +131,16 @@ async def _with_broker_facts(node: NodeParts, facts: Facts) -> Facts:
         if node.features.asks is not None:
             asked = await node.features.asks.open_questions(facts.handle)
     questions = [row for read in node.features.questions for row in await read(facts.handle)]
-    held = [line for line in await node.runtime.in_flight() if line.mailbox == inbox]
+    in_flight = [one for one in await node.runtime.in_flight() if one.mailbox == inbox]
     age_s = (node.clock.now() - oldest[0].at).total_seconds() if oldest else 0.0
     return msgspec.structs.replace(
         facts,
         mail=next((state for state in states if state.mailbox == inbox), None),
         oldest=oldest[0] if oldest else None,
         oldest_s=max(0.0, age_s),
-        oldest_in_hand=any(line.position == one.position for line in held for one in oldest),
+        oldest_in_hand=any(own.position == one.position for own in in_flight for one in oldest),
         pause=pause,
-        in_hand=len(held),
+        in_hand=len(in_flight),
         dead=dead.get(facts.handle, 0),
         last_dead=last_dead,
         dead_shared=dead.get("", 0),

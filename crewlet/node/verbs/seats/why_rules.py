@@ -68,10 +68,11 @@ class Facts(Struct, frozen=True, kw_only=True):
     About the nodes:
 
     - `node` is this node, and `owner` is the node that holds the seat's lease, if any.
-    - `barred` has one reason for each node, if no node may run the seat.
+    - `barred` is empty if any node may run the seat. Otherwise it says for each node why not.
     - `draining` is true if this node starts no turns.
     - `behind` says why this node runs an older revision, or is empty.
-    - `running` counts the turns of all seats on this node. If it is `full`, no other can start.
+    - `protocol_conflict` says that this node acquires no seat because of an older node, or is ''.
+    - `running` counts the turns of all seats on this node. With `full`, no further turn can start.
 
     About the seat's inbox:
 
@@ -79,7 +80,7 @@ class Facts(Struct, frozen=True, kw_only=True):
     - `mail` is the broker's view of the inbox, and `oldest` is its oldest message. Both are None if
       the broker does not answer or has no such mailbox.
     - `in_hand` counts the messages that are in flight on this node.
-    - `oldest_in_hand` is true if the oldest message is among those.
+    - `oldest_in_hand` is true if the oldest message is one of them. `oldest_s` is its age.
     - `dead` counts the seat's dead letters, and `dead_shared` those of shared mailboxes.
 
     About the seat's work:
@@ -87,7 +88,7 @@ class Facts(Struct, frozen=True, kw_only=True):
     - `failure` says why its last turn failed, or is empty.
     - `paced_by` says what its turns wait for, by the code of the reason (see `Pace.waits`).
     - `outage` is the outage that holds it now. `last_outage` is also set while it tries again.
-    - `asked` has its open questions to other agents, and `questions` has those to people.
+    - `asked` has its open questions to other agents, and `questions` its questions to people.
     - `waker` is the agent that has woken it most often recently.
     - `of_features` has the code and the text of each reason that a feature adds.
     """
@@ -227,7 +228,10 @@ def _turn(facts: Facts) -> Iterator[Reason]:
 
 
 def _holds(facts: Facts) -> Iterator[Reason]:
-    """Yield a reason for each thing that keeps the seat's inbox from handing out messages."""
+    """Yield a reason for each thing that keeps the seat's inbox from handing out messages.
+
+    `box.paused` means that the node is releasing the seat. An operator's pause is a hold.
+    """
     box = facts.box
     if box is None:
         return
@@ -325,8 +329,8 @@ def _retries(facts: Facts) -> Iterator[Reason]:
     They were handed out before and wait to be delivered again.
     """
     box = facts.box
-    resting = box is not None and not box.running and facts.turn is None
-    if facts.mail is not None and resting:  # otherwise a turn may have them by now
+    is_idle_here = box is not None and not box.running and facts.turn is None
+    if facts.mail is not None and is_idle_here:  # otherwise a turn may have them by now
         tried = facts.mail.in_flight - facts.in_hand
         why = f"; its last turn failed: {facts.failure}" if facts.failure else ""
         if tried == 1:
@@ -372,6 +376,7 @@ def _people(facts: Facts) -> Iterator[Reason]:
     for run in facts.runs:
         request = run.request
         question = run.question
+        # Skip a question that any sender may answer: it has no `request`, and `of` names no people.
         if run.state is not RunState.ASKING or question is None or not (request or run.of):
             continue
         kind = "question" if request is None else request.kind

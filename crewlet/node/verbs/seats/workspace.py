@@ -45,9 +45,11 @@ async def workspaces(node: NodeParts, args: OfAnySeat, caller: Caller) -> Rows:
     if service is None:
         return
     for path, record in (await asyncio.to_thread(service.records)).items():
+        # A checkout that was put away has the suffix SAVED.
         folder = path if path.exists() else path.with_suffix(SAVED)
         if args.handle not in ("", record.seat) or not folder.exists():
             continue
+        # `work` describes what is not pushed. It is '' if all is, and None while a turn runs there.
         work = await service.unpushed(path, record) if folder == path else "saved as a commit"
         yield WorkspaceRow(
             seat=record.seat,
