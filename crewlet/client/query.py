@@ -1,6 +1,7 @@
 """The logic of a client's calls about stored tasks, such as `status` and `cancel`.
 
-`Client` explains the arguments, and does the I/O.
+`Client` explains the arguments, and does the I/O. Each method here is a generator (`Steps`): it
+yields the requests and pauses that the client must carry out, and returns the result.
 """
 
 from __future__ import annotations

@@ -34,7 +34,7 @@ _NEW_MESSAGES: Final = {
 
 
 class Act(Struct, frozen=True, kw_only=True):
-    """One thing that someone did at a vendor, or in crewlet's own tracker or pages.
+    """One action at a vendor, or in crewlet's own tracker or pages. '' in a field means none.
 
     - `agent`: the agent seat that acted.
     - `person`: the human seat that acted, if the vendor has verified its account.
@@ -92,7 +92,7 @@ def act_in(found: Notification, company: Company, delivery: str = "") -> Act:
 
 
 def is_agents_comment(found: Notification, company: Company) -> bool:
-    """Whether an agent has talked in a conversation at a vendor."""
+    """Whether the notification is an agent's comment, review or chat message at a vendor."""
     if not found.conversation_identity or native.is_native(found.source) or not _is_talk(found):
         return False
     seat = seat_of(found, company, found.sender)

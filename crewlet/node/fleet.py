@@ -34,9 +34,9 @@ SHOWN: Final = 64
 """Maximum length of user input that an error repeats, in characters."""
 
 MISSED_S: Final = 24 * 3600.0
-"""How long a dead node counts as missed, since it may never be meant to return.
+"""How long `missed` lists a dead node. The time is limited, because the node may be gone for good.
 
-There is no limit while the cluster lacks a member.
+A data node is listed for longer, while the cluster lacks a member.
 """
 
 log = structlog.get_logger(__name__)
@@ -56,7 +56,7 @@ class Disk(Struct, frozen=True):
 
 
 def disk_of(data: Path | None) -> Disk | None:
-    """Measure a data folder's file system. None without a folder, or if it does not tell."""
+    """Measure a data folder's file system. None without a folder, or if its size is unknown."""
     total, _, free = (0, 0, 0) if data is None else disk_usage(data)
     return Disk(free, total) if total else None
 
@@ -213,8 +213,8 @@ class FleetService:
         return sorted(found, key=lambda row: row.resource)
 
     def _lease_row(self, lease: Lease) -> LeaseRow:
-        free = lease.released or lease.preferred != lease.node
-        note = f"meant for {lease.preferred}" if lease.preferred and free else ""
+        is_not_at_preferred = lease.released or lease.preferred != lease.node
+        note = f"meant for {lease.preferred}" if lease.preferred and is_not_at_preferred else ""
         if lease.resource.startswith(NODE):
             live = self._cache.is_live(lease.node, self._now())
             state = "released" if lease.released else "held" if live else "silent"
@@ -244,7 +244,10 @@ class FleetService:
         return self._cache.holder(WORKER + singleton, self._now()) or None
 
     def barred(self, demand: Demand) -> Sequence[str]:
-        """Explain for each live node why it does not meet `demand`; empty if any node does."""
+        """Say for each live node why it may not run a seat that has this `demand`.
+
+        The result is empty if any node may.
+        """
         members = [member_of(lease) for lease in self._cache.live(self._now())]
         found = [(member.id, why_not(member, demand)) for member in members]
         return [f"{id}: {why}" for id, why in found] if all(why for _, why in found) else ()

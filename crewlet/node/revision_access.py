@@ -18,6 +18,8 @@ NAME: Final = "company.yaml"
 
 
 class RevisionAccess:
+    """Implements `framework.feature.Revisions`, which documents each method."""
+
     def __init__(self, core: NodeCore, reconcile: RevisionReconciler) -> None:
         self.file: Path | None = core.current.file if core.alone else None
         self._current = core.current
@@ -32,6 +34,7 @@ class RevisionAccess:
 
     async def undone(self, since: datetime) -> int | None:
         active = await self._reconcile.revisions.get(None)
+        # A node's start may have replaced a revision by its own file, and so undone that revision.
         return active.number - 1 if active and active.undoes and active.at >= since else None
 
     async def text_of(self, number: int | None) -> str:

@@ -63,7 +63,7 @@ def started(attempt: Attempt, woken_by: str) -> Event:
 
 
 def _charge(attempt: Attempt) -> tuple[WorkItem | None, Basis | None]:
-    """Return the item that pays for the turn, and the reason why it does."""
+    """Return the item that the turn's cost is charged to, and why. Both are None without one."""
     if (helped := attempt.context.state.helped_item) is not None:
         return helped, "asked_by"
     return attempt.turn.work_item, attempt.turn.work_item_basis

@@ -86,8 +86,9 @@ def operator(company: Company, name: str) -> Author:
 def author_of(company: Company, caller: Caller) -> Author:
     """Return the author under which a caller's writes are stored.
 
-    With `iam: true`, the seat comes from the caller's person, and a matching name gives none. A
-    person who has the name of an agent gets the prefix NAMESAKE, so that the two are not confused.
+    With `iam: true`, the author has only the seat of the caller's login, and not a seat whose name
+    happens to match. A person who has the name of an agent gets the prefix NAMESAKE, so that the
+    two are not confused.
     """
     by = operator(company, caller.user)
     if company.iam:
@@ -100,13 +101,14 @@ def author_of(company: Company, caller: Caller) -> Author:
 
 
 def _is_namesake(company: Company, caller: Caller, name: str) -> bool:
-    """Whether the caller is somebody else who only has the same name as an agent seat.
+    """Whether the caller has the same name as an agent seat, but is not that agent.
 
     A Python or command handler may itself call under its seat's name, as the user that it runs as.
     It is recognised by its process, and is no namesake.
     """
     if not (is_local(caller) or caller.person) or not is_agent(company, name):
         return False
+    # A model or an agent program never calls under its seat's name, so the caller is another.
     return is_agent_or_program(company, name) or not (is_local(caller) and _is_ours(caller))
 
 

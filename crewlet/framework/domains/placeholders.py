@@ -14,10 +14,13 @@ from crewlet.storage.statelog.refusals import BadParams
 CLEAR: Final = "clear"
 
 EXACT: Final = "exact_values"
-"""The session sets this argument for Python code, whose None erases a field."""
+"""The argument that marks a call by a handler's Python code. Its empty values are kept as given."""
 
 _WORDS: Final = ("null", "undefined")
-"""What a gateway makes of a missing value. Only a write drops them: a search may be for them."""
+"""Texts that a model's gateway may send for a missing value.
+
+Only a write drops them, because a search may look for these very words.
+"""
 
 
 def without_placeholders(
@@ -37,6 +40,7 @@ def _filled(value: Any, words: Collection[str], *, nested: bool = False) -> Any:
     """
     if isinstance(value, list):
         return [one for one in value if not _is_empty(one, ())]
+    # `{"set": []}` is no placeholder: it empties a list.
     if not isinstance(value, dict) or nested or value == {"set": []}:
         return value
     inner = {name: _filled(one, words, nested=True) for name, one in value.items()}
@@ -48,7 +52,10 @@ def _is_empty(value: Any, words: Collection[str]) -> bool:
 
 
 def with_cleared(arguments: Mapping[str, Any], clears: Mapping[str, Any]) -> dict[str, Any]:
-    """Replace `clear` by the values in `clears` that erase those fields. Raises BadParams."""
+    """Replace the argument `clear`, a list of fields, by those fields with their empty values.
+
+    `clears` has the empty value of each field that the tool can erase. Raises BadParams.
+    """
     given = dict(arguments)
     names = given.pop(CLEAR, None) or [] if clears else []
     for name in names if isinstance(names, list) else [names]:

@@ -30,7 +30,7 @@ _INTERNAL: Final = frozenset(
 _USUAL: Final = {"complete": True, "indexing": False, "matched": "all", "unreviewed": False}
 """The fields that a model is shown only if they have another value than this."""
 _OWN_LISTS: Final = ("hits", "history", "revisions")
-"""The lists whose rows lose those fields too.
+"""The lists from whose rows the _INTERNAL and _USUAL fields are removed too.
 
 Other lists may hold users' data, whose fields may have any name.
 """
@@ -57,7 +57,10 @@ class WriteFacts(Struct, frozen=True):
 
 
 def reply_of(outcome: Answer[Any] | Written, *, tokens: bool = False) -> Json:
-    """Flatten an outcome into one object. With `tokens`, a read's position is text, too."""
+    """Flatten an outcome into one JSON object.
+
+    A write's position in the log is always given as text. With `tokens`, so is a read's.
+    """
     if isinstance(outcome, Written):
         position = None if outcome.position is None else str(outcome.position)
         own = WriteFacts(outcome.outcome, position, outcome.op_id)
@@ -70,7 +73,7 @@ def reply_of(outcome: Answer[Any] | Written, *, tokens: bool = False) -> Json:
 
 
 def for_model(reply: Json) -> Json:
-    """Leave out the fields that a model cannot act on. `stale` would make it read again."""
+    """Leave out the fields that a model cannot act on. `level: stale` would make it read again."""
     kept = _telling(reply)
     for name in _OWN_LISTS:
         if isinstance(kept.get(name), list):
@@ -79,9 +82,10 @@ def for_model(reply: Json) -> Json:
 
 
 def within_page(reply: Json, offset: int, chars: int) -> Json:
-    """Shorten the piece of a text, which starts at `offset`, until its reply has `chars` at most.
+    """Shorten the reply's text until the encoded reply has at most `chars` characters.
 
-    If the other fields take most of the room, the reply stays as it is."""
+    That text is the part of a longer one that starts at `offset`, so `next_offset` is corrected. If
+    the other fields take most of the room, the reply stays as it is."""
     name = "body" if "body" in reply else "text"
     text = reply.get(name)
     if "next_offset" not in reply or not text or len(tool_text(reply)) <= chars:
@@ -93,6 +97,7 @@ def within_page(reply: Json, offset: int, chars: int) -> Json:
     if len(tool_text(cut_at(0))) > chars * 3 // 4:
         return reply
     end = _largest(lambda end: len(tool_text(cut_at(end))) <= chars, 1, len(text) - 1)
+    # Prefer to end at a line break in the last quarter.
     return cut_at(text.rfind("\n", end * 3 // 4, end) + 1 or end)
 
 

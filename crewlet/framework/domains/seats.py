@@ -14,12 +14,14 @@ ME: Final = "me"
 """Names the caller's own seat, unless a seat has this handle."""
 
 NAMESAKE: Final = "user:"
-"""Precedes the name of a user who is named like an agent. The bare name is the agent's own token,
-whose writes do not wake it."""
+"""The prefix for the name of a user who has the same name as an agent.
+
+Without it, the user's writes would count as the agent's own, and so would not wake the agent.
+"""
 
 
 def known_handle(company: Company, name: str, by: Author) -> str | None:
-    """Return the handle of the seat with this handle or role name."""
+    """Return the handle of the seat with this handle or role name, or None. ME means `by`'s."""
     seat = company.resolve(name) or company.seat(name.lower())
     if seat is None and name == ME:
         return own_seat(by)

@@ -1,6 +1,7 @@
 """Serves the tools of the tracker and other domains to seats and to an operator's assistant.
 
-Their reads are linearizable: each sees all writes that ended before it, on any node.
+A *domain* is a feature with a state log of its own, such as the tracker or the pages. The tools'
+reads are linearizable: each sees all writes that ended before it, on any node.
 """
 
 from __future__ import annotations
@@ -63,6 +64,7 @@ class SeatTools:
         handle = turn.seat.handle
         outsider = await lacks_insiders_tools(turn)
         by = Author(name=handle, role=SEAT, seat=handle, turn=turn.turn_id, outsider=outsider)
+        # Pass on how many items agents have created for one another, up to this turn's item.
         filed = (filed_in_a_row(event.source, event.metadata) for event in turn.events)
         by = replace(by, filed_in_a_row=max(filed, default=0))
         tool, setting, _ = self._allowed(handle).get(name, (None, "", None))
@@ -97,7 +99,9 @@ async def _guests_item(turn: Turn) -> str:
 class AssistantTools:
     """The tools of the operator `name`, for `crewlet mcp`.
 
-    `of_turn`: the caller is a process of a turn, which gets no tool that its seat might lack."""
+    `of_turn` says that the caller is a process of an agent's turn. Its seat's settings must not be
+    bypassed, so it gets no writing tool, and no tool at all if any seat may not read a domain.
+    `by` is the author of the writes, by default the operator `name`."""
 
     def __init__(
         self, domains: Domains, name: str, *, of_turn: bool, by: Author | None = None
@@ -137,8 +141,9 @@ async def _call(
 ) -> ToolResult:
     """Run a tool as the author `by`, and turn its reply or refusal into a `ToolResult`.
 
-    A model's arguments are cleaned of placeholders, and its reply is shortened. A program that sets
-    the argument EXACT gets neither. `only_item` confines the tool to one item.
+    Empty arguments that a model has filled in are dropped, and the reply to a model is shortened.
+    Neither happens for a handler's code that sets the argument EXACT. `only_item` is the key of the
+    one item that the tool may use, or '' for no limit.
     """
     given = dict(arguments)
     service = domains.service
@@ -175,7 +180,8 @@ async def _call(
         reply = for_model(reply)
         if "offset" in tool.offers:
             reply = within_page(reply, getattr(args, "offset", 0), PAGE_CHARS)
-    # Move it to the end. A result that is cut then loses it, and offers only `read_more`.
+    # Move `next_offset` to the end. A result that is cut later then loses that field, and the model
+    # reads on with the tool `read_more` instead of skipping the cut text.
     if "next_offset" in reply:
         reply["next_offset"] = reply.pop("next_offset")
     if ignored := [name for name in tool.clears if name in arguments and name not in given]:

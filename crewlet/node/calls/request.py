@@ -33,6 +33,7 @@ async def request_answer(
     if last.outcome == "ack":
         return last.answer or ""
     if last.outcome == "timeout":
+        # Add the latest progress, unless that is a wait for colleagues, which `where` reports.
         since = f"; last: {_text(handle, before[-1])}" if before and not before[-1].awaits else ""
         where = where_task_waits(last.awaits or ())
         if (row := waiter.task) and row.due_at and row.due_at > node.clock.now():

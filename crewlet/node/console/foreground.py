@@ -95,7 +95,7 @@ def run_foreground(
         Console(quiet).warn(f"{data} holds the demo, so the demo runs; to start {company}, {way}")
         return run_foreground(None, node_file, data, port, quiet, apply=apply, mode=mode)
 
-    if or_demo and os.path.lexists(data / relay.BOARD):
+    if or_demo and os.path.lexists(data / relay.BOARD):  # only the demo writes that file
         return run_demo()
     try:
         if os.environ.get("CREWLET_MUTANT"):
@@ -121,7 +121,8 @@ def run_foreground(
         serving = _serve(node, file, data, quiet, secret, _arguments(company, node_file, port))
         code = loop.run_until_complete(_with_gc_policy(serving))
     except (CrewletError, BrokerError) as error:
-        # A quiet demo, or that of the first release, has left no board.
+        # The check above misses a demo that wrote no board file: a quiet one, or that of the first
+        # release. The store then shows that the folder is the demo's.
         if or_demo and isinstance(error, OtherCompany) and error.name == relay.NAME:
             _close_loop(loop, OK)
             return run_demo()
@@ -186,7 +187,7 @@ def _warn_of_new_id(data: Path, node_id: str) -> None:
 
 
 def _arguments(company: Path | None, node_file: Path | None, port: int | None) -> list[str]:
-    """Return what starts this node again from any folder; nothing if it has no node file."""
+    """Return the arguments of `crewlet up` that work from any folder, or [] without a node file."""
     if node_file is None:
         return []
     words = [str(company.absolute())] if company else []
@@ -210,7 +211,7 @@ def _settings(
 ) -> NodeSettings:
     """Read the node file, and apply the command line's port and retention mode.
 
-    If the webhooks' port is 0, meaning any free one, so is the dashboard's unless it is set.
+    If the webhooks' port is 0, which means any free port, that is the dashboard's default too.
     """
     settings = node_settings(path, folder)
     retention = msgspec.structs.replace(settings.retention, mode=mode or settings.retention.mode)
@@ -259,7 +260,7 @@ async def _serve(
         starting.cancel()
         await asyncio.gather(starting, return_exceptions=True)
         return REFUSED if node.lost else OK
-    starting.result()
+    starting.result()  # raises the error of a failed start
     last_start.remember(data, arguments)
     if file is None:
         own_file.save(data, node.company.source_text)

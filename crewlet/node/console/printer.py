@@ -48,7 +48,7 @@ READ_S: Final = 1.0
 """The time limit for reading an item. After it, the turn is shown with only the item's key."""
 
 LONG_ACTIVITY_S: Final = 10.0
-"""The time between looks at running turns. An activity is shown once two looks have seen it."""
+"""How often the running turns are polled. An activity is shown once two polls have seen it."""
 
 _HOLDS: Final = ("unavailable", "misconfigured", "over_budget")
 """The outcomes after which a seat is held and tries again. Only the first in a row is shown."""
@@ -88,9 +88,10 @@ class Progress:
         self._node = node
         self._data = data
         self._shown: deque[tuple[str, str, datetime]] = deque(maxlen=REMEMBERED_QUESTIONS)
-        self._outcomes: dict[str, str] = {}
+        """The questions that were printed, each as its seat, its run's id and its time."""
+        self._outcomes: dict[str, str] = {}  # of each seat's last turn
         self._reading = Tasks()
-        # How many looks in a row have seen each activity, by turn id and activity key.
+        # How many polls in a row have seen each activity, by turn id and activity key.
         self._looks = Counter[tuple[str, str]]()
 
     def banner(self, secret: str) -> None:
@@ -121,7 +122,7 @@ class Progress:
         line("stop         Ctrl-C")
 
     async def old_questions(self) -> None:
-        """Show the questions that an earlier run left open."""
+        """Show the questions to people that were already open when the node started."""
         with suppress(StoreUnavailable):
             asking = [run for run in await self._node.runs.all() if run.state is RunState.ASKING]
             for run in asking[:OLD_QUESTIONS]:

@@ -49,9 +49,10 @@ async def tool_servers(
         for seat in company.agents():
             scope = (scopes or {}).get(seat.handle, Scope())
             for spec in seat.tools:
-                place = scope.conversation if wants_checkout(spec) else ""
-                if (spec.read or spec.write) and (spec, place) not in tried:
-                    tried.append((spec, place))
+                # Seats that share a server get one test, unless it runs in each one's checkout.
+                conversation = scope.conversation if wants_checkout(spec) else ""
+                if (spec.read or spec.write) and (spec, conversation) not in tried:
+                    tried.append((spec, conversation))
                     found.append(await _tool_server(toolbox, seat.handle, spec, scope, offline))
     finally:
         await toolbox.stop()

@@ -70,7 +70,7 @@ async def findings(
         yield Finding("failed", "file", str(problem))
     for warning in read.report.warnings:
         yield Finding("warning", "file", str(warning))
-    if read.report or (company := read.company) is None:
+    if read.report or (company := read.company) is None:  # a report is true if it has problems
         return
     yield Finding("ok", "file", f"{file} describes {company.name}")
     for note in (*environment_notes.of_packages(company), *tool_notes.notes(company, folder)):
@@ -92,6 +92,7 @@ async def findings(
             if spec.repo
         ),
     ]
+    # Run the checks at the same time, but report them in order.
     for task in [asyncio.create_task(one) for one in checks]:
         yield await task
     for found in _mirrors(company):
@@ -114,7 +115,7 @@ async def _env_file(folder: Path) -> list[Finding]:
         for name, value in env_file.inherited().items()
         if stored.get(name, value) != value
     ]
-    if path.stat().st_mode & 0o077:
+    if path.stat().st_mode & 0o077:  # any permission for the group or for others
         found.append(Finding("warning", "keys", "other users can read .env", "chmod 600 .env"))
     try:
         arguments = ("ls-files", "--cached", "--others", "--exclude-standard", path.name)
@@ -223,7 +224,7 @@ async def _repository(spec: WorkspaceSpec, folder: Path, offline: bool, data: Pa
     """
     check = f"repository {spec.repo}"
     token = spec.token.reveal() if spec.token else ""
-    is_local = ":" not in spec.repo.partition("/")[0]
+    is_local = ":" not in spec.repo.partition("/")[0]  # neither `https://...` nor `git@host:...`
     if APP_REFERENCE.search(token) or (offline and not is_local):
         return Finding("skipped", check, "the first turn fetches it")
     url = url_of(folder, spec.repo)

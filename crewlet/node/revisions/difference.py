@@ -118,7 +118,7 @@ def _settings(old: Company, new: Company) -> Iterator[str]:
         elif type(before) in (int, float) and type(after) in (int, float):
             yield f"{name}: {before:g} -> {after:g}"
         else:
-            yield name.removesuffix("_to")
+            yield name.removesuffix("_to")  # the file has `dead_letters` for `dead_letters_to`
 
 
 def _differ(old: object, new: object) -> bool:

@@ -34,13 +34,13 @@ from crewlet.turns.outages.rules import BUDGET, SETUP, Outage
 from crewlet.turns.running import TurnRegistry
 
 AT_A_TIME: Final = 64
-"""Seats that are queried concurrently. Thousands at once would delay each other and the node."""
+"""How many seats are queried at a time. Thousands at once would delay each other and the node."""
 
 REFLECTS: Final = topics.INBOXES.removesuffix(INBOX) + REFLECT
 """The pattern of the topics of all reflect mailboxes."""
 
 TURNS_READ: Final = 1_000
-"""Newest recorded turns that are searched for the last turn of a seat."""
+"""How many of the newest recorded turns are searched for the last turn of a seat."""
 
 
 class SeatRow(Struct, frozen=True, kw_only=True):
@@ -109,7 +109,7 @@ async def with_history(
         )
         for row in (*rows, *map(_removed_row, removed))
     ]
-    if shared := dead.get("", 0):
+    if shared := dead.get("", 0):  # the dead letters of mailboxes that belong to no seat
         state = "has dead letters"
         row = SeatRow(handle=ROUTER, name="", kind="shared", unit="", contact={}, state=state)
         found.append(msgspec.structs.replace(row, dead=shared))
@@ -224,7 +224,8 @@ async def _state(sources: SeatSources, seat: Seat) -> tuple[str, Condition]:
             return f"stuck ({detail})", Condition("stuck", detail)
         detail = ", ".join(turn.conversation for turn in turns)
         return f"working ({detail})", Condition("working", detail)
-    if box.paused and not box.attached:  # the seat leaves, and waits for another of its mailboxes
+    # The node is releasing the seat. Its inbox is done, but another of its mailboxes is not.
+    if box.paused and not box.attached:
         return "resting (draining)", Condition("draining")
     condition = _condition(box)
     outage = sources.outages.holding(seat.handle)
@@ -273,8 +274,8 @@ def outage_text(outage: Outage) -> str:
 def box_state(box: BoxState, *, turn: bool = False) -> str:
     """Describe the state of a mailbox and what blocks it.
 
-    `turn`: the seat has a running turn. Without one, an inbox that has dispatched a partition is
-    waiting for a slot."""
+    `turn` says that the seat has a running turn. If it has none although its inbox has handed
+    messages to the handler, those messages wait for a slot."""
     if not box.attached:
         return box.state
     if holds := active_holds(box):

@@ -91,8 +91,10 @@ async def waiting_rows(
     left = [one for one in messages if one.id not in taken]
     queue = in_order(partitions(left), await _head_starts(inbox, left))
     paced_by = node.seat_factory.pace.waits(seat.handle)
-    for place, partition in enumerate(queue):
-        ahead = queue[:place]
+    for index, partition in enumerate(queue):
+        ahead = queue[:index]
+        # If the seat runs several turns at once, a chat waits only for other chats. A partition's
+        # `letters` are its messages.
         if seat.max_concurrent > 1 and partition.letters[0].is_chat:
             ahead = [one for one in ahead if one.letters[0].is_chat]
         cause = _cause(seat, partition, running, holds, paced_by, is_node_full=node.turns.full)
@@ -162,6 +164,7 @@ async def _messages(node: SeatHere, inbox: ConsumerSpec) -> list[ReceivedMessage
 async def _head_starts(
     inbox: ConsumerSpec, messages: Sequence[ReceivedMessage]
 ) -> Mapping[str, float]:
+    """Return the head starts by which the inbox orders its turns, or {} if none are known."""
     if inbox.head_starts is not None and inbox.options().ranked:
         with suppress(CrewletError, TimeoutError):
             async with asyncio.timeout(HEAD_STARTS_S):

@@ -75,5 +75,5 @@ def take_custody(core: NodeCore, store: EventStore, closers: AsyncExitStack) -> 
 
 
 def has_handed_over(session: Lease) -> bool:
-    """Whether an ended session was that of a leaf that drained, and so took no events with it."""
+    """Whether an ended session was that of a leaf that drained, so that members have its events."""
     return HANDS_OVER in facts_of(session) and LEAVING in session.about

@@ -24,7 +24,7 @@ PORT_FILE: Final = "dashboard-port.txt"
 
 
 class WebhookPort:
-    """Closed until `open` is called."""
+    """The port on which the node receives webhooks. It is closed until `open` is called."""
 
     def __init__(self, settings: NodeSettings) -> None:
         self._settings = settings.api
@@ -94,9 +94,9 @@ class DashboardPort:
     async def open(self, app: Application, data: Path | None = None) -> None:
         """Open the port. Raises NodeRefused if a port that the settings name is taken.
 
-        Without such a setting, it tries the port of the last start, then the usual one, and then
-        any free one. The choice is saved in the `data` folder, because open tabs, bookmarks and a
-        browser's drafts depend on the address.
+        If the settings name none, it tries the port of the last start, then DASHBOARD_PORT unless
+        the setting is 0, and then any free port. The choice is saved in the `data` folder, because
+        open tabs, bookmarks and a browser's drafts depend on the address.
         """
         host = self.settings.host
         if self.settings.port:
@@ -118,6 +118,7 @@ class DashboardPort:
 
 
 def _last_port(data: Path | None) -> int:
+    """Return the port that the last start has saved, or 0 if none is known."""
     with suppress(OSError, ValueError):
         if data is not None and (port := int((data / PORT_FILE).read_bytes())) in range(2**16):
             return port

@@ -1,8 +1,8 @@
 """Hands each finished turn to its seat's reflection, at least once, also across a crash.
 
-A reflection looks back on a turn, as to draw a lesson, and reads the seat's `reflect` mailbox. For
-a seat that has one, the event is stored before the turn is recorded as finished, and is published
-and deleted afterwards.
+A reflection looks back on a turn, for example to draw a lesson. It gets each turn as an event in
+the seat's `reflect` mailbox. If that mailbox has a reader, the event is stored before the turn is
+recorded as finished, and is published and deleted afterwards.
 
 If the node dies in between, the turn's messages come again, and their row in the ledger names the
 stored event. If the node had lost the seat, no row names it, so a sweep erases it unsent.
@@ -68,7 +68,11 @@ class _Turn(Struct, frozen=True):
 
 
 class ReflectOutbox:
-    """Call `keep` before a turn is settled, `send` afterwards, and `resend` for a repeat."""
+    """Stores and publishes the events of finished turns.
+
+    Call `keep` before a turn is settled, and `send` afterwards. Call `resend` if a message of a
+    finished turn is delivered again.
+    """
 
     def __init__(self, services: Services) -> None:
         self._services = services
@@ -150,7 +154,8 @@ class ReflectOutbox:
         """Whether the turn has finished, was abandoned, or was ended for good by a guard."""
         if not isinstance(settled := settlement.settled, Nak):
             return isinstance(settled, Ack) and settlement.outcome_name in (FINISHED, ABANDONED)
-        lease = attempt.work.partition.right  # no write to the ledger has checked it
+        # A failed turn writes no ledger row, so nothing has checked that the seat is still ours.
+        lease = attempt.work.partition.right
         if isinstance(lease, SeatLease) and not lease.may_settle(self._services.clock.monotonic()):
             return False
         return attempt.context.state.guard is not None and not settled.retry
@@ -182,7 +187,7 @@ async def send_unsent(store: Store, queue: Publisher, handle: str, row: Worked) 
 async def erase_unsent(store: Store, open_ids: Container[str], before: datetime) -> None:
     """Erase the events from before `before` whose messages will not come again.
 
-    `open_ids` has the ids of the messages that still may. Raises StoreUnavailable.
+    `open_ids` has the ids of the messages that may still be delivered. Raises StoreUnavailable.
     """
     for row in await EVENTS.readable(store):
         event = row.value
@@ -192,7 +197,10 @@ async def erase_unsent(store: Store, open_ids: Container[str], before: datetime)
 
 
 async def _publish(store: Store | None, queue: Publisher, handle: str, event: Event) -> bool:
-    """Publish the event and delete its row. False if a later try may still succeed."""
+    """Publish the event and delete its row. Return False if the caller should try again later.
+
+    After a permanent error, the event is logged and dropped, and the result is True.
+    """
     try:
         await queue.publish(topics.reflect(handle), event, within_s=PUBLISH_S)
     except (PublishUnknown, NotLive) as error:

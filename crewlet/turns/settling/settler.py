@@ -167,7 +167,7 @@ class TurnSettler:
         for hook in self._services.hooks.ended:
             try:
                 await hook(ending)
-            except Exception:  # the handler has ended, so its outcome stands
+            except Exception:  # the handler has ended, so a hook cannot change its outcome
                 log.exception("ended_hook_failed", turn=ending.turn.turn_id)
 
     async def _over_budget(self, attempt: Attempt, outcome: OverBudget) -> Settlement:
@@ -183,7 +183,8 @@ class TurnSettler:
     ) -> Settlement:
         """Hold the seat and requeue the messages, unless a message caused the failure.
 
-        The deferral lasts as long as the hold, in case the hold could not be set.
+        The deferral lasts as long as the hold, in case the hold could not be set. `blame` says what
+        has caused the failure: the `provider`, the `message`, or that this is still `unclear`.
         """
         handler = attempt.work.handler
         outages = self._services.outages
@@ -199,7 +200,7 @@ class TurnSettler:
         if blame == "message":
             await outages.provider_recovered(attempt.handle)
             return settlement_of(nak(f"{CHOKES}: {outcome.reason}"))
-        free = is_leased(first.delivery)
+        free = is_leased(first.delivery)  # only a leased mailbox can return a message for free
         outage = await outages.provider_failed(
             attempt.work.seat,
             handler,
@@ -217,8 +218,8 @@ class TurnSettler:
     async def _got_through(self, attempt: Attempt, outcome: Outcome) -> None:
         """End the seat's outage, if any, because the turn reached its provider.
 
-        Unless the outcome is a nak, it also counts as evidence that the provider works for other
-        seats.
+        Unless the outcome is a nak, also note that the provider works. If another seat's message
+        keeps failing there, that message is then blamed, and not the provider.
         """
         handler = attempt.work.handler
         messages = attempt.work.messages
@@ -241,7 +242,8 @@ class TurnSettler:
     async def _stopped(self, attempt: Attempt, stopped: Stopped) -> Settlement:
         """Complete a turn that an operator stopped. Its messages are not retried."""
         ack = Ack(answer=f"{stopped.by} stopped the turn before it had an answer")
-        settled = await self._complete(attempt, ack, stopped=True)  # an asking seat gets this
+        # A colleague whose question began this turn gets that text as its reply.
+        settled = await self._complete(attempt, ack, stopped=True)
         if not isinstance(settled, Ack):
             return settlement_of(settled)
         running = self._services.turns.running(attempt.handle, attempt.turn.turn_id)
@@ -253,6 +255,7 @@ class TurnSettler:
         return Settlement(Ack(), STOPPED)
 
     def _reply(self, attempt: Attempt, outcome: Ack) -> str:
+        """Return the text for a colleague that has asked this seat."""
         answer = outcome.answer or ""
         if not (work := attempt.context.state.work):
             return answer
@@ -263,7 +266,9 @@ class TurnSettler:
     ) -> Settled:
         """Record the triggers and the `shown` messages in the ledger, then send replies.
 
-        Defers if the ledger write stays unknown. Raises Fenced if another node owns the seat.
+        `shown` are the ids of a thread's earlier messages that the turn has read, which then need
+        no turn of their own. Defers if the result of the ledger write stays unknown. Raises Fenced
+        if another node owns the seat.
         """
         state = attempt.context.state
         result = Result(
@@ -292,11 +297,11 @@ class TurnSettler:
         return outcome
 
     def _inquiries_of_reply(self, work: PendingTurn) -> TurnInquiries | None:
-        """Return the inquiries of a turn that has none in its context, if it hears a colleague's
-        reply.
+        """Return the inquiries of a turn for a colleague's reply, or None for any other turn.
 
-        The context has none after an internal error, or if a user's code has replaced the model
-        that asked. The callers who wait for that reply must get their result all the same.
+        Usually the turn's context has them. It does not after an internal error, or if a user's
+        code has replaced the model that asked. The callers who wait for that reply must get their
+        result all the same.
         """
         services = self._services
         if services.inquiries is None or event_of(work.messages[0]).type != types.A2A_MESSAGE:
