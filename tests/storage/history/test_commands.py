@@ -75,7 +75,7 @@ def test_events_are_paged_and_a_partial_answer_exits_with_4(crewlet) -> None:
     assert len(wanted) > 3 and sorted(seen) == sorted(wanted)
     assert "not a cursor" in crewlet("events --cursor abc", 2).err
     now = int(crewlet.node.clock.now().timestamp() * 1e6)
-    crewlet.node.stores.record.gaps.note(now - 10**8, now, "the disk was full")
+    crewlet.node.record.gaps.note(now - 10**8, now, "the disk was full")
     for line in ("events", "turn ls", "spend"):
         printed = crewlet(f"{line} -o json", 4)
         assert json.loads(printed.out) and "n1: " in printed.err and "disk was full" in printed.err

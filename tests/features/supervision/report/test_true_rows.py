@@ -63,7 +63,7 @@ def test_a_refused_merge_shows_its_cause_and_remedy_first():
         row = printed(shop).partition("Some work: ")[2]
         assert row.startswith("Not merged")
         assert "hello.txt" in row.partition("Files:")[0]
-        assert "Remove the cause" in row
+        assert "Commit or stash hello.txt" in row
 
 
 @pytest.mark.parametrize(
