@@ -32,7 +32,7 @@ _ENDINGS: Final[Mapping[str, Kind | None]] = {
     "ContentFilterError": "declined",
     "UsageLimitExceeded": "limit",
     "UnexpectedModelBehavior": "slip",
-    "ModelAPIError": None,  # an unreadable response is both, and the next may be readable
+    "ModelAPIError": None,  # a bad response has this class too, and a retry may succeed
     "RunCancelled": "limit",
     "RunTimedOut": None,
 }

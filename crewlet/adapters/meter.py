@@ -64,7 +64,7 @@ class Meter:
         """
         if words := state_of(self._turn).safety_stop:  # refuse the agent's retry or fallback
             raise TurnStopped(words)
-        await self.fail(key)
+        await self.fail(key)  # an earlier request with this key may still be open
         request = Request(
             model=model,
             prices=await self._prices(model),

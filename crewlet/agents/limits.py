@@ -21,8 +21,8 @@ class Progress(Struct, frozen=True, kw_only=True, omit_defaults=True):
     - `remind`: the turn was addressed on a vendor's site, and the reminder to write is unused.
     - `unreadable`: the ids of this answer's calls whose arguments were no JSON object.
     - `was_empty`: the latest answer had no text and no call, and the model was asked again.
-    - `read_tokens`, `read_bytes`: the input that the server reported, and the request's text, when
-      that figure last rose.
+    - `read_tokens`, `read_bytes`: the input tokens that the server counted for a request, and that
+      request's size. They stay as they are if a later request is larger and its count is not.
     """
 
     rounds: int = 0
@@ -51,8 +51,10 @@ class Limits(Struct, frozen=True, kw_only=True):
         """Return why the model gets no further round, or ''."""
         if used.rounds >= self.rounds:
             return f"the model made no reply in {self.rounds} rounds"
-        if not (used.last or 0 < self.tokens <= used.tokens or 0 < self.usd <= used.usd):
+        is_spent = used.last or 0 < self.tokens <= used.tokens or 0 < self.usd <= used.usd
+        if not is_spent:
             return ""
+        # Name the limit of which the larger share is used.
         if self.usd and (not self.tokens or used.usd / self.usd > used.tokens / self.tokens):
             return f"the model made no reply within `max_cost_usd`: {used.usd:.4f} USD are used"
         return f"the model made no reply within `max_tokens`: {used.tokens:,} tokens are used"

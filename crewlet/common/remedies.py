@@ -42,7 +42,7 @@ COMMANDS: Final = (
 """A command, the label of its button, and its verb. Words in capitals name the arguments."""
 
 _OUTAGES: Final = ("provider", "setup", "budget")
-"""These holds return at once if their cause remains, so releasing one is only another try."""
+"""Reasons for a hold that returns at once if its cause remains. A release is only another try."""
 
 _QUOTED: Final = re.compile(r"`(crewlet [^`]{1,200})`")
 

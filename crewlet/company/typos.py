@@ -98,6 +98,7 @@ def _cause(lines: dict[int, str], problem: str, at: Mark, context: Mark) -> tupl
         return _in_brackets(line, at, context)
     if "escape" in problem:
         return at, "a backslash starts an escape inside double quotes; use single quotes"
+    # The parser gave up at the first character of a line, inside a block that began earlier.
     if 0 < context.line < at.line and at.column == _indent(line) + 1 and "<block end>" in problem:
         return at, _misaligned(lines, at)
     if "mapping values are not allowed" in problem and before and ":" not in line[: at.column - 1]:
@@ -280,7 +281,7 @@ def secret_doubt(secret: str) -> str:
 
 def _structure(text: str) -> Iterator[tuple[int, str]]:
     """Yield the numbered lines, except blank ones, comments and the contents of `>` and `|`."""
-    block: int | None = None
+    block: int | None = None  # inside a `>` or `|` text: the indentation of its key or dash
     for number, line in enumerate(_LINE_BREAK.split(text), 1):
         if not line.strip(" ") or (block is not None and _indent(line) > block):
             continue

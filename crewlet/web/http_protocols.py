@@ -120,7 +120,9 @@ class FastProtocol(_Limits, HttpToolsProtocol):
     """
 
     _body_left = 0
+    """How many bytes of the current request have yet to arrive."""
     _waiting = b""
+    """Bytes of the next request, kept until the current response is complete."""
 
     def data_received(self, data: bytes | memoryview) -> None:
         data = bytes(data)

@@ -69,7 +69,7 @@ class MattermostSocket:
         self._backoff = Backoff(first_wait_s, LONGEST_WAIT_S)
         self._waits = self._backoff.waits()
         self._connection_id = ""
-        self._next = 0
+        self._next = 0  # the sequence number of the next expected frame
         self._task: asyncio.Task[None] | None = None
 
     def start(self) -> None:

@@ -126,7 +126,8 @@ async def keep_tools(session: AgentSession, definitions: Sequence[Mapping[str, A
 def _shown(tools: Sequence[Tool]) -> list[Tool]:
     """Return the tools to offer now, those that all seats share first.
 
-    A provider caches the start of a request, so this order lets seats share that cache.
+    A provider caches the start of a request, so this order lets seats share that cache. A tool's
+    `needed` is None if it is always offered, and otherwise says whether it is offered now.
     """
     needed = (tool for tool in tools if tool.needed is not False)
     return sorted(needed, key=lambda tool: (tool.needed is True, bool(tool.server)))

@@ -72,7 +72,8 @@ class CallRunner:
         self._offered = briefing.names
         self._people = briefing.people
         self._may_be_silent = briefing.may_be_silent
-        # Both are keyed by a call's tool, arguments and result text.
+        # The calls that have failed in this turn, and in the current answer. A key is the call's
+        # tool, arguments and result text.
         self._failures: Counter[tuple[str, str, str]] = Counter()
         self._failed_now: set[tuple[str, str, str]] = set()
         self._questions = Questions()

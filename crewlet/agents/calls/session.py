@@ -182,7 +182,7 @@ class AgentSession:
         self._long_results = LongResults()
         self._reads: Counter[str] = Counter()
         self._told: set[int] = set()
-        self._refused: set[str] = set()
+        self._refused: set[str] = set()  # the ids of the calls that a person has refused
 
     @property
     def event_ids(self) -> tuple[str, ...]:
@@ -344,6 +344,7 @@ class AgentSession:
         )
 
     def _are_trusted(self, turn: Turn) -> bool:
+        """Whether the events count as instruction. False for a seat without model or memory."""
         if self._agents is None:
             return False
         company = self._agents.company()
@@ -383,6 +384,7 @@ class AgentSession:
         allowed = await self._allowed(self.insiders)
         await self._note_withheld(allowed)
         tools = [_offered(tool) for tool, _ in allowed.values()]
+        # `read_more` serves long results, and the part of a conversation that a program lacks.
         if read_more and (tools or (self._runs_program and gap_in(self.log.messages))):
             tools.append(READ_MORE)
         # A provider's cache serves a request only if the tools come in the same order.
@@ -481,6 +483,7 @@ class AgentSession:
             marks = {"failed": result.failed, "withheld": result.withheld, "spoken": spoken}
             await self.log.append(tool_message(call, text, result.images, **marks))
         elif spoken and self._runs_program and call.id and context is None and not result.replayed:
+            # A program keeps its own messages, so the log would otherwise not show this call.
             await self.log.append(own_call(call, failed=result.failed))
         return result
 
@@ -701,7 +704,7 @@ class AgentSession:
 
     async def _needs_approval(self, request: _Request) -> bool:
         # A call that resumes an approval request must get that request's answer, even if the log
-        # has no note of the request. Another turn may have used up the verdict, and a request that
+        # has no note of the request. Another turn may have used up the answer, and a request that
         # was stored earlier may lack the note.
         approvals = self._agents.approvals if self._agents else None
         call = replace(request.call, arguments=json.dumps(request.arguments))

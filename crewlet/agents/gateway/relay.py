@@ -38,7 +38,7 @@ _END_OF_HEAD = b"\r\n\r\n"
 _ANY_ADDRESS = ("0.0.0.0", "::")  # noqa: S104 - nothing listens there
 _NOT_PASSED_ON = (b"connection:", b"proxy-")
 
-_reported: set[bytes] = set()
+_reported: set[bytes] = set()  # the reasons for failed tunnels that were already printed
 
 
 class suppress:
@@ -275,7 +275,7 @@ def wait(child: int, memory_mb: int, processes: int) -> int:
     The sandbox and all its processes end with this one. The main thread enforces the limits, so
     that an error there ends the sandbox too.
     """
-    ended: list[int] = []
+    ended: list[int] = []  # gets the child's wait status
     running = allocate_lock()
     running.acquire()
 
@@ -290,8 +290,8 @@ def wait(child: int, memory_mb: int, processes: int) -> int:
     while True:
         has_ended = running.acquire(timeout=POLL_S if is_limited else -1)
         # A command that has failed may have met the size of /tmp since the last look.
-        if is_limited and ended != [0] and (passed := excess(memory_mb, processes)):
-            print(f"error: the sandbox was ended at {passed}", file=sys.stderr, flush=True)
+        if is_limited and ended != [0] and (exceeded := excess(memory_mb, processes)):
+            print(f"error: the sandbox was ended at {exceeded}", file=sys.stderr, flush=True)
             return KILLED
         if has_ended:
             status = ended[0]

@@ -87,8 +87,8 @@ class UsageReader:
         self.error: ModelError | None = None
         self._api = api
         self._arrival = Arrival()
-        self._events: EventReader | None = None
-        self._start = bytearray()
+        self._events: EventReader | None = None  # set once the answer proves to be a stream
+        self._start = bytearray()  # what has arrived before that: all of an unstreamed answer
         self._left = MAX_ANSWER_BYTES
 
     @property

@@ -54,7 +54,7 @@ class Gateway:
         self.routes: dict[str, Route] = {}
         self.proxy: Route | None = None
         self.starts: dict[str, bytes] = {}
-        """What a relay in a container asks for at its start, by a secret name."""
+        """The variables for each container's program, under a secret name that its relay knows."""
         self.resources = AsyncExitStack()
         """Closed after the last request has ended."""
         self._fence = fence

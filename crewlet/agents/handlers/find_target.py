@@ -52,6 +52,7 @@ def target_problem(target: str, folder: Path, given: str) -> TargetProblem | Non
 def _problem(
     top: ModuleSpec, module: str, path: str, folder: Path, given: str
 ) -> TargetProblem | None:
+    """Check the target in one candidate `top` for its top-level module. None means no problem."""
     spec = _descend(top, module)
     if not isinstance(spec, ModuleSpec):
         return spec
@@ -86,7 +87,7 @@ def _descend(spec: ModuleSpec, module: str) -> ModuleSpec | TargetProblem:
 
 
 def _candidates(name: str, folder: Path) -> list[ModuleSpec]:
-    """Return the top-level modules that `import_target.load` may use, the folder's own first.
+    """Return the top-level modules that `user_code.load` may use, the folder's own first.
 
     Searching for a top-level name runs no code.
     """
@@ -134,6 +135,7 @@ def _name_problem(tree: ast.Module, file: Path, path: str, given: str) -> Target
         functions = (each for each, node in bound if isinstance(node, _FUNCTIONS))
         return TargetProblem(f"{file} has no {name!r}{nearest(name, functions)}")
     node = nodes[0]
+    # The source does not show the final value of an attribute, a rebound or a decorated name.
     if dot or len(nodes) > 1 or getattr(node, "decorator_list", None):
         return None
     if isinstance(node, ast.ClassDef) or _is_data(tree, node):
@@ -207,7 +209,7 @@ def _import_problem(tree: ast.Module, file: Path, folder: Path) -> TargetProblem
             names = [each.name for each in node.names]
         elif isinstance(node, ast.ImportFrom) and node.level == 0:
             names = [node.module or ""]
-        elif "sys.path" in ast.unparse(node):
+        elif "sys.path" in ast.unparse(node):  # later imports may be found elsewhere
             return None
         else:
             continue

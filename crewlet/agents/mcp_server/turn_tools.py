@@ -38,7 +38,9 @@ _Failure = Fenced | StoreUnavailable | ToolsUnavailable | TurnStopped
 
 
 class _Waiting(Call, frozen=True):
-    """A call that waits for a person. `told` has the writes whose outcome its caller knew."""
+    """A call that waits for a person. `told` is `AgentSession.told` at the time of the call:
+    the writes whose outcome the process had been told.
+    """
 
     told: frozenset[int] = frozenset()
 

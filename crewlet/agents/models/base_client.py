@@ -221,6 +221,8 @@ class BaseClient(ABC):
                 found = await self._send(fields, endpoint.stream, heard)
             if isinstance(found, dict) and arrival is not None:
                 arrival.add_counts(found)
+            # There is an answer to read if it came in one piece, or its stream is complete. A
+            # stream without any event is read too, to get the error for an empty answer.
             if found is not None or assembly.is_complete or not events:
                 return self._read(assembly.whole() if found is None else found, settings)
             error = ModelError("outage", STREAM_ENDED)

@@ -71,9 +71,9 @@ async def left_in(group: int) -> int:
         known = set(psutil.pids())
         states = _states(group)
         if not states and known.issuperset(psutil.pids()):
-            return 0  # only zombies, as bwrap leaves one, and nothing was forked during the look
+            return 0  # only zombies are left (bwrap leaves one), and nothing was forked meanwhile
         waited_s = loop.time() - started
-        # Two looks, because one can miss a process that is forked meanwhile.
+        # The last two scans both count, because one can miss a process that is forked meanwhile.
         busy = any(state in _BUSY for state in earlier_states + states)
         if not (earlier_states or states) or waited_s >= (BUSY_GRACE_S if busy else IDLE_GRACE_S):
             return len(states)

@@ -64,6 +64,8 @@ def gated(argv: Sequence[str], environment: Mapping[str, str], folder: Path | No
     head = _head(_find(argv[0], environment, folder or Path()))
     if head is not None:
         _check_script(argv[0], head, folder or Path())
+    # The faster shell wrapper is used only where it changes nothing. A shell would read an unknown
+    # file as a script, take a leading `-` for an option, and drop or overwrite some variables.
     if (
         (head is None or head.startswith(_NATIVE))
         and not argv[0].startswith("-")
@@ -71,6 +73,7 @@ def gated(argv: Sequence[str], environment: Mapping[str, str], folder: Path | No
         and os.access(_SHELL, os.X_OK)
     ):
         return _by_shell(argv, environment)
+    # Python may set LC_CTYPE, so the wrapper restores it. The `=` tells an empty value from none.
     locale = f"={environment['LC_CTYPE']}" if "LC_CTYPE" in environment else ""
     return [sys.executable, "-I", "-S", "-c", _PYTHON, locale, *argv]
 

@@ -87,6 +87,7 @@ class Attendance:
         self._tools = tools
         self._meter = meter
         self._has_served_call = False
+        # How many model requests the program had made when its hook last ran, after a tool.
         self._requests_at_hook: int | None = None
         rows = session.log if run.shows_entries else None
         stderr = Lines(self._log_stderr)

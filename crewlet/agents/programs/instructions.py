@@ -92,7 +92,7 @@ async def _imported(first: Sequence[str], read: Read) -> dict[str, str]:
     """Return the texts of these files, and of all that they include by `@path`, by name."""
     names = list(first)
     files = {}
-    for name in names:
+    for name in names:  # the list grows while the loop runs
         if not (text := await read(name)):
             continue
         files[name] = text

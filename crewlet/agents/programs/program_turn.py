@@ -133,6 +133,8 @@ class ProgramTurn:
             adopting = partial(self._launcher.adopt, start, phase)
             outcome, program_session = await self._tell(session, phase, start.stage, adopting)
         reminded = start is not None and start.stage.name == "remind"
+        # A follow-up stage passes on unread notes, or reminds the program to write where people
+        # wait. It needs a successful stage before it, a session to resume, and money.
         while (
             isinstance(outcome, Ack)
             and program_session is not None
@@ -251,7 +253,7 @@ class ProgramTurn:
         )
 
     async def _standing_texts(self, briefing: Briefing) -> dict[str, str]:
-        """By topic, what a session is told once, and again when it has changed."""
+        """Return the *standing* texts by topic. A session gets each once, and after each change."""
         launcher = self._launcher
         workspace = open_workspace(self._turn)
         role = prompt.role_text(
@@ -335,7 +337,7 @@ class ProgramTurn:
     ) -> tuple[Outcome, ProgramSession | None]:
         """Return the outcome after a follow-up stage, and its session if the stage has succeeded.
 
-        If it fails, the earlier answer stands: the work is done, and the turn must not run again.
+        If it fails, the earlier answer is kept: the work is done, and the turn must not run again.
         """
         earlier = Ack(stage.answer)
         try:

@@ -115,18 +115,18 @@ def listening(path: str) -> socket.socket:
 
 def serve(listener: socket.socket, work: Callable[[socket.socket], None]) -> None:
     """Accept connections forever, and run `work` on each in a thread of its own."""
-    places = threading.Semaphore(MAX_CONNECTIONS)
+    free_slots = threading.Semaphore(MAX_CONNECTIONS)
 
     def one(connection: socket.socket) -> None:
         with suppress(OSError), connection:
             work(connection)
-        places.release()
+        free_slots.release()
 
-    while places.acquire():
+    while free_slots.acquire():
         try:
             in_thread(one, listener.accept()[0])
         except OSError, RuntimeError:
-            places.release()
+            free_slots.release()
             pause()
 
 
@@ -220,8 +220,8 @@ class Passage:
 
     def _keep(self, data: memoryview) -> None:
         """Buffer more bytes of the request, or drop the buffer if it cannot be sent again."""
-        is_whole = self._unanswered or data[:6].tobytes().startswith((b"POST /", b"GET /"))
-        if self._may_resend and is_whole and len(self._unanswered) < MAX_RESENT_BYTES:
+        has_start = self._unanswered or data[:6].tobytes().startswith((b"POST /", b"GET /"))
+        if self._may_resend and has_start and len(self._unanswered) < MAX_RESENT_BYTES:
             self._unanswered += data
         else:
             self._unanswered.clear()

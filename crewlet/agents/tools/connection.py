@@ -56,7 +56,10 @@ log = structlog.get_logger(__name__)
 
 
 class Connection:
-    """Lists and calls tools while `open` is entered. `place` is None for a server at a URL."""
+    """Lists and calls tools while `open` is entered.
+
+    `place` says where the server's process is started. It is None for a server at a URL.
+    """
 
     _client: Client
 
@@ -152,6 +155,7 @@ class Connection:
         cursor = None
         size = 0
         ttls_s = []
+        # Only a server that declares resources and no tools is not asked for tools.
         while capabilities.tools is not None or capabilities.resources is None:
             page = await self._client.list_tools(cursor=cursor)
             if len(tools) + len(page.tools) > limits.MAX_LISTED_TOOLS:

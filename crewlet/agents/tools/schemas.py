@@ -93,7 +93,7 @@ def fitted(schema: Mapping[str, Any]) -> Fitted:
 class _Fitter:
     def __init__(self, root: Mapping[str, Any]) -> None:
         self._root = dict(root)
-        self._merged: set[str] = set()
+        self._merged: set[str] = set()  # the `$ref`s that were followed, so that a cycle ends
         self.changes: list[str] = []
 
     def top(self) -> Schema:

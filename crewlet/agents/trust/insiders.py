@@ -60,6 +60,7 @@ def _is_insider(event: TurnEvent, company: CompanyLike) -> bool:
     # Only the exact account: `NAME` and `NAME[bot]` may have different owners.
     exact = accounts(event.source, event.sender)[:1]
     seat = company.by_contact(*exact[0]) if exact else None
+    # The sender of a failed CI run is the seat that pushed the code.
     if seat and event.addressed and is_failed_run(event.source, event.event_type, event.metadata):
         return _only_insiders_push(seat.handle, company)
     # A chat's incoming webhook posts any text under the account of the person who created it.

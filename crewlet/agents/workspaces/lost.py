@@ -76,8 +76,9 @@ def split(
 ) -> Split:
     """Split the commits up to `head` into the branch's own and those that the base has lost.
 
-    `starts` are commits that the base once had. `log` has all that the base now lacks of them and
-    of `head`. The base still has the work of the `merged` starts, in other commits.
+    - `starts`: commits that the base once had.
+    - `merged`: those of `starts` whose work the base still has, in other commits.
+    - `log`: the commits that `starts` and `head` contain, and that the base now lacks.
     """
     earlier = _ancestors(log, starts)
     taken_off = _ancestors(log, set(starts) - set(merged))

@@ -106,6 +106,7 @@ async def try_turns(
                 add_unless_doubted(await _turn(node, probe, seat.handle, spec))
 
     async def passes(check: str, in_path: list[str]) -> bool:
+        """Try the finding `check` again, with the folder names `in_path` in the node's path."""
         handle = depends_on_path[check]
         again: list[Finding] = []
         probe = _Probe(company, again.append)

@@ -61,6 +61,7 @@ def _shares_checkouts(spec: WorkspaceSpec, of_models: set[str]) -> bool:
 
 def split_in_a_fleet(company: Company) -> Iterator[Stray]:
     """Yield each repository that is a path, unless all its seats are placed on one node."""
+    # By repository, the nodes on which its seats are placed. '' means that any node may run one.
     nodes: dict[str, set[str]] = defaultdict(set)
     for seat in company.agents():
         spec = company.workspaces.get(seat.handle)

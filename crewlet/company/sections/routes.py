@@ -114,6 +114,7 @@ def _event_fault(event: str, known: Collection[str]) -> str:
     if match[1] not in SOURCES:
         hint = nearest(match[1], SOURCES) or f"; known: {', '.join(SOURCES)}"
         return f"no source is called {match[1]!r}{hint}"
+    # A vendor's event is valid by now, and so is `generic/*`. Any other needs a generic name.
     if match[1] != "generic" or (match[2] is None and match[3] == "*"):
         return ""
     if match[2] is None:

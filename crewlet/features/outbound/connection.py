@@ -64,9 +64,11 @@ log = structlog.get_logger(__name__)
 class Connection:
     """Reads and posts comments as one seat, at one vendor. Its methods raise PostFailed.
 
-    A `Place` is an issue, a pull request or a chat thread. `mention` is the format of a mention,
-    with `{}` for the account. `may_use_threads` is about threads of this process, not of a chat.
-    `colleagues` are the seats whose names may replace their account ids in a text.
+    A `Place` is an issue, a pull request or a chat thread.
+
+    - `mention`: the format of a mention, with `{}` for the account.
+    - `may_use_threads`: a long text may be converted in a worker thread.
+    - `colleagues`: the seats whose names may replace their account ids in a text.
     """
 
     def __init__(

@@ -18,7 +18,7 @@ from crewlet.features.outbound.thread import moment
 from crewlet.sources import fields
 
 REUSED: Final = timedelta(minutes=10)
-"""How long a token is reused. So each user of one, such as a turn's git, has 50 minutes left."""
+"""How long a token is reused. So a token that is given out lasts at least 50 more minutes."""
 
 LAST_USE: Final = timedelta(minutes=5)
 """During an outage a token is given out until this long before it expires."""

@@ -104,6 +104,7 @@ class Unanswered:
             return
         sender = self._host.company().seat(waker_of(turn, self._host.company()))
         from_agent = sender is not None and sender.is_agent
+        # One id for each message that expects an answer. The last is also the key of the notice.
         ids = [derived_id(handle, one.id) for one in events if asks(one, from_agent=from_agent)]
         if not ids or await TOLD.get(self._store, ids[-1]):
             return

@@ -29,7 +29,7 @@ def is_redundant(event: str, action: str, payload: Payload, *, wraps: bool = Tru
     """Return whether another event of the same act has all that this one says.
 
     The labels of a new item are reported once more. With `wraps`, as at GitHub, each code comment
-    also comes as a review without text or verdict.
+    also comes as a review that has no text, and neither approves nor requests changes.
     """
     if (event, action) == ("pull_request_review", "submitted"):
         review = fields.obj(payload, "review")

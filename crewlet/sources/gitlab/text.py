@@ -110,8 +110,8 @@ def occurrence(payload: Payload) -> str:
     """
     comment = fields.number(payload, "object_attributes", "id")
     new = rules.kind(payload) == "note" and rules.opened(payload)
-    place = rules.identity(payload)
-    return f"{place}:note:{comment}" if new and comment and place else ""
+    conversation = rules.identity(payload)
+    return f"{conversation}:note:{comment}" if new and comment and conversation else ""
 
 
 def metadata(hook: str, payload: Payload) -> dict[str, Any]:
@@ -265,8 +265,8 @@ def _commits(payload: Payload, metadata: Mapping[str, Any]) -> str:
 
 def _pushed(metadata: Mapping[str, Any]) -> str:
     verb = "deleted" if metadata.get("deleted") else "pushed to"
-    place = metadata.get("branch") or metadata.get("tag") or "a ref"
-    return f"{verb} {place} of {metadata.get('repo') or 'a project'}"
+    ref = metadata.get("branch") or metadata.get("tag") or "a ref"
+    return f"{verb} {ref} of {metadata.get('repo') or 'a project'}"
 
 
 def _commit(commit: object) -> str:

@@ -30,7 +30,9 @@ OUTGOING: Final = "outgoing_webhook"
 COMMAND: Final = "slash_command"
 
 _DIRECT: Final = frozenset({"D", "G", "im", "mpim"})
+"""The channel types of direct messages, between two users or in a group."""
 _PAIR: Final = frozenset({"D", "im"})
+"""The channel types of direct messages between two users."""
 _USER_POST_TYPES: Final = frozenset({"", "me", "slack_attachment"})
 _BOTS: Final = ("from_bot", "from_webhook", "from_plugin")
 _ID: Final = re.compile(r"[a-z0-9]{1,64}")

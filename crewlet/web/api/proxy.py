@@ -1,6 +1,7 @@
-"""Takes a trusted proxy's word for who a person is.
+"""Signs in the person whom a trusted proxy names in a header.
 
-The client's address proves nothing, because agents run on the same machine. Only the secret does.
+The proxy proves itself with a shared secret. Its IP address would prove nothing, because agents run
+on the same machine.
 """
 
 from __future__ import annotations

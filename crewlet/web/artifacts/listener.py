@@ -35,7 +35,11 @@ RENDERED_BYTES: Final = 512 * 1024
 """Longer Markdown is shown as plain text."""
 
 _PATH: Final = re.compile(r"/([ts])/([A-Za-z0-9_-]{32})(?:/(.*))?", re.DOTALL)
-"""The kind (`t` for a ticket, `s` for a share), its secret, and the path of a file."""
+"""The kind of link, its secret, and the path of a file.
+
+`t` is a *ticket*, with which the dashboard shows one version to a person who is logged in. `s` is a
+*share*, which shows the latest version to a visitor without a login.
+"""
 
 _HEADERS: Final = {
     b"content-security-policy": b"sandbox; default-src 'none'",

@@ -61,7 +61,7 @@ class Tickets:
         """Whether the login that made a ticket is still valid, and its person still has access."""
         login = self._login
         row = grant
-        if grant.kind != "proxy":
+        if grant.kind != "proxy":  # a trusted proxy's grant has no stored token
             found = await login.authenticator.tokens.get(grant.name)
             if found is None or found.digest != grant.digest:
                 return False

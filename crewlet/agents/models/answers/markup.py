@@ -21,7 +21,7 @@ _MARKS: Final = ("<tool_call>", "[TOOL_CALLS]", "<|python_tag|>", "<|tool_call|>
 _CALL_STARTS: Final = (*_MARKS, "<function=", "<function_calls>", "<invoke name=", "<|tool_call")
 _ANY_MARK: Final = "|".join(map(re.escape, _MARKS))
 _FRAME: Final = re.compile(rf"(?:\s|</tool_call>|</?tools>|```(?:json|tool_\w+)?|{_ANY_MARK})*")
-"""What stands before and between calls."""
+"""The white space, tags and code fences before and between calls."""
 
 _NAME_FIRST: Final = re.compile(r"`?([\w-]+)`?:?\s*\(?(?=\{)")
 """A tool's name before its JSON arguments, as in `read_file {...}` or `read_file({...})`."""

@@ -242,6 +242,7 @@ class _Assembly:
         """Add a piece of `reasoning_details`: it continues the last entry, or is a new one."""
         last = self._details[-1] if self._details else {}
         is_same = all(last.get(key) == piece.get(key) for key in ("type", "index"))
+        # A signature closes an entry, and a piece with encrypted `data` is an entry of its own.
         if last and is_same and not last.get("signature") and "data" not in piece:
             _merge(last, piece)
         else:

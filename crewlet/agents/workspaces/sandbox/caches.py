@@ -84,8 +84,8 @@ class Caches:
         self._clock = clock
         self._has_runner = has_runner
         self._users: Counter[Path] = Counter()
-        self._excess: dict[Path, list[Path]] = {}
-        self._kept_until: dict[Path, float] = {}
+        self._excess: dict[Path, list[Path]] = {}  # by cache, the folders that are to be dropped
+        self._kept_until: dict[Path, float] = {}  # by cache, the earliest time of its next discard
         self.locks: defaultdict[Path, asyncio.Lock] = defaultdict(asyncio.Lock)
         """For a user that needs a cache alone."""
 
@@ -149,6 +149,7 @@ class Caches:
                 await asyncio.to_thread(remove_tree, dropped)
 
     def _drop_excess(self, cache: Path) -> None:
+        """Drop the folders that exceed the cache's limit, unless the cache may be in use."""
         if not self._excess.get(cache) or self._users[cache] or self._has_runner(cache.parent.name):
             return
         self._drop(cache, self._excess.pop(cache))

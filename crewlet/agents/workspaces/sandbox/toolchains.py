@@ -91,6 +91,8 @@ def _java_options(spec: WorkspaceSpec, home: Path, cache: Path | None) -> Iterat
     if spec.is_closed and not shown:
         yield f'-Duser.home="{home}"'
     has_users_packages = not spec.is_closed or any(not one.endswith(".xml") for one in shown)
+    # Maven gets a repository of its own, unless a closed sandbox shows the user's packages and
+    # cannot reach a registry to download them.
     if not has_users_packages or not spec.is_closed or "registries" in spec.hosts:
         yield f'-Dmaven.repo.local="{(cache or home) / "maven"}"'
 
@@ -128,7 +130,7 @@ def _roots() -> dict[str, Path]:
         name: os.environ.get(name) or (default and f"{home}/{default}")
         for name, default in _ROOTS.items()
     }
-    # Unlike `Path.is_dir`, this accepts a closed folder.
+    # `os.path.isdir` is False for an empty text, which `Path` would take for the current folder.
     return {name: Path(path) for name, path in named.items() if os.path.isdir(path)}  # noqa: PTH112
 
 

@@ -156,7 +156,7 @@ class Coding:
             return Told()
         limit = ""
         if spec.tools == "insiders" and not session.insiders:
-            limit = OUTSIDER
+            limit = OUTSIDER  # the sentence that tells the model what it may not do
         has_past = bool(session.log.state.earlier or session.log.state.rounds)
         return await briefing.checkout_told(agents.workspaces, workspace, limit, has_past=has_past)
 
@@ -175,7 +175,7 @@ class Coding:
                 if workspace is None or agents is None or agents.workspaces is None:
                     yield
                     return
-                lazy = None
+                lazy = None  # it stays None if `setup` runs now, and not at its first need
                 if not _needs_setup_at_once(turn):
                     lazy = LazySetup(shell)
                 elif note := (await prepared(turn, shell)).note:

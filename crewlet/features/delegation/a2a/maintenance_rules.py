@@ -93,7 +93,7 @@ def _give_up_reason(channel: Channel, facts: Facts) -> str:
     target = channel.target
     if facts.dead is not None:
         return f"{target} could not work the question, and it became a dead letter: {facts.dead}."
-    # A removed seat's runs and questions stay open, but no turn of it will hear their end.
+    # A removed seat's runs and questions stay open, but it has no turn left to answer in.
     if facts.gone and facts.now - channel.quiet_since >= GONE:
         return f"{target} is no seat of this company any more."
     limit, words = (QUEUED, "a day") if facts.is_queued else (IDLE, "an hour")

@@ -91,6 +91,8 @@ class Directory:
         person = await self.find(by, subject or email, fresh=bool(subject))
         if person is None or person.state != "active":
             person = await self.find(by, subject or email, fresh=True)
+        # A first sign-in can link a provider's `subject` to the person with this address, or create
+        # a person if the address may join. Without either there is nothing to write.
         if person is None and email and (subject or visitor.joins_as):
             login = self._login_for(email)
             first_sign_in = arguments.SignIn(

@@ -1,8 +1,8 @@
-"""Marks each turn that an outsider has caused, so that it gets only the tools that are open.
+"""Marks each turn that an outsider has caused, so that it gets only the tools allowed for that.
 
-An *outsider* is anybody who is not a member of the company, such as the author of a public issue.
+An *outsider* is a person who is not a member of the company, such as the author of a public issue.
 Their text may steer the model, so tools that reach the company's data are withheld unless the
-company file opens them. A turn on an item that was copied from an outsider's message is limited
+company file allows them. A turn on an item that was copied from an outsider's message is limited
 too.
 
 If tools are withheld, the model is told in that turn, and a person once for each seat.
@@ -50,7 +50,7 @@ async def setup(host: Host) -> Parts:
 
 
 class _CopyLimit:
-    """Limits a turn to a guest's tools if its item holds a stranger's text.
+    """Limits a turn to a guest's tools if its item holds an outsider's text.
 
     Otherwise the `earlier` limit applies. The item is read only once in a turn.
     """

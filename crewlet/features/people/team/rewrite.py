@@ -204,7 +204,7 @@ class _Pass:
         starts = [key.start for key in span.keys] or list(self._dashes(span))
         column = starts[0] - line_start(self._text, starts[0])
         kept = {old for old, _ in plan}
-        after: int | None = None
+        after: int | None = None  # where the latest kept member ends
         for old, member in plan:
             key = span.keys[old] if span.keys and old is not None else None
             if old is not None:
@@ -312,7 +312,7 @@ class _Pass:
         kept = [old for old, _ in plan if old is not None]
         before = self._text[line_start(self._text, starts[-1]) : starts[-1]]
         comma = ", " if before.strip() else f",{self._break}{before}"
-        after: int | None = None
+        after: int | None = None  # where the latest kept member ends
         for old, member in plan:
             key = span.keys[old] if span.keys and old is not None else None
             if old is not None:

@@ -92,9 +92,8 @@ def violations(old: Company, new: Company, env: Variables = os.environ) -> list[
     after = data_of(new.source_text)
     old_roles = roles_of(before, env)
     new_roles = roles_of(after, env)
-    if old_roles.keys() != {s.handle for s in old.seats} or new_roles.keys() != {
-        s.handle for s in new.seats
-    }:
+    old_matches = old_roles.keys() == {s.handle for s in old.seats}
+    if not old_matches or new_roles.keys() != {s.handle for s in new.seats}:
         return ["the roles of the file could not be matched to the seats"]
     found = list(
         _changed("the company", _locked(Level("company", before)), Level("company", after))
@@ -103,6 +102,7 @@ def violations(old: Company, new: Company, env: Variables = os.environ) -> list[
     sandboxes = {_sandbox(old, seat) for seat in old.agents()}
     for seat in new.seats:
         if (earlier := old.seat(seat.handle)) is None:
+            # A new role may state only two locked keys: its `kind`, and a colleague's `workspace`.
             kind = {"kind": seat.kind} if "kind" in new_roles[seat.handle].data else {}
             shared = _shared_workspace(new, new_roles[seat.handle], old_roles.values())
             found += _changed(seat.handle, kind | shared, new_roles[seat.handle])
@@ -204,6 +204,7 @@ def _effects(old: Company, was: Seat, new: Company, now: Seat) -> Iterator[str]:
     if now.is_agent:
         before = set(old.approvers_of(was.handle))
         after = set(new.approvers_of(now.handle))
+        # Refuse if an existing seat becomes an approver, or if no approver is left.
         if any(map(old.seat, after - before)) or (before and not after):
             yield f"who approves for {now.handle}"
 

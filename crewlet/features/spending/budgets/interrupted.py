@@ -44,8 +44,11 @@ class Membership(Struct, frozen=True):
 class Interrupted:
     """Finds and books what dead nodes have left in the accounts.
 
-    `claims` and `phases` have those that this process has open. They are never taken for dead, even
-    if they look expired, as they do after the machine has slept.
+    - `claims`: the ids of the claims that this process has open.
+    - `phases`: this process's phases by span id, each with the budgets that it spends from.
+
+    An open claim or phase of this process is never taken for dead, even if it looks expired, as it
+    does after the machine has slept.
     """
 
     def __init__(

@@ -142,7 +142,7 @@ class Board:
         read = await self._host.ledger.worked(seat, notes, work.partition.fence)
         for message, cause in zip(work.messages, causes, strict=True):
             event = event_of(message)
-            if not cause.position:
+            if not cause.position:  # the message is not a change in the tracker
                 continue
             has_begun = (message.delivery.count or 1) > 1
             if act := rules.overruling(cause):
@@ -198,8 +198,8 @@ class Board:
     def _with_route(self, cause: Cause, event: Event, seat: str) -> Cause:
         """Change the reason from FOLLOWED to ROUTE if one of the seat's routes matches the event.
 
-        Followers are spared more wakes, and following an item must not cost a seat what its routes
-        ask for.
+        The rules skip more messages for FOLLOWED than for ROUTE. A seat must not miss what its
+        routes ask for just because it also follows the item.
         """
         found = event.value("notification", Notification, None)
         routes = (route for route in self._host.company().routes if route.to == seat)
@@ -210,6 +210,7 @@ class Board:
     async def withdraw_if_overruled(self, run: Run, key: str) -> None:
         """Withdraw the run's request if the work on the item `key` was ended after it was made."""
         origin = run.origin
+        # A seat that helps a colleague is judged by the item's rules for the seat that asked first.
         is_help = not origin.conversation_identity and origin.chain
         rules = await self.rules(key, origin.chain[0] if is_help else run.handle)
         if act := rules.overruling(Cause(at=run.opened_at)):

@@ -20,6 +20,7 @@ from crewlet.sources.native import FOLLOWED, UNBLOCKED, UNCLAIMED
 
 PURGED: Final = "purged"
 ROUTE: Final = "route"
+"""The reason for a wake that a route of the company file has caused."""
 
 _BEGINS_WORK: Final = ("assigned", UNBLOCKED, UNCLAIMED)
 """The reasons for a wake that ask the seat to start work on the item."""
@@ -69,7 +70,7 @@ class Rules:
 
     @property
     def ending(self) -> Act | None:
-        """The latest act by someone else that ended the seat's work. It may have resumed since."""
+        """The latest act of another author that ended the seat's work, even if work resumed."""
         acts = (act for act in reversed(self.item.acts) if not self._is_own(act))
         return next(filter(self.ends_work, acts), None)
 
@@ -121,6 +122,7 @@ class Rules:
             return act if self._still_bars(act, cause) else None
         if cause.reason != UNCLAIMED or self.item.assignee in ("", self.item.seat):
             return None
+        # The seat was woken to take a free item, and that has been given to another seat since.
         assigned = [act for act in self.item.acts if act.field == "assignee"]
         return next((act for act in assigned[-1:] if act.by != self.item.seat), None)
 
@@ -128,7 +130,7 @@ class Rules:
         """Say why a change that no later act has overruled still gets no turn, or return ''."""
         item = self.item
         acts = [act for act in item.acts if act.position == cause.position]
-        is_addressed = cause.reason not in (FOLLOWED, ROUTE)
+        is_addressed = cause.reason not in (FOLLOWED, ROUTE)  # the wake is for this seat itself
         if any(act.field == STOPPED for act in acts):
             return "a stop wakes no seat"
         if cause.is_notice and cause.reason == FOLLOWED:

@@ -93,6 +93,7 @@ class Watch:
             return Interrupted(reason_of(f"cannot read {self._key}: {error}"), AGAIN_S)
         outcome = await self._watched(call)
         by = self._host.turns.stopped_by(self._turn.turn_id)
+        # A turn that has finished its work keeps its outcome, even if a stop came meanwhile.
         if outcome is not None and (not by or isinstance(outcome, Ack | Answered)):
             return outcome
         why = sentence_of(self._ending, self._key) if self._ending else f"{by} stopped the turn"
@@ -194,8 +195,8 @@ class Watch:
     def _stop_if_ended(self, rules: Rules) -> bool:
         """Stop the turn if its work has been ended, and return whether it has.
 
-        The work is ended by another author's act during the turn, such as closing the item, or
-        if every message of the turn is overruled.
+        The work is ended by another author's act during the turn, such as closing the item, or if
+        every message of the turn is overruled.
         """
         turn_id = self._turn.turn_id
         # This includes what the seat itself does meanwhile in another turn, as in a chat.

@@ -142,6 +142,9 @@ def _start_of_result(part: Detail, unasked_turn: str) -> int:
     that asked nothing of the assignee may say only "Done". The result then begins with the turn
     before.
     """
+    # `turn` is the assignee's latest turn so far, and `quiet_since` the time of its last comment,
+    # or '' once another author has commented. `follows_remark` says that the latest such comment
+    # did not address the assignee.
     first, turn, follows_remark, quiet_since = 0, "", False, ""
     changes = list(_changes_that_ask_nothing(part))
     for comment in part.comments:

@@ -34,8 +34,9 @@ def how_badly(
 ) -> How | None:
     """Return in which way the turn has left its task unfinished, or None if it needs no row.
 
-    `at_limit` says that it stopped at a limit. `is_told` says that the sender is sure to read the
-    answer, as in a Slack thread. Without `may_push`, work that is not pushed is no failure.
+    - `at_limit`: the turn stopped at a limit.
+    - `is_told`: the sender is sure to read the answer, as in a Slack thread.
+    - `may_push`: the seat may push. If not, unpushed work is no failure.
     """
     if ending.has_given_up:
         return "gave_up"

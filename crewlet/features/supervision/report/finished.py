@@ -61,6 +61,7 @@ def last_checks(events: Sequence[WorkChecked], rows: Mapping[str, Landing]) -> d
     event is stored a moment after its row, and older work has no row.
     """
     last = {}
+    # By item key and turn id: how often a failed check sent the work back in that turn.
     by_turn: dict[str, Counter[str]] = defaultdict(Counter)
     for event in events:
         for key in event.items:
@@ -137,7 +138,10 @@ def merge_of(row: Landing) -> Merge:
 
 
 def _outcome(item: Closed, checks: Mapping[str, Checked], unchecked: str) -> Iterator[str]:
-    """Yield the phrases that say how the item and its parts ended."""
+    """Yield the phrases that say how the item and its parts ended.
+
+    `unchecked` is the phrase for work that has no check.
+    """
     check = checks.get(item.key)
     if item.state == "dropped" and (check is None or check.verdict != "merged"):
         yield "dropped"

@@ -90,6 +90,7 @@ def of_item(
         return row if facts is None else _in_review(row, facts)
     if is_open and item.assignee in people:
         return replace(row, kind="assigned", people=(item.assignee,))
+    # An item without an assignee needs none yet while it waits for a blocker or for open parts.
     if is_open and not (item.assignee or item.waits_for or progress.parts):
         if facts is not None and _is_being_taken(progress, facts):
             return None

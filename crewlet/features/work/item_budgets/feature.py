@@ -66,12 +66,12 @@ class ItemBudgets:
         try:
             async with asyncio.timeout(STORE_S):
                 ended = await self._take_answer(turn)
-                found = await self._read(item.id)
+                item_budgets = await self._read(item.id)
             if ended is not None:
                 return ended
         except (CrewletError, TimeoutError) as error:
             return _unknown(error)
-        with self._budgets.covering(turn, found, lambda: self._read(item.id)):
+        with self._budgets.covering(turn, item_budgets, lambda: self._read(item.id)):
             outcome = await call(turn)
         if not isinstance(outcome, OverBudget) or not isinstance(outcome.error, refusals.ItemFull):
             return outcome
@@ -165,6 +165,7 @@ class ItemBudgets:
                     await self._raise(turn, asked, by)
                 case Parked(run_id=run_id):
                     return Suspend(run_id)
+                # Not approved. The turn still goes on if a person has raised the budget directly.
                 case _ if await self._ceiling(asked.item) <= round(asked.from_usd * MICRO):
                     return Abandon(f"the budget of {asked.item} is used up, and was not raised")
         return None

@@ -82,6 +82,7 @@ class DroppedGoal(Struct, frozen=True):
 class Standing(Struct, frozen=True, kw_only=True):
     """The facts about the item `key` that decide whether `seat` may work on it.
 
+    - `changed` is the log position of the item's latest change.
     - `is_asked` is true if a question to the seat is open on the item.
     - `has_parent` is true if the item's parent is open and is assigned to the seat.
     - `worked_at` is when the seat's last turn on the item ended with an answer or a question.

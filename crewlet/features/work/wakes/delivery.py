@@ -70,6 +70,7 @@ def _metadata(wake: Wake, by: Author, company: Company) -> Mapping[str, str | tu
     is_no_person = by.guest or by.assistant or by.machine
     metadata = {**wake.metadata, BY_MACHINE: "yes"} if is_no_person else wake.metadata
     name = by.name.removeprefix(NAMESAKE)
+    # The prefix NAMESAKE marks an author whose name is also the handle of another's seat.
     if by.seat and name != by.name and is_agent_or_program(company, name):
         metadata = {**metadata, NAMESAKE_OF: name}
     if by.role == SEAT and wake.event_type == "item.created":

@@ -39,7 +39,10 @@ NOTICES: Final = StoreTable[tuple[Delivery, Change, str] | None](
     erasure="published",
     backup="first",
 )
-"""None replaces a notice that was sent, so that a repeated wake tells no person twice."""
+"""The stored notices: each has its delivery, its change, and the handle of the person to tell.
+
+None replaces a notice that was sent, so that a repeated wake tells no person twice.
+"""
 
 
 log = structlog.get_logger(__name__)
@@ -98,6 +101,7 @@ class PeopleNotices:
         for change in delivery.changes:
             for handle, reason in change.to.items():
                 seat = self._company().seat(handle)
+                # A person hears of their own change only if it has unblocked an item of theirs.
                 is_own = handle == delivery.sender and reason != UNBLOCKED
                 if not (seat is None or seat.is_agent or is_own or reason == FOLLOWED):
                     yield change, handle
@@ -125,7 +129,7 @@ class PeopleNotices:
             self._waiting.popleft()
             if any(errors):
                 _warn(handle, change, "; ".join(filter(None, errors)))
-            if errors and all(errors):
+            if errors and all(errors):  # every way has failed
                 self._resending.start(self._resend(delivery, change, handle), name="notice")
 
     async def _resend(self, delivery: Delivery, change: Change, handle: str) -> None:

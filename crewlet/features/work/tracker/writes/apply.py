@@ -73,6 +73,7 @@ def _item(tables: Tables, stored: Stored, record: ItemRecord) -> Applied:
         add_comment(tables, change, record.comment)
     elif not change.fields:
         return Applied(result_of(item))
+    # Creating or commenting makes the author a follower, unless an edit sets the followers itself.
     if record.create or (record.comment is not None and "followers" not in record.tags):
         follow(tables, change)
     return _finish(tables, change)
