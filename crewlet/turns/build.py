@@ -40,7 +40,7 @@ _CARRIED: Final[Mapping[str, Basis]] = {
     types.A2A_REQUEST: "asked_by",
     types.A2A_MESSAGE: "asked_by",
 }
-"""Engine events that carry the work item of the turn that caused them."""
+"""The node's own events that carry the work item of the turn that caused them, with its basis."""
 
 
 class Charge(Struct, frozen=True):
@@ -69,6 +69,7 @@ def charge_of(constituents: Sequence[Constituent]) -> Charge:
 
 
 def _read(metadata: Mapping[str, Any]) -> WorkItem | None:
+    """Return the work item that an event carries, or None if it is missing or malformed."""
     try:
         return msgspec.convert(metadata.get("work_item"), WorkItem | None)
     except msgspec.ValidationError:

@@ -237,6 +237,7 @@ class SkipCompleted:
         self._reflections = reflections
 
     async def __call__(self, work: PendingTurn) -> Defer | None:
+        # The ledger id of each message's source message, such as a chat post, by the message's id.
         keys = {one.id: key for one in work.messages if (key := source_key(event_of(one)))}
         ids = [*(one.id for one in work.messages), *keys.values()]
         fence = work.partition.fence

@@ -96,7 +96,7 @@ class Phase:
         self._context = context
         self._recorder = recorder
         self._started_at = self.now()
-        self._uncharged: list[int] = []
+        self._uncharged: list[int] = []  # indexes of the rounds that no budget has counted yet
         self._lock = threading.Lock()
         self._error_kind = self._reason = ""
         self._refusal: Refusal | None = None

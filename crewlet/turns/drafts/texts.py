@@ -19,7 +19,7 @@ from crewlet.events.ids import new_span
 from crewlet.turns.drafts.mask import DraftMask
 
 MAX_DRAFT_CHARS: Final = 1_000_000
-"""A longer draft stops growing. The turn's answer has a limit of its own."""
+"""A draft stops growing at this length. The turn's answer has a limit of its own."""
 
 MAX_PIECE_CHARS: Final = 64_000
 
@@ -72,8 +72,8 @@ class Draft:
         self._unread: list[str] = []
         self._room = MAX_DRAFT_CHARS
         self._is_replaced = False
-        self._is_awaited = True
-        self._epoch: _Epoch | None = None
+        self._is_awaited = True  # whether the next write must call `on_news`
+        self._epoch: _Epoch | None = None  # None until a read finds text
 
     def write(self, text: str, *, replace: bool = False) -> None:
         """Append text, or with `replace` start again with it."""

@@ -24,6 +24,7 @@ from crewlet.turns.ledger.store import Result
 
 _RECEIPT: Final = ASK_RECEIPT.format(handle=r"[\w-]+", channel=r"[\w-]+")
 _RECEIPT_LINE: Final = re.compile(rf"^{_RECEIPT}$", re.MULTILINE)
+"""Matches the node's own line that confirms a question to a colleague. It is no answer."""
 
 
 def request_id(channel: str) -> str:
@@ -54,7 +55,10 @@ class Work(Struct, frozen=True):
 
 
 class TurnEnd(Struct, frozen=True, kw_only=True):
-    """A turn that will not run again. `asked` has the replies to its own questions."""
+    """A turn that will not run again, and the ids of the `messages` that it has handled.
+
+    `asked` has the ids of the replies to the questions that this turn has asked.
+    """
 
     turn_id: str
     messages: tuple[str, ...]
@@ -170,7 +174,9 @@ def after_turn(inquiry: Inquiry, end: TurnEnd) -> Inquiry:
 
 
 def _words_after(inquiry: Inquiry, end: TurnEnd) -> str:
-    # A rerun that repeats a question believes it open, but another turn has heard the reply.
+    """Return the inquiry's answer so far, after this turn."""
+    # A turn that runs again may repeat a question whose reply another turn has already heard. Its
+    # "I have asked" must not replace that other turn's answer.
     is_overtaken = not inquiry.replies.difference(inquiry.due).isdisjoint(end.asked)
     if is_overtaken and inquiry.words:
         return inquiry.words

@@ -45,7 +45,7 @@ BUDGET_CHECK_S: Final = 5.0
 """The pause between two checks of a budget that is reserved by others or could not be read."""
 
 FULL_BUDGET_CHECK_S: Final = 60.0
-"""The pause between two checks of a full window. A late correction may make room in it."""
+"""The pause between two checks of a budget that is used up. A corrected charge may make room."""
 
 log = structlog.get_logger(__name__)
 
@@ -139,7 +139,7 @@ class ProviderHealth:
             )
         if before is not None and before.outage.hold != outage.hold:
             await self._lift(handle, before.outage.hold)
-        if outage.spent == 1:
+        if outage.spent == 1:  # the outage's first failed turn
             self._record(seat, outage, turn_id, trace)
         _log_failure(handle, outage, known)
         current = self._outages[handle] = _SeatOutage(outage, handler)
@@ -266,6 +266,8 @@ class ProviderHealth:
             else:
                 break
             with suppress(StoreUnavailable):
+                # Ask the budget if the error offers that. Otherwise wait for `until`, or without
+                # one, try again after a single pause.
                 if await error.is_over() if error.is_over else error.until is None:
                     break
         current.lifted = True

@@ -31,7 +31,7 @@ class Raise(Struct, frozen=True):
 def action_of(tool: str, arguments: str) -> str:
     """Put one of the node's own requests into words.
 
-    It is empty for the call of another tool, whose arguments a person must see as they are.
+    Return '' for the call of any other tool, whose arguments a person must see as they are.
     """
     if asked := publication_of(tool, arguments):
         return asked.action

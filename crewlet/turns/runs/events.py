@@ -31,10 +31,10 @@ Said: TypeAlias = Asked | Ended
 TIMED_OUT: Final = "timed out: it had not ended within its timeout_s"
 
 RELEASED: Final = "released_by_run"
-"""Extra field of an event that the loop guard had held."""
+"""Extra field of an event that the loop guard had held: the id of the run that has released it."""
 
 HELD_FOR: Final = "held_for"
-"""Extra field of such an event: its seat."""
+"""Extra field of an event that the loop guard holds: the seat that the event is for."""
 
 
 def said(event_type: str, run_id: str, text: str, at: datetime, of: Sequence[str] = ()) -> Event:

@@ -61,14 +61,16 @@ class RunFinisher:
     async def tell(self, stored: StoredRun) -> StoredRun:
         """Publish the end of a run that is over, and mark its row as `told`."""
         run = stored.run
+        # The answer to a request to merge is published only after the lander has used it.
         if run.told or (run.request is not None and run.request.waits_for_lander):
             return stored
         assert run.end is not None, "a run that is over has an end"
         await self.worked(run)
-        if (reply := run.outbox) is not None:
+        if (reply := run.outbox) is not None:  # a reply that the run has not taken
             await self._return_reply(run, reply)
         event = notices.ended(run, run.end)
         inbox = topics.inbox(run.handle)
+        # Send on the messages that the loop guard has held, if a person has let them go on.
         for held in () if run.request is None else run.request.released:
             message = notices.released(run, held)
             again = derived_id(message.id, event.id, "released")
@@ -76,7 +78,7 @@ class RunFinisher:
             try:
                 await self._queue.publish(topic, message, message_id=again, within_s=PUBLISH_S)
             except NoMailbox:
-                if topic == inbox:  # else that seat has been removed, with its mail
+                if topic == inbox:  # any other seat has been removed, with its messages
                     raise
         await self._end_dropped(run)
         if run.process is not None:
@@ -160,6 +162,7 @@ class RunFinisher:
             await self._store.delete(stored)
 
     async def _return_reply(self, run: Run, reply: RunReply) -> None:
+        """Put a reply that the run has not taken back into the inbox, unless a turn has had it."""
         if await self.leaves(run, reply):
             message = notices.handed_back(run, reply)
             await self._queue.publish(topics.inbox(run.handle), message, within_s=PUBLISH_S)

@@ -70,7 +70,7 @@ LARGEST_REPLY: Final = 1024 * 1024
 """The largest reply event in bytes. A row must fit into one message of the store."""
 
 AT_ONCE: Final = 32
-"""How many runs a seat's new owner takes over at a time, of those that do not hold the seat."""
+"""How many runs a seat's new owner takes over at a time. Runs that hold the seat go one by one."""
 
 AGAIN_S: Final = 5.0
 CONTROL_TRIES: Final = 60
@@ -150,11 +150,13 @@ class Runs:
         """
         stored = await self._read(handle, run_id)
         run = stored.run
+        # `outbox` is a reply that the run has not taken yet. If a turn has handled it meanwhile,
+        # the run gives it up.
         if (reply := run.outbox) is not None and run.state is RunState.RESUMING:
             given = Taken() if await self._finisher.leaves(run, reply) else HandedBack()
             run = (await self._active.change(handle, run_id, given)).run
             await self._active.try_update_hold(handle)
-        run = step(run, Taken())
+        run = step(run, Taken())  # stores nothing; raises IllegalInput if there is no answer
         assert run.reply is not None, "a taken reply stays in the row"
         return decode(run.reply.event.encode())
 
@@ -184,7 +186,7 @@ class Runs:
         return sorted(self._active.of(handle), key=lambda run: (run.opened_at, run.run_id))
 
     def open_requests(self) -> Sequence[Run]:
-        """The runs that wait for a person's verdict, from the cache. A seat may have moved."""
+        """The runs that wait for a person's answer, from the cache. Their seat may have moved."""
         return [run for run in self._active.all() if run.request is not None and not run.over]
 
     def holds_of(self, handle: str) -> Sequence[str]:
@@ -192,7 +194,7 @@ class Runs:
         return (RUN,) if self._active.holds(handle) else ()
 
     async def holding(self, work: PendingTurn) -> str:
-        """The hold that the seat needs, for `CheckHolds` in crewlet.turns.stages. Does no I/O."""
+        """The hold that the seat needs, or '', for `crewlet.turns.stages.CheckHolds`. No I/O."""
         return RUN if self._active.holds(work.seat.handle) else ""
 
     # -- acquiring a seat --------------------------------------------------------------
@@ -242,7 +244,7 @@ class Runs:
                 )
 
     async def _is_superseded(self, run: Run) -> bool:
-        """Whether the turn that opened the run lost its seat, and another one handled its triggers.
+        """Whether the run's turn has lost its seat, and another turn has handled its triggers.
 
         A resumed turn keeps its id on another node, so both turn id and node are compared.
         """
@@ -356,7 +358,7 @@ class Runs:
         of: tuple[str, ...],
         within: timedelta | None = None,
     ) -> Run:
-        """Open a run that waits for a verdict, in one write. It replaces a finished run.
+        """Open a run that waits for a person's answer, in one write. It replaces a finished run.
 
         An open run with this id is returned as it is. Raises Fenced if a later owner of the seat
         wrote the row. After StoreUnavailable the result is unknown and a retry is safe.
@@ -393,8 +395,10 @@ class Runs:
         return (await self._active.change(run.handle, run.run_id, given)).run
 
     async def decide(self, run: Run, verdict: Verdict, text: str) -> None:
-        """Store the verdict and publish `text` as the run's end. Only the first verdict counts:
-        a later one raises IllegalInput."""
+        """Store the person's answer, `verdict`, and publish `text` as the run's end.
+
+        Only the first answer counts: a later one raises IllegalInput.
+        """
         assert run.question is not None, "a request has a question"
         notice = RunNotice(derived_id(run.question.id, "verdict"), verdict.at, text)
         run = await self.apply(run, Decided(run.question.id, verdict, notice))
@@ -436,9 +440,10 @@ class Runs:
         return min(found)[2] if found and not event.value(OUTSIDER, bool, False) else None
 
     async def offer(self, run: Run, event: Event, route: AnswerRoute = "chat") -> bool:
-        """Offer an event as the run's answer. If accepted, it is stored and the seat is held.
+        """Offer an event as the run's answer, and return whether the run accepts it.
 
-        After StoreUnavailable the result is unknown: offer it again.
+        An accepted event is stored, and the seat is held. `route` records the way by which the
+        answer came. After StoreUnavailable the result is unknown: offer it again.
         """
         body = encode(event)
         reply = RunReply(event.id, body.decode())

@@ -23,11 +23,11 @@ log = structlog.get_logger(__name__)
 
 
 async def end_log(attempt: Attempt, outcome: Outcome | Stopped) -> Settlement | None:
-    """Write the log's last row. Return None if the outcome stands, or else a deferral.
+    """Write the log's last row. Return None, or a deferral that replaces the turn's outcome.
 
     If the log failed during the turn, the outcome may rest on a call that was never made. The
-    messages then go back with their attempts, whatever the handler made of the error. Raises Fenced
-    if another node owns the seat.
+    messages are then delivered again, whatever the handler made of the error. Raises Fenced if
+    another node owns the seat.
     """
     session = attempt.context.state.session
     if session is None:
