@@ -108,7 +108,7 @@ def as_shown(run: Run, disabled: Collection[str]) -> Run:
     """Return the run without the `disabled` people among those who may answer it.
 
     If none is left, a request then shows as waiting for an operator. A plain question is returned
-    unchanged, because without names it would read as open to anybody.
+    unchanged, because without names it would read as open to any sender.
     """
     people = tuple(one for one in run.of if one not in disabled)
     return structs.replace(run, of=people) if people or run.request else run

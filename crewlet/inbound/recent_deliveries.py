@@ -1,7 +1,7 @@
 """Remembers the webhooks of the last five minutes, to recognise one that a vendor sends again.
 
-With several routing nodes, each delivery is claimed in the shared store for that. A node that
-routes alone can save this write.
+With several routing nodes, each delivery gets a *claim*: a row in the shared store that marks it as
+routed. A node that routes alone saves this write, and remembers the delivery in memory.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ SKEW_S: Final = 60.0
 """The event stream is read from this much earlier, because the broker has its own clock."""
 
 MOST: Final = 200_000
-"""Deliveries in memory: about 40 MB. Further ones get claims."""
+"""The most deliveries in memory, about 40 MB. Further ones get claims."""
 
 
 class _Delivery(Struct):
@@ -63,11 +63,11 @@ class RecentDeliveries:
         self._leases = leases
         self._clock = clock
         self._node_id = node_id
-        self._until: OrderedDict[str, float] = OrderedDict()
-        self._sessions: dict[str, tuple[int, bool]] = {}
+        self._until: OrderedDict[str, float] = OrderedDict()  # when each delivery is forgotten
+        self._sessions: dict[str, tuple[int, bool]] = {}  # by node: its epoch, and if it has ended
         self._alone = False
         self._claimed_until = 0.0  # up to then the store may have claims that are not known here
-        self._loaded_under: int | None = None
+        self._loaded_under: int | None = None  # the epoch of the session that has read the events
         self._loading: asyncio.Task[None] | None = None
 
     async def has(self, key: str) -> bool:
@@ -86,7 +86,7 @@ class RecentDeliveries:
         return not self._is_alone() or self._clock.monotonic() < self._claimed_until
 
     def add(self, key: str) -> bool:
-        """Remember a routed delivery, unless it needs a claim. Return whether it does."""
+        """Remember a routed delivery if that is enough. Return True if it needs a claim instead."""
         return not (self._is_alone() and self._remember(key, KEPT_S))
 
     async def stop(self) -> None:

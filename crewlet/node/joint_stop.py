@@ -16,7 +16,7 @@ from actors.ports import Clock
 LOOK_S: Final = 0.05
 
 SEATLESS_S: Final = 2.0
-"""Wait for a draining node without seats. After `crewlet node drain` it never leaves."""
+"""How long to wait for a draining node without seats. After `crewlet node drain` it never stops."""
 
 LINGER_S: Final = 1.0
 """Time for nodes that have ended their sessions to record their stop and disconnect."""
@@ -27,7 +27,8 @@ async def wait_for_stopping_peers(
 ) -> float:
     """Wait while other nodes drain, at most until the monotonic time `until` plus SEATLESS_S.
 
-    Return how long the server should outlive its client: 0 if other nodes keep serving."""
+    Return how many seconds this node's broker server should go on after the node has disconnected
+    from it. That is 0 if other nodes are still alive."""
     deadline = clock.monotonic() + SEATLESS_S
     while True:
         now = clock.monotonic()

@@ -126,7 +126,7 @@ class Retirement:
                 await self._recreate_inbox(handle)
 
     async def _wanted(self) -> frozenset[str] | None:
-        """Return the agent seats of the active revision; None if this node is not at it."""
+        """Return the agent seats of the active revision; None if this node runs another one."""
         active = await self._revisions.active()
         if active is None or not self._core.current.status.is_at(active.revision):
             log.info("retirement_postponed", error="this node is not at the active revision")
@@ -253,7 +253,8 @@ class Retirement:
             return
         await self._runs.end_all(handle, f"the company has no agent {handle} any more")
         for box in BOXES:
-            # A renewed mark is respected for WAIT_S, which is longer than this may take.
+            # Write the record again. A node that adds the seat then waits for a further
+            # `roster.WAIT_S`, which is longer than this deletion may take.
             record = retirement.retiring(record, by=by, now=clock.now())
             stored = await roster.write(handle, record, stored)
             if not own_lease.may_settle(clock.monotonic()):

@@ -104,7 +104,7 @@ class SeatHandlers:
         return handler
 
     def _spec_of(self, seat: Seat) -> HandlerSpec | None:
-        """Return the company file's handler for the seat, or None if none of the file applies.
+        """Return the company file's handler for the seat, or None if the file's does not apply.
 
         The seat's own handler comes first, then `Node(turn=...)`, and then the company's.
         """

@@ -73,8 +73,8 @@ def _choices(
 ) -> dict[str, Any]:
     """Shorten the alternatives of an `anyOf`. A single one that remains replaces it.
 
-    `null` is kept only where it clears a field. That is not so if the field has a default, nor for
-    the edit of a list, which is emptied with `set`.
+    `null` is kept only where it clears a field. It does not clear a field that has a default, nor
+    a list that is edited through an object, which is emptied with `set`.
     """
     choices = [_short(one, definitions) for one in given]
     if has_default or any(one.get("type") == "object" for one in choices):

@@ -66,6 +66,7 @@ async def _until_over(
         yield None
         left_s = deadline - node.clock.monotonic()
         is_heard = await _hears_end(node, status, min(pause_s, left_s))
+        # The timeout is raised in the next round, so that the status is read once more first.
         is_late = left_s <= pause_s and not is_heard
         pause_s = SETTLE_S if is_heard else LOOK_EVERY_S
         try:

@@ -28,7 +28,7 @@ def node_settings(path: Path | None, folder: Path | None = None) -> NodeSettings
 def company_file(path: Path) -> CompanyFile:
     """Read the company file. If it is invalid, raise FileRefused with all errors."""
     file = read_company(path, Report(str(path)))
-    if file.report:
+    if file.report:  # it has errors: add those of its code, and raise them all
         check_code(file, imports=False)
     return file
 
@@ -38,7 +38,7 @@ def check_code(file: CompanyFile, *, imports: bool = True) -> None:
     warn_of_missing_handlers(file)
     check_references(file, Path(file.report.file).parent, imports=imports)
     _print_warnings(file.report)
-    file.accepted()
+    file.accepted()  # raises FileRefused if the report has any error
 
 
 def _print_warnings(report: Report) -> None:

@@ -25,8 +25,10 @@ WORK_S: Final = 30.0
 """The time limit for retiring one seat."""
 
 WAIT_S: Final = 2 * WORK_S
-"""How long a returning seat waits for its retirement to finish. A retiring mark that is unchanged
-for this long was left by a node that died."""
+"""How long a seat that is added again waits for its retirement to finish.
+
+A `retiring` record that is unchanged for this long was left by a node that died.
+"""
 
 LOOK_S: Final = 0.25
 
@@ -90,6 +92,7 @@ class Roster:
             async with limit:
                 await self._present(handle, rows.get(handle))
 
+        # These need no write: they are present already, or unreadable and must not be replaced.
         settled = {key for key, row in rows.items() if not row or row.value.state == "present"}
         await asyncio.gather(*(one(handle) for handle in handles if handle not in settled))
         others = (row for handle, row in rows.items() if row and handle not in handles)

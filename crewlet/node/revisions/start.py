@@ -30,9 +30,11 @@ def at_start(
     `past` holds the digests of earlier revisions.
 
     A single node runs the file that it is given. In a fleet the file may come from a forgotten
-    host, so it must not replace the active revision. An active revision that the first release
-    stored is not replaced by an earlier text: that release ran it instead of such a file, and an
-    upgrade must not change the company.
+    host, so it must not replace the active revision.
+
+    There is one exception for a single node: the first release has stored the active revision (it
+    lacks `yields_to_file`), and the file equals an earlier revision. That release ran the active
+    revision then, and an upgrade must not change the company.
     """
     if active is None:
         return "apply" if own.source_text else "file"

@@ -40,7 +40,10 @@ log = structlog.get_logger(__name__)
 
 
 class SeatHolds:
-    """Sets and lifts holds on a seat's inbox. Implements `crewlet.turns.pending.HoldControl`."""
+    """Sets and lifts holds on a seat's inbox. Implements `crewlet.turns.pending.HoldControl`.
+
+    Both methods return False if the seat is not on this node.
+    """
 
     def __init__(self, runtime: Callable[[], SeatRuntime]) -> None:
         self._runtime = runtime
@@ -209,7 +212,7 @@ class PauseWatch:
             self._changed.put_nowait(row.key)
 
     async def _apply(self, handle: str) -> bool:
-        """Apply the stored pause if the seat is on this node. Return False to be retried."""
+        """Apply the stored pause if the seat is on this node. False means: try again later."""
         self._absent.add(handle)  # the seat may be established while this waits
         try:
             pause = await self._pauses.of(handle)
@@ -218,7 +221,7 @@ class PauseWatch:
         except (StoreUnavailable, TimeoutError) as error:
             log.warning("pause_not_applied", seat=handle, error=str(error))
             return False
-        if before is not None:
+        if before is not None:  # the seat is on this node
             self._absent.discard(handle)
         if pause is None:
             self._turns.allow_seat(handle)

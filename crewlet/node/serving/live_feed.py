@@ -76,12 +76,12 @@ class LiveFeed:
         self._transcripts: Subscription | None = None
         self._subscribed_at = node.clock.now()
         self._seeded = False
-        self._erasures = node.erasures.applied
+        self._erasures = node.erasures.applied  # changes when a conversation is erased
         now = node.clock.monotonic()
         # When each of these reads is next due, by the monotonic clock.
         self._list_at = self._dead_at = self._spend_at = self._alarms_at = now
-        self._dead: Mapping[str, int] | None = None
-        self._pauses: dict[str, datetime | None] = {}
+        self._dead: Mapping[str, int] | None = None  # dead letters by seat; None until counted
+        self._pauses: dict[str, datetime | None] = {}  # when each paused seat was paused
 
     async def run(self) -> None:
         """Run until cancelled. Sending begins once each source was read, or after FIRST_S."""

@@ -75,7 +75,8 @@ async def set_(node: NodeParts, args: SetSecret, caller: Caller) -> Rows:
     values = env_file.variables(folder)
     # A remote caller may set only variables that are used as secrets. Any other may be part of a
     # command or a URL, which a browser must not choose.
-    if caller.transport or caller.role:
+    is_remote = caller.transport or caller.role
+    if is_remote:
         keys = await asyncio.to_thread(_keys_of, company, values)
         if name not in keys:
             raise Refused("not_found", f"the company has no key {name}; see `GET /secrets`")

@@ -200,7 +200,7 @@ async def history(node: NodeParts, args: OfConversation, caller: Caller) -> Rows
 )
 async def erase(node: NodeParts, args: Erase, caller: Caller) -> Rows:
     if not await node.tasks.has_had_tasks(args.handle):
-        agent_of(node.company, args.handle)
+        agent_of(node.company, args.handle)  # raises Refused, with the usual text
     host = node.erasures.host
     with _refusing():
         key = erasing.key_of_chat(args.conversation)
@@ -225,7 +225,7 @@ async def progress(node: NodeParts, args: SetProgress, caller: Caller) -> Rows:
 async def _check_seat(node: NodeParts, handle: str) -> None:
     """Refuse a handle that has no tasks and is not an agent of the company."""
     if not await node.tasks.has_tasks(handle):
-        agent_of(node.company, handle)
+        agent_of(node.company, handle)  # raises Refused, with the usual text
 
 
 @contextmanager
