@@ -135,6 +135,9 @@ class TurnSettler:
             case Answered():
                 ack = Ack(outcome.answer)
                 return settlement_of(await self._complete(attempt, ack, outcome.shown))
+            case Suspend() if refusal := self._suspender.refusal(attempt.turn, outcome):
+                await self._ended(attempt, Abandon(refusal))
+                return await self._abandon(attempt, refusal)
             case Suspend():
                 return await self._suspend(attempt, outcome)
             case Abandon():

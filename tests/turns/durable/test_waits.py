@@ -128,6 +128,27 @@ def test_two_tasks_that_wait_for_one_run_both_end():
     play(handler, test)
 
 
+@pytest.mark.certifies(3339)
+def test_a_run_serves_one_conversation():
+    """One turn would answer both customers, and an erasure of either would end the other's task."""
+
+    async def handler(shop, turn):
+        if turn.events[0].type == types.TASK_ASSIGNED:
+            return Suspend("stock", holds_seat=False)
+        return f"in stock for {turn.conversation.conversation_identity}"
+
+    async def test(shop):
+        await shop.far.send("dev", "a", id="a", conversation="ada")
+        await asyncio.sleep(5)
+        with pytest.raises(TaskFailed, match="run 'stock' belongs to another conversation"):
+            await shop.far.request("dev", "b", id="b", conversation="bob", timeout_s=30)
+        await shop.far.runs.completed("dev", "stock")
+        answer = await shop.far.request("dev", "a", id="a", conversation="ada")
+        assert answer == "in stock for chat:ada"
+
+    play(handler, test)
+
+
 def test_a_wrong_option_fails_the_task_without_a_retry():
     wrong = [{"timeout_s": one} for one in (0, -1, float("nan"), 1e30, "1h", True)]
     wrong.append({"holds_seat": "no"})
