@@ -2,6 +2,7 @@
 
 import pytest
 
+from actors.admin import CallFailed
 from tests.end_to_end.commands import nats_server
 from tests.end_to_end.harness import until
 from tests.released.checkout import LAST_RELEASE, checkout
@@ -110,3 +111,17 @@ def test_tasks_are_shown_cancelled_and_delayed_through_the_other_node(fleet, one
     owner.wait_for("moved", "done")
     assert caller.ended() == ["moved"]
     assert caller.cli("alarms") == []
+
+
+@BOTH_WAYS
+def test_a_persons_decision_reaches_the_seat_on_the_other_node(fleet, one, other):
+    """The owner can only say that nothing waits if it has understood the call."""
+    owner, caller = fleet[one], fleet[other]
+    owner.take("dev")
+    for verb, arguments in {
+        "run.answer": {"run_id": "approval-0000000000"},
+        "workspace.decide": {"of": "approval-0000000000", "commit": "0" * 40},
+    }.items():
+        with pytest.raises(CallFailed) as refusal:
+            caller.node.call(verb, handle="dev", text="yes", **arguments)
+        assert "invalid arguments" not in str(refusal.value)

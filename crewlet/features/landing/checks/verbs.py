@@ -60,7 +60,7 @@ class DiffOf(Struct, frozen=True, forbid_unknown_fields=True):
     binary: bool = False
 
 
-class Decision(Struct, frozen=True, forbid_unknown_fields=True):
+class Decision(Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
     """`of` is the key of an item, or the id of an earlier request to merge `commit`.
 
     `text` is `yes`, `no`, or what must change. With `automerge`, later work merges by itself."""
