@@ -170,8 +170,8 @@ class _Reporter(RunHooks[Any]):
     def __init__(self, run: FrameworkRun, config: Any) -> None:
         self._run = run
         self._config = config
-        self._acting: Any = None
-        self._limit: int | None = None
+        self._acting: Any = None  # the agent that now acts for the seat; a handoff changes it
+        self._limit: int | None = None  # the latest request's limit of output tokens
         self.is_cut = False
 
     async def on_agent_start(self, context: Any, agent: Any) -> None:

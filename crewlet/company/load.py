@@ -109,6 +109,7 @@ def _parse(source: str | bytes, report: Report, env: Mapping[str, str]) -> Compa
 def _is_node_file(table: Table) -> bool:
     """Whether it has a key that only node files have, and none that only company files have."""
     written = {key.text for key, _ in table.entries}
+    # `>` is "proper superset". Keys that both kinds of file have are on both sides.
     return written & set(NODE_SECTIONS["node file"]) > written & set(COMPANY_SECTIONS["company"])
 
 

@@ -178,7 +178,7 @@ def _joined(parts: dict[str, str], kind: str) -> str:
             parts[label] = f"{parts[label].removesuffix(':')}: {parts.pop('value')}"
     if "image_url" in parts and parts["image_url"] in parts.get("text", "").split():
         del parts["image_url"]
-    if kind != "image":
+    if kind != "image":  # `_decorated` marks an image as a whole
         parts |= {key: f"{mark} {parts[key]}" for key, mark in _MARKS.items() if key in parts}
     return _lines(dict.fromkeys(parts.values()))
 

@@ -76,7 +76,10 @@ def filed_in_a_row(source: str, metadata: Mapping[str, object]) -> int:
 
 
 class Change(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What one record means for one conversation. `to` maps handles to their reasons."""
+    """What one record means for one conversation.
+
+    `to` maps the handle of each seat to wake to its reason, such as FOLLOWED.
+    """
 
     conversation: str
     event_type: str

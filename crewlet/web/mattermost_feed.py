@@ -103,7 +103,7 @@ class MattermostFeed:
         self._account = ""
         self._position: StoredPosition | None = None
         self._published_while_behind: set[str] = set()
-        self._fetch_at: float | None = 0.0
+        self._fetch_at: float | None = 0.0  # when to fetch missed posts; None if none is missing
         self.status = FeedStatus()
 
     async def close(self) -> None:

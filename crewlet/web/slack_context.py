@@ -32,7 +32,7 @@ _NO_KIND: Final = "none"
 """Stored if no `message` event came, so that an app without them waits once per channel."""
 
 FACTS: Final = StoreTable(FOLLOWERS, "slack.{digest}", TEXT, erasure="no_text")
-"""They may expire with the followers."""
+"""A channel's type, or the thread of an agent's message. They may expire with the followers."""
 
 log = structlog.get_logger()
 

@@ -117,6 +117,7 @@ class Meter:
         self.stopped: asyncio.Future[str] = asyncio.get_running_loop().create_future()
         self.refusal: BudgetExhausted | None = None
         self._is_detached = is_detached
+        # What `hold_money` has reserved, and the basis of an estimate if no usage is reported.
         self._held: tuple[Reservation, Unfinished] | None = None
         self._began = time.monotonic()
         self.budgets = budgets_for(turn)

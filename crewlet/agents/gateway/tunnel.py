@@ -51,6 +51,7 @@ class Tunnels:
         except ValueError:
             host = ""
             port = 0
+        # A `CONNECT` must name no URL, and any other request must name one.
         if not is_host(host) or is_tunnel == exchange.target.startswith("http://"):
             raise Refusal(400, "a proxy request names `host:port`, or a URL with http://")
         port = port or (443 if is_tunnel else 80)
@@ -98,6 +99,7 @@ class Tunnels:
             addresses = []  # behind a proxy, often only the proxy can resolve names
         is_mirror = (host, port) in self._mirrors
         admitted = [one for one in addresses if is_mirror or self._hosts.admits(one, port)]
+        # A direct connection needs one admitted address. A proxy may choose any, so all must be.
         if admitted != addresses and (proxy is not None or not admitted):
             address = next(one for one in addresses if one not in admitted)
             raise Refusal(403, self.refusals.address(host, address, port))

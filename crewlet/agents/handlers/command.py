@@ -306,7 +306,8 @@ class CommandHandler:
 def _in_workspace(turn: Turn, launch: Launch, private: Path) -> Launch:
     """Move a command into the turn's workspace and sandbox, if it has them.
 
-    Its script still comes from the company's folder, never from the repository.
+    Its script still comes from the company's folder, never from the repository. `private` is the
+    turn's temporary folder, which has the outcome file.
     """
     workspace = open_workspace(turn)
     spec = spec_of(turn)

@@ -84,12 +84,13 @@ class Follower:
         self._preset = preset
         self._log = log
         self._on_output = on_output
-        self._line = bytearray()
-        self._text = ""
-        self._open: dict[str, None] = {}
+        self._line = bytearray()  # the start of a line whose end has not arrived
+        self._text = ""  # streamed text that is not a row yet
+        self._open: dict[str, None] = {}  # the ids of the calls without a result, oldest first
         self.entries = 0
         self.has_call = False
         last_start, last = ("", 0) if log is None else log.state.output_place
+        # The number of this start's last row that the log already has.
         self._written = last if last_start == start_id else 0
         self._reading = asyncio.Lock()
 

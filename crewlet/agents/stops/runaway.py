@@ -62,9 +62,10 @@ class Watched:
         self.taken = 0
         """The bytes that it has written, once it is ended for that; else 0."""
         self.stop: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        # By folder, the highest free space of its disk since the start or the last `measure`.
         self._most_free = {one: _space(one).free for one in (self.checkout, home, cache) if one}
         self._free_at_start = dict(self._most_free)
-        self._measured = math.inf
+        self._measured = math.inf  # the bytes that it had written at the last `measure`
 
     def end(self) -> None:
         if not self.stop.done():
@@ -162,7 +163,7 @@ async def watched(
         yield command
     finally:
         try:
-            await commands.judge(command)  # it may have filled the disk between two looks
+            await commands.judge(command)  # it may have filled the disk between two checks
             if command.taken:
                 command.note = await _clean_up(command)
                 log.warning("command_filled_disk", seat=job.seat.handle, reason=command.note)

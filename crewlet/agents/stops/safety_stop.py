@@ -76,7 +76,7 @@ def ends(stop: Stop, event: TurnEvent, company: Company) -> bool:
 def _is_from_a_human_seat(event: TurnEvent, company: Company) -> bool:
     """Whether a human seat sent the event.
 
-    Any other sender may be a machine that retries, or the stranger who has caused the stop.
+    Any other sender may be a machine that retries, or the outsider who has caused the stop.
     """
     kind = contact_kind(event.source)
     sender = company.by_contact(kind, event.sender) if kind and event.sender else None
@@ -93,8 +93,8 @@ async def unless_stopped(
 ) -> Outcome:
     """Do a model's `work` on the turn. A safety stop before or during it abandons the turn.
 
-    Later turns remember only what was said in an abandoned turn, so the next request has none of
-    its reasoning.
+    Of an abandoned turn, later turns get only the dialogue, such as its messages and posts. So the
+    next request has none of that turn's reasoning.
     """
     state = state_of(turn)
     if stop := stop_in(conversation.note(NOTE)):

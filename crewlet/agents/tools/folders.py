@@ -41,7 +41,7 @@ _SEPARATORS: Final = re.compile(r"""[\s=:,;'"<>|&()]+""")
 
 
 class Place(Struct, frozen=True):
-    """Where a command runs, and its words. `env` has variables that the place calls for."""
+    """How to start a server's process: its folder, its command, and additional variables."""
 
     folder: Path
     command: tuple[str, ...]

@@ -59,8 +59,8 @@ class _Key(NamedTuple):
     @classmethod
     def of(cls, handle: str, spec: ToolServerSpec, scope: Scope) -> _Key:
         if spec.per == "conversation":
-            place = (scope.conversation, scope.checkout, scope.hosts)
-            return cls(handle, spec.name, spec.address, *place)
+            of_conversation = (scope.conversation, scope.checkout, scope.hosts)
+            return cls(handle, spec.name, spec.address, *of_conversation)
         return cls("" if spec.shared else handle, spec.name, spec.address)
 
 
@@ -260,6 +260,8 @@ class ServerPool:
                 fallback = connection.transport.fallback
                 if not connection.connected:
                     listing.protocol = ""
+                # An older protocol helps only if the connection itself failed, the protocol may be
+                # chosen, and the error suggests one.
                 if connection.connected or protocol != "auto" or not fallback(cause_of(error)):
                     # A URL that takes neither transport is better described by the first error.
                     wrong_url = protocol == "sse" and not (connection.connected or failure.fix)

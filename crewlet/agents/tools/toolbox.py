@@ -47,9 +47,10 @@ class ServerFailed(ToolsUnavailable):
 class Toolbox:
     """The ToolSource for MCP servers. It starts none until a seat with `tools:` needs it.
 
-    `owns(handle)` tells whether a seat is on this node, and `turn_state(handle, turn_id)` whether a
-    turn runs or waits for a person. `folder` is the company file's folder, and `data` is the node's
-    data folder. `store` keeps OAuth tokens.
+    - `owns(handle)`: whether a seat is on this node.
+    - `turn_state(handle, turn_id)`: whether a turn runs or waits for a person.
+    - `folder`: the company file's folder. `data`: the node's data folder.
+    - `store`: keeps OAuth tokens.
     """
 
     def __init__(
@@ -128,8 +129,8 @@ class Toolbox:
             listing.expire()
         if not listing.is_valid():
             try:
-                # Try twice: the first connection may have broken while it was idle, and the second
-                # is a new one.
+                # `_list` returns its failure. Try twice: the first connection may have broken while
+                # it was idle, and the second is a new one.
                 if await self._list(handle, spec, scope) and (
                     failure := await self._list(handle, spec, scope)
                 ):

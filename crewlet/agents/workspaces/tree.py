@@ -278,7 +278,7 @@ def _config_text(config: Config) -> str:
 
 
 def _keep_plain_files(folder: Path) -> None:
-    """Delete all below `folder` that is neither a file nor a folder, and open up the folders."""
+    """Delete all below `folder` that is neither a file nor a folder, and make folders writable."""
     for parent, folders, files in os.walk(folder, onerror=_raise):
         for name in (*folders, *files):
             path = Path(parent, name)

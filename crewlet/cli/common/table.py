@@ -21,8 +21,11 @@ GAP = "  "
 
 FREE_WANTED = 30
 FREE_LEAST = 10
-"""Spare columns are hidden until a free column has FREE_WANTED cells. Below FREE_LEAST, the other
-columns wrap."""
+"""Widths of a `free` column (see `Column`) in a terminal.
+
+`spare` columns are hidden until it gets FREE_WANTED. It never gets less than FREE_LEAST: the other
+columns wrap instead.
+"""
 
 
 @dataclass(frozen=True)

@@ -93,10 +93,10 @@ def _put(data: Path, local: LocalSkill) -> Row:
             return _refused(local.name, f"{file}: {error}") | {"files": len(actions)}
         actions.append(done["note"])
     action = actions[0] if actions[0] == "create" or len(set(actions)) == 1 else "update"
-    places = dict.fromkeys("".join(path.partition("/")[:2]) for path in local.skipped)
-    note = f"skipped {counted(len(local.skipped), 'other file')}: {', '.join(places)}"
+    top_names = dict.fromkeys("".join(path.partition("/")[:2]) for path in local.skipped)
+    note = f"skipped {counted(len(local.skipped), 'other file')}: {', '.join(top_names)}"
     row = {"action": action, "skill": local.name, "files": len(actions)}
-    return {**row, "note": note if places else "", "skipped": local.skipped}
+    return {**row, "note": note if top_names else "", "skipped": local.skipped}
 
 
 def _refused(name: str, why: str) -> Json:

@@ -117,7 +117,8 @@ def init(yes: bool, out: Output, **given: Any) -> int:
     _refuse_existing(options.folder / COMPANY_FILE)
     if options.handler is None and not options.wants_team:
         if options.model is not None or options.base_url is not None:
-            # Scripts keep getting the company of the first release.
+            # A script gets the minimal `openai` company, as in the first release. A person gets a
+            # team with that provider.
             choice: dict[str, Any] = {"handler" if ask.silent else "provider": "openai"}
             options = replace(options, **choice)
         elif ask.silent:

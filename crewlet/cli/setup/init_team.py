@@ -165,7 +165,7 @@ def finish(folder: Path, team: Team, keys: Mapping[str, str], *, new_repo: bool)
 def _about_the_place(folder: Path, repo: str) -> Iterator[str]:
     """Yield advice if the data folder would lie inside a checkout whose tests may be run.
 
-    A repository that only keeps the company's files is a good place, and gets none.
+    A repository that only keeps the company's files is fine, and causes no advice.
     """
     top = Path(git_output(folder, "rev-parse", "--show-toplevel"))
     data = folder / (os.environ.get("CREWLET_DATA") or DEFAULT_DATA)

@@ -89,6 +89,7 @@ class TaskWait:
                 for row in self._rows(max(0.01, until - time.monotonic()), shows_words):
                     progress: Row = json.loads(row) if row else {}
                     if progress.pop("final", False):
+                        # The limit was extended after this request was sent, so ask again.
                         if progress["outcome"] == "timeout" and until >= time.monotonic() + 1:
                             break
                         yield progress

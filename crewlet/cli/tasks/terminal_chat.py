@@ -59,6 +59,7 @@ class TerminalChat:
             self._look()
             if task := next(filter(self._goes_on, self._tasks.values()), None):
                 self._follow(task)
+            # Lines typed ahead are sent once no answer is pending, or at once after Ctrl-D.
             elif self._ahead and (not self._tasks or END in self._ahead):
                 if (line := self._ahead.popleft()) == END:
                     return

@@ -70,6 +70,7 @@ class _Loop:
         self.loop = asyncio.new_event_loop()
         self.last_run = 0
         """Orders the loops by when a function last ran them; 0 if none has."""
+        # A pending callback, which runs as soon as a function runs the loop.
         self._marker = self.loop.call_soon(self._note_run)
         self._running = threading.RLock()
         self._openers: dict[weakref.ref[asyncio.BaseTransport], LoopBorrower] = {}
@@ -192,7 +193,7 @@ class LoopBorrower:
             return pool.take(lambda one: not one.last_run)
         if self._last is None or self not in self._last.keepers:
             return pool.take(lambda one: True)
-        # If its own loop is busy, it must not displace another borrower in turn.
+        # Prefer the loop with its own connections. If that is busy, take none that has another's.
         return pool.take(lambda one: self in one.keepers) or pool.take(lambda one: not one.keepers)
 
     def with_loop(self, function: Callable[..., Any]) -> Callable[..., Any]:

@@ -75,8 +75,8 @@ def _folders(ecosystem: Ecosystem, files: Files, paths: Sequence[str]) -> list[F
         if is_manifest and not any(map(patterns.FOLDER.fullmatch, parents)):
             contents["/".join(parents)] = []
     for path in paths:
-        place = path
-        while place not in contents:
-            place = place.rpartition("/")[0]
-        contents[place].append(path.removeprefix(f"{place}/"))
-    return [Folder(files, place, contents[place]) for place in sorted(contents)]
+        folder = path
+        while folder not in contents:
+            folder = folder.rpartition("/")[0]
+        contents[folder].append(path.removeprefix(f"{folder}/"))
+    return [Folder(files, folder, contents[folder]) for folder in sorted(contents)]

@@ -108,9 +108,9 @@ def _runner(folder: Folder) -> str:
     has_test_setup = is_configured or folder.find("pytest.ini", "test", "tests")
     if has_test_setup or any(map(_TEST_FILE.fullmatch, folder.paths)):
         return "pytest"
-    for place in ("tests/*.py", "test/*.py", "tests.py", "test.py"):  # pytest would not find these
-        if "def test" in folder.text(*folder.find(place)[:10]):
-            return f"pytest {place}"
+    for files in ("tests/*.py", "test/*.py", "tests.py", "test.py"):  # pytest would not find these
+        if "def test" in folder.text(*folder.find(files)[:10]):
+            return f"pytest {files}"
     return ""
 
 
@@ -120,8 +120,8 @@ def _unittest(folder: Folder) -> str:
     unittest silently skips tests in the style of pytest, so a check would pass without them.
     """
     tests = list(filter(_TEST_FILE.fullmatch, folder.paths))
-    places = set(map(posixpath.dirname, tests))
-    if len(places) != 1 or len(tests) > _MAX_READ or not all(map(_DISCOVERED.fullmatch, tests)):
+    test_dirs = set(map(posixpath.dirname, tests))
+    if len(test_dirs) != 1 or len(tests) > _MAX_READ or not all(map(_DISCOVERED.fullmatch, tests)):
         return ""
     settings = folder.text(*folder.find(*_NAME_A_RUNNER)[:_MAX_READ]) + _packages(folder)
     if "pytest" in settings or folder.find("pytest.ini", "*/conftest.py"):
@@ -130,10 +130,10 @@ def _unittest(folder: Folder) -> str:
         "unittest" not in text or _NEEDS_PYTEST.search(text) for text in map(folder.text, tests)
     ):
         return ""
-    if not (place := places.pop()):
+    if not (test_dir := test_dirs.pop()):
         return "-m unittest"
-    top = " -t ." if folder.find(f"{place}/__init__.py") else ""
-    return f"-m unittest discover -s {place}{top}"
+    top = " -t ." if folder.find(f"{test_dir}/__init__.py") else ""
+    return f"-m unittest discover -s {test_dir}{top}"
 
 
 def _needs_static_files(folder: Folder) -> bool:

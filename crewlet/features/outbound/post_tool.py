@@ -46,9 +46,10 @@ KEPT_IDS: Final = 20
 class OwedPost(Struct, frozen=True, kw_only=True):
     """An answer that is in the conversation log, and not yet posted.
 
-    `since` is when its turn started. `may_have_written` is False if the handler cannot have
-    commented in the conversation by itself. `is_unasked` says that no change of its item has
-    addressed the seat.
+    - `place`: the thread or item that gets the post.
+    - `since`: when the answer's turn started.
+    - `may_have_written`: False if the handler cannot have commented there by itself.
+    - `is_unasked`: no change of the item has addressed the seat.
     """
 
     marker: str

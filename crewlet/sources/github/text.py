@@ -301,10 +301,10 @@ def _renamed_from(payload: Payload) -> str:
 
 def _url(payload: Payload) -> str:
     """Return the URL of the newest object, else of the comparison or the repository."""
-    places = [fields.short(payload, name, "html_url") for name in _OBJECTS if name in payload]
+    urls = [fields.short(payload, name, "html_url") for name in _OBJECTS if name in payload]
     return fields.first(
         (
-            *places,
+            *urls,
             fields.short(payload, "compare"),
             fields.short(payload, "repository", "html_url"),
         )
@@ -391,5 +391,5 @@ def _commit(commit: object) -> str:
 
 def _pushed(metadata: Mapping[str, Any]) -> str:
     verb = "deleted" if metadata.get("deleted") else "pushed to"
-    place = metadata.get("branch") or metadata.get("tag") or metadata.get("ref") or "a ref"
-    return f"{verb} {place} of {metadata.get('repo') or 'a repository'}"
+    ref = metadata.get("branch") or metadata.get("tag") or metadata.get("ref") or "a ref"
+    return f"{verb} {ref} of {metadata.get('repo') or 'a repository'}"

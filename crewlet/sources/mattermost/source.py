@@ -97,8 +97,8 @@ def _read(event: str, reading: PostReading) -> list[Parsed]:
     notification = _notification(event, reading)
     if reading.fault:
         return [notification, _refused(event, reading.fault)]
-    has_no_place = reading.from_human and not reading.place.partition
-    if has_no_place and event != posts.COMMAND:
+    lacks_ids = reading.from_human and not reading.place.partition
+    if lacks_ids and event != posts.COMMAND:
         return [notification, _refused(event, "the post does not name its channel and id")]
     return [notification]
 
@@ -131,7 +131,7 @@ def _notification(event: str, reading: PostReading) -> Notification:
 def _verdict(event: str, reading: PostReading, partition: str) -> Verdict:
     """Return `wake` for a command, a webhook or an addressed post, else `follow` or `nothing`.
 
-    `follow` tells only the conversation's followers, and needs a person's post with a known place.
+    `follow` tells only the conversation's followers, and needs a person's post with its ids.
     """
     if event == posts.COMMAND:
         return "wake"

@@ -49,6 +49,7 @@ _STAMP: Final = re.compile(r"[0-9]{1,20}(\.[0-9]{1,12})?")
 class SlackReading(Struct, frozen=True, kw_only=True):
     """What was read from one Slack event.
 
+    - `place` has the event's channel, thread and message.
     - `from_human` is true for a person's message or edit.
     - `content` is the event's message, and `facts` is its metadata.
     - `occurrence` identifies the event, so that duplicates are dropped. It is equal for all apps

@@ -177,9 +177,8 @@ def _signed(headers: Mapping[str, str], body: bytes, configured: bytes) -> bool:
     content = b"v0:" + header(headers, _TIME).encode("utf-8", "replace") + b":" + body
     signature = header(headers, "X-Slack-Signature")
     candidates = dict.fromkeys((configured, *(secret.strip() for secret in configured.split(b","))))
-    matches = [
-        signed(signature, content, secret, prefix="v0=") for secret in candidates
-    ]  # no early exit
+    # All are compared, so that the timing does not reveal which secret fits.
+    matches = [signed(signature, content, secret, prefix="v0=") for secret in candidates]
     return any(matches)
 
 

@@ -79,7 +79,7 @@ class Provider:
         self._settings = settings
         self._callback = callback
         self._clock = clock
-        self._known: tuple[float, Metadata] | None = None
+        self._known: tuple[float, Metadata] | None = None  # when the cache expires, and its content
 
     async def login_url(self, state: str, nonce: str, verifier: str) -> str:
         async with self._session() as (client, metadata):

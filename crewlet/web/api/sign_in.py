@@ -133,10 +133,10 @@ class SignIn:
         """Store a new attempt, and redirect the browser to the provider."""
         secret, nonce, verifier = (secrets.token_urlsafe(32) for _ in range(3))
         url = await (await self._provider()).login_url(_state(secret), nonce, verifier)
-        place = request.query_params.get("to", "")
+        page = request.query_params.get("to", "")
         until = self._clock.now() + timedelta(seconds=ATTEMPT_S)
-        # Only a page of the dashboard, or a link could send a person elsewhere after the login.
-        attempt = Attempt(nonce, verifier, place if _PLACE.fullmatch(place) else "", until)
+        # Accept only a page of the dashboard. Otherwise a link could send a person to another site.
+        attempt = Attempt(nonce, verifier, page if _PLACE.fullmatch(page) else "", until)
         await ATTEMPTS.write(self._store, _state(secret), attempt)
         response = RedirectResponse(url, 303)
         secure = self._url.startswith("https:")

@@ -53,6 +53,7 @@ class Holder(Struct, frozen=True):
 
 UNBOUND: Final = Holder()
 MACHINE: Final = Holder(epoch=1)
+"""The holder of a token that belongs to no person. Its epoch tells it from one before `iam`."""
 
 
 def holder_of(person: Person) -> Holder:

@@ -51,20 +51,20 @@ class Projection:
         self._seq = 0
         self._seats = {seat.handle: seat for seat in seats}
         self._changed: dict[str, None] = {}  # seats that changed since the last delta
-        self._stepped: set[str] = set()
+        self._stepped: set[str] = set()  # seats with new log entries since the last delta
         self._turned: set[str] = set()  # seats with a turn's event since the listing began
         self._stale: dict[str, None] = {}  # seats whose state must be read again
         self._pausing: set[str] = set()  # seats that were paused during a turn
-        self._seen: dict[str, None] = {}
-        self._feed: list[EventRow] = []
-        self._new: list[EventRow] = []
-        self._arrived = 0
-        self._points: dict[int, Point] = {}
+        self._seen: dict[str, None] = {}  # event ids, oldest first
+        self._feed: list[EventRow] = []  # the recent events, up to the last delta
+        self._new: list[EventRow] = []  # the latest of those since then
+        self._arrived = 0  # how many came since then, also those that `_new` has dropped
+        self._points: dict[int, Point] = {}  # the chart, by second
         self._changed_points: set[int] = set()
         self._second = 0
         self._spend: Spend | None = None
         self._recent_spend: list[tuple[datetime, Spend]] = []
-        self._sent: dict[str, Any] = {}
+        self._sent: dict[str, Any] = {}  # the last value that a delta had for each optional key
 
     # -- events -----------------------------------------------------------------------
 

@@ -56,7 +56,7 @@ class Tab:
     def __init__(self, socket: Socket, query: RunQuery) -> None:
         self._socket = socket
         self._query = query
-        self._frames: deque[tuple[str, int]] = deque()
+        self._frames: deque[tuple[str, int]] = deque()  # each frame's text and number of events
         self._queued = asyncio.Event()
         self._writing = asyncio.Lock()
         self._in_step = False  # whether the next delta continues what the client has
@@ -93,6 +93,7 @@ class Tab:
         """
         if self._in_step and len(self._frames) < MAX_FRAMES:
             self._frames.append((delta, events))
+        # The client needs a snapshot, but is not taking data yet. It gets one at a later offer.
         elif self._frames or (self._writing.locked() and not self._in_step):
             dropped = [events, *(count for _, count in self._frames)]
             self._frames.clear()

@@ -261,13 +261,14 @@ def _links_to(paths: Iterable[Path], mounts: Mapping[Path, tuple[str, ...]]) -> 
             continue
         seen.add(step)
         left.append(step.rpartition("/")[0])
-        if os.path.islink(step):  # noqa: PTH114 - it accepts a closed folder
+        if os.path.islink(step):  # noqa: PTH114 - it never raises
             link = _path(step).parent.resolve() / _path(step).name
             links[link] = link.readlink()
             left.append(str(link.parent / links[link]))
     words: list[str] = []
     for link, target in links.items():
         inside = next((mounts[folder] for folder in link.parents if folder in mounts), None)
+        # A link is missing only if its folder is an empty tmpfs, or is not shown at all.
         if inside == ("--tmpfs",) or (inside is None and link.parts[1] not in _SYSTEM):
             words += ["--symlink", str(target), str(link)]
     return words
@@ -275,7 +276,7 @@ def _links_to(paths: Iterable[Path], mounts: Mapping[Path, tuple[str, ...]]) -> 
 
 def existing(paths: Iterable[Path]) -> set[Path]:
     """Return the real paths of those that exist, except the root."""
-    found = filter(os.path.exists, set(paths))  # unlike `Path.exists`, it accepts a closed folder
+    found = filter(os.path.exists, set(paths))  # it never raises, even without access
     known = {"": ""}
     return {_path(real) for path in found if (real := _real(str(path.absolute()), known))}
 

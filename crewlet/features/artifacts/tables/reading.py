@@ -320,7 +320,10 @@ def _dot_by_default(delimiter: str, columns: Mapping[str, Column]) -> Mark | Non
 
 
 class Column:
-    """The cells of a CSV column, with the decimal marks and date orders that fit all of them."""
+    """The cells of a CSV column, with the decimal marks and date orders that fit all of them.
+
+    `gaps` are the cells that stand for a missing value. `texts` are the others, without repeats.
+    """
 
     def __init__(self, cells: Sequence[str]) -> None:
         filled = [text for cell in cells if (text := cell.strip())]

@@ -152,7 +152,7 @@ def _once(lines: Sequence[str]) -> list[str]:
 def expanded(glob: str) -> list[str]:
     """Return the glob and its expansions of `{a,b}`, which git does not know. Raises Refusal."""
     globs = [glob]
-    for one in globs:
+    for one in globs:  # the list grows while the loop runs
         if group := re.search(r"\{([^{}]*)\}", one):
             choices = (choice.strip() for choice in group[1].split(","))
             globs += (one[: group.start()] + choice + one[group.end() :] for choice in choices)

@@ -53,7 +53,7 @@ class SourceText(Struct, frozen=True):
         If the file is not UTF-8, `new` must be ASCII, or the file would have two encodings. Raises
         UnicodeEncodeError otherwise.
         """
-        new.encode("utf-8" if self.is_utf_8 else "ascii")
+        new.encode("utf-8" if self.is_utf_8 else "ascii")  # only to raise that error
         line_end = self._line_end_at(start)
         before = _lines(self.text[start:end])
         wanted = _lines(self.with_lf(new))

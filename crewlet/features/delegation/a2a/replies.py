@@ -123,8 +123,8 @@ class ReplyOutbox:
         channel = stored.channel
         reply = stored.channel.reply
         if channel.state == "answered" and reply and reply.by and reply.proof not in worked:
-            # The stored answer is from another turn, which has resumed the work and is not complete
-            # yet.
+            # `proof` is the id of a message of the turn that stored the answer. So that was another
+            # turn, which has resumed the work and is not complete yet.
             return ""
         await self.go_on(channel)
         # The question may have expired between `keep` and the end of the turn.
@@ -169,6 +169,7 @@ class ReplyOutbox:
         if inquiry.channel:
             stored = await self._channels.get(inquiry.channel)
             return [] if stored is None else [stored.channel]
+        # Only a derived id can be that of a colleague's question. Without one, skip the read.
         if any(is_derived(id) and not is_named(id) for id in inquiry.callers):
             return await self._of_requests(handle, inquiry.callers)
         return []

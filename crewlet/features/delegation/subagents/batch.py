@@ -84,8 +84,8 @@ def _may_be_too_long(reply: ModelReply | ModelError) -> bool:
 class _Batch:
     """Runs the sub-agents of one call. They share the turn's limits of tokens and cost.
 
-    `_used` is what the turn had used of those before the call. `_spent` is this attempt's spend at
-    that moment, from which the sub-agents' own is measured.
+    - `_used`: the tokens and cost of the whole turn before the call.
+    - `_spent`: those of this attempt at the same moment. The sub-agents' own spend is the increase.
     """
 
     def __init__(

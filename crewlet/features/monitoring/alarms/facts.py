@@ -81,6 +81,7 @@ class Absent(Struct, frozen=True, kw_only=True):
 class NodeFacts(Struct, frozen=True, kw_only=True):
     """The facts about one node and the seats that it runs.
 
+    - `connected` says whether the broker answers. `trouble` is a known fault of the broker.
     - `behind` names a revision of the company that the node has refused, and why, or is empty.
     - `turns` and `reflections` are those that run on the node now.
     - `backlogs` are the mailboxes that have messages, or None if the broker does not answer.

@@ -102,7 +102,7 @@ class Usage(Struct, frozen=True):
 
 
 class Account(Struct):
-    """The totals by window label, and the open claims by id.
+    """The totals by window label, the open claims by id, and `unpublished` by the phase's id.
 
     All periods are counted, in tokens and in money, so a limit that is added later sees the earlier
     spending.

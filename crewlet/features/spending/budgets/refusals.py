@@ -55,7 +55,8 @@ def check_setup(
     """Raise BudgetExhausted with a `fix` if the call could not be made even in a new window.
 
     That is so if `amount` exceeds a whole limit, or if a limit is in dollars and the model is not
-    `priced`. `of_program` says that an agent program makes the call.
+    `priced`. An item's limit is not compared, because a person is asked to raise it. `of_program`
+    says that an agent program makes the call.
     """
     what = f"the model {model}" if model else "the model"
     # A program chooses the size of its requests itself.

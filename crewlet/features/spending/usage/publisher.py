@@ -71,8 +71,8 @@ class UsagePublisher:
         self._days: dict[date, _Day] = {}
         self._progress: bytes | None = None
         """The `Progress` record that `_days` matches. None while a publication is unfinished."""
-        self._written = -1
-        self._purged_on = 0
+        self._written = -1  # the event store's count of written events at the last publication
+        self._purged_on = 0  # the number of the day on which old records were last purged
 
     async def publish(self) -> None:
         """Publish the usage of each day that has new events.

@@ -100,9 +100,9 @@ class Reader:
 
     @property
     def _recent(self) -> datetime:
-        """The time from which notices are shown that a person cannot answer and so close.
+        """The time from which notices are shown. They need one, because no answer removes them.
 
-        That is the start of the report's period, or a day ago if that is earlier.
+        It is the start of the report's period, or a day ago if that is earlier.
         """
         return min(self.report.since, self.report.until - timedelta(days=1))
 
@@ -185,11 +185,11 @@ class Reader:
 
     async def _notices(self) -> list[Need]:
         """Return the rows that only inform: tasks that ended badly, and withheld tools."""
-        unfinished, closed = await asyncio.gather(
+        unfinished, withheld_tools = await asyncio.gather(
             self._part("unfinished tasks", self._unfinished()),
             self._part("withheld tools", self._withheld()),
         )
-        return [*(unfinished or ()), *(closed or ())]
+        return [*(unfinished or ()), *(withheld_tools or ())]
 
     async def _unfinished(self) -> list[Need]:
         tallies = await UnfinishedStore(self._host.store).by_seat()

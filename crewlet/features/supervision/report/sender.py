@@ -62,9 +62,9 @@ class Sender:
     def __init__(self, host: Host) -> None:
         self._host = host
         self._sent = Sent()
-        self._stored = b""
-        self._seen: set[str] = set()
-        self._first_try: datetime | None = None
+        self._stored = b""  # `_sent` as the store has it; empty until it is read
+        self._seen: set[str] = set()  # the keys of the troubles in the last round
+        self._first_try: datetime | None = None  # when the report that is due was first read
 
     async def for_fleet(self, lease: SeatLease) -> None:
         """Send the report, the alarms and the reminders that are due.

@@ -106,9 +106,9 @@ def need_line(row: Need) -> Line:
 def _what_waits(row: Need) -> str:
     """Say what the row asks of a person. A request to merge or push shows its cause first."""
     if publication := publication_of(row.tool, row.arguments):
-        verdict = publication.check.replace(row.fix, "").rstrip(". ")
+        checked = publication.check.replace(row.fix, "").rstrip(". ")
         facts = ". ".join(
-            filter(None, (publication.action, verdict, f"Files: {', '.join(publication.files)}"))
+            filter(None, (publication.action, checked, f"Files: {', '.join(publication.files)}"))
         )
         # The cause may quote a long error of git and end with the remedy, so it is cut in the
         # middle.

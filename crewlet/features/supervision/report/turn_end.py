@@ -42,7 +42,7 @@ async def note_ending(host: Host, ending: Ending) -> None:
 
 
 async def _note_on_item(host: Host, ending: Ending, key: str) -> None:
-    """For a turn on an item, store only a give-up of which no chase will tell anybody."""
+    """Store a turn on an item only if it has given up, and no chase will tell a person."""
     if ending.has_given_up and not await _chase_follows(host, ending.turn, key):
         await _add(host, ending, "gave_up")
 

@@ -76,6 +76,7 @@ class LastResults:
         self._history = host.vitals.history.uncounted()
         self._states = states
         self._slots = asyncio.Semaphore(AT_ONCE)
+        # By schedule id and seat: the results, and the pairs whose history was read in full.
         self._found: dict[tuple[str, str], ScheduleResult] = {}
         self._certain: set[tuple[str, str]] = set()
 

@@ -47,9 +47,9 @@ class ItemComments:
         """Post a turn's answer on the item `key`, as the reply to the seat's open question if any.
 
         `turns` are the turns of this task, which began at `since`. Nothing is added if they have
-        already written the same text, or have only given a review's verdict. The result is then
-        False, unless what they wrote is exactly what this method would post, as after an earlier
-        try. `marker` makes a repeated call harmless.
+        already written the same text, or have only approved or rejected work in a review. The
+        result is then False, unless their comments are exactly those that this method would post,
+        as after an earlier try. `marker` makes a repeated call harmless.
 
         If the question has options and the answer names none, the question stays open, and a model
         is asked again.
@@ -99,7 +99,7 @@ class ItemComments:
     async def result(
         self, handle: str, key: str, text: str, marker: str, since: datetime, turns: Sequence[str]
     ) -> bool:
-        """Post an answer that no one has asked for. Return False if it was left out.
+        """Post an answer that was not asked for. Return False if it was left out.
 
         It is left out if the turns have written the same, or if the item is open and another agent
         has it.
@@ -114,7 +114,7 @@ class ItemComments:
         assignee = shown.value.assignee or handle
         is_colleagues = assignee != handle and is_agent(self._company(), assignee)
         if (is_colleagues or is_claimed) and shown.value.state in OPEN_STATES:
-            # The comment would hold up that agent's merge, as news that no turn of it reads.
+            # The comment would hold up that agent's merge: it counts as unread, and wakes no turn.
             return False
         own = _written_in(turns, since, shown.value.comments)
         if any(one.split() == text.split() for one in own):

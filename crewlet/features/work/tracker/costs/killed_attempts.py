@@ -26,6 +26,7 @@ TYPES: Final = (
 """The event types that are read. Events with the same timestamp are sorted in this order."""
 
 SIGNS: Final = (types.AGENT_TURN_STARTED, types.AUXILIARY_SPEND, types.TURN_TRIGGER_SKIPPED)
+"""The event types that can suggest a crash; see `is_sign`."""
 
 
 def is_sign(event: Event, ended: Container[str]) -> bool:

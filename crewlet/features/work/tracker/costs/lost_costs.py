@@ -56,24 +56,24 @@ class LostCosts:
         phases.
         """
         until = self._clock.now() - GRACE
-        found = False
+        has_swept_any = False
         since = await SWEPT.get(self._broker.store) or until - FIRST_WINDOW
         ended: set[str] = set()
         async for event in _events(broker, since, types.AGENT_TURN_COMPLETED):
             ended.add(event.value("turn_id", str, ""))
             if since <= event.timestamp < until:
-                found = True
+                has_swept_any = True
                 with suppress(CorruptEvent):
                     if chargeable(event) and (error := await self._costs.append(event)):
                         raise StoreUnavailable(error)
         # A whole day is read only after a sign of a crash.
         if any([is_sign(one, ended) async for one in _events(broker, since, *SIGNS)]):
-            found = True
+            has_swept_any = True
             day = [one async for one in _events(broker, since - FIRST_WINDOW, *TYPES)]
             for key, event in uncounted(day):
                 if error := await self._costs.charge(key, event, INTERRUPTED):
                     raise StoreUnavailable(error)
-        if found:  # an idle company writes nothing
+        if has_swept_any:  # an idle company writes nothing
             await SWEPT.put(self._broker.store, "", until, check=False)
 
 

@@ -74,8 +74,9 @@ class Drop(Struct, frozen=True, kw_only=True):
 class Surroundings(Struct, frozen=True, kw_only=True):
     """The blockers, goals and parts of one item.
 
-    `drops` has the dropped blockers of the item and of its goals. `additions` are those since the
-    item was filed, oldest first. `part_seats` are the assignees of its open parts, at any depth.
+    - `drops`: the dropped blockers of the item and of its goals.
+    - `additions`: what people have added to its goals since it was filed, oldest first.
+    - `part_seats`: the assignees of its open parts, at any depth.
     """
 
     is_part: bool = False

@@ -51,6 +51,7 @@ def amended(
         "SELECT item, field, old, new FROM history WHERE position = ?", (packed(row.position),)
     )
     fields = {name: (old, new) for _, name, old, new in history}
+    # Neither the record of a stopped turn nor a result that no person asked for wakes a seat.
     if STOPPED in fields or row.by.name == UNASKED_RESULT:
         return replace(delivery, changes=())
     changes = [
@@ -111,7 +112,7 @@ class _Record:
         return replace(change, text=f"{question}`crewlet answer {argument(key)} TEXT`")
 
     def _planners(self, change: Change) -> set[str]:
-        """Return the models that follow a part only because they filed it or have its parent.
+        """Return the agents that follow a part only because they filed it or have its parent.
 
         A *part* is a child item. These seats should not be woken by each of its steps.
         """
@@ -185,6 +186,7 @@ def _with_taker(change: Change, company: Company, author: str, disabled: Set[str
     It is added even if followers are woken, because a follower does not take the item.
     """
     is_free = not change.metadata["assignee"] and change.metadata["state"] in OPEN_STATES
+    # A seat that is woken for a stronger reason than following, such as a mention, sees to it.
     if not is_free or set(change.to.values()) - {FOLLOWED}:
         return change
     if any(route.covers(NAME, change.event_type) and not route.where for route in company.routes):
