@@ -77,5 +77,5 @@ def resumed_turn_id(work: PendingTurn) -> str:
 
 
 def settlement_of(settled: Settled) -> Settlement:
-    """A result whose outcome name is the lower-case class name."""
+    """Return a settlement that is named after the outcome's class, such as `ack` for Ack."""
     return Settlement(settled, type(settled).__name__.lower())

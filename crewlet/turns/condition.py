@@ -32,9 +32,10 @@ class Condition(Struct, frozen=True, omit_defaults=True):
 
 
 def braked(holds: Sequence[str], flags: Sequence[str]) -> Condition:
-    """Return the condition of a stopped seat, from the names of its holds and its other brakes.
+    """Return the condition of a seat whose inbox hands out no messages.
 
-    Only one reason is named. A hold wins over the `flags`, because a person must lift it.
+    `holds` are the names of its holds, and `flags` its other causes, such as `quiesced`. Only one
+    reason is named. A hold wins over the flags, because a person must lift it.
     """
     if hold := next((name for name in _NAMED_HOLDS if name in holds), ""):
         return Condition(hold.replace(" ", "_"))

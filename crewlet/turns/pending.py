@@ -132,10 +132,10 @@ class PendingTurn:
 
 
 class ErasureGate(Protocol):
-    """Keeps turns from a conversation that is being erased. `crewlet.node.erasure` has it."""
+    """Keeps turns from a conversation that is being erased. See `crewlet.node.erasure`."""
 
     turns: dict[PendingTurn, None]
-    """Those in the pipeline. An erasure stops its own, and waits until they have left."""
+    """The turns in the pipeline. An erasure stops those of its conversation, and waits for them."""
 
     def holds(self, work: PendingTurn) -> bool: ...
 
@@ -143,7 +143,7 @@ class ErasureGate(Protocol):
 
 
 class TaskGate(Protocol):
-    """Keeps cancelled and expired tasks from their turns. `crewlet.node.tasks.owner` has it."""
+    """Keeps cancelled and expired tasks from their turns. See `crewlet.node.tasks.owner`."""
 
     async def drop_ended(self, work: PendingTurn) -> Defer | None: ...
 

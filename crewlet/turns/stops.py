@@ -23,6 +23,8 @@ MOST: Final = 100
 
 
 class Stop(Struct, frozen=True, kw_only=True):
+    """The stop of the turn that began `at` and handles the `messages` with these ids."""
+
     turn_id: str
     messages: tuple[str, ...]
     at: datetime

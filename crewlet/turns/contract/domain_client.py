@@ -52,5 +52,5 @@ def reply_of(text: str, *, failed: bool, unknown: bool) -> Reply:
         raise refusal
     reason = str(reply.pop("refused", "failed"))
     message = str(reply.pop("message", text))
-    reply.pop("reason", None)
+    reply.pop("reason", None)  # it would clash with the first argument below
     raise Rejected(reason, message, **reply)

@@ -46,7 +46,7 @@ class Blocker(Struct, frozen=True):
     state: str
     branches: tuple[str, ...]
     starts: tuple[str, ...] = ()
-    """The commits of the base that its work was given."""
+    """The commits of the base that its checkout was given."""
 
     def tip_in(self, refs: Mapping[str, str]) -> tuple[str, str]:
         """Return the first branch that exists, and its commit. Both are empty if there is none."""

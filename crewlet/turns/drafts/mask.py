@@ -36,6 +36,7 @@ class DraftMask:
         return _well_formed(redacted(text[:cut], self._secrets))
 
     def _learn(self) -> None:
+        """Load the known secrets, and index them by their first characters."""
         self._version = _version_of_secrets()
         self._secrets = known_secrets()
         self._starts = sorted([*self._secrets, _TOKEN_START])

@@ -60,7 +60,7 @@ class TurnInquiries:
         self._seat = work.seat.handle
         self._events = [event_of(message) for message in work.messages]
         self._triggers = triggers_of(self._events)
-        self._asked: list[str] = []
+        self._asked: list[str] = []  # the ids of the replies to this attempt's questions
         self._asking = asyncio.Lock()  # a program may ask several questions at once
 
     async def hears_last_reply(self) -> bool:
@@ -68,9 +68,7 @@ class TurnInquiries:
         return any(hears_last_reply(one, self._handled()) for one in await self._find())
 
     async def callers(self) -> list[str]:
-        """Return the ids of the messages whose senders wait for the result of this turn's
-        inquiries.
-        """
+        """Return the ids of the messages whose senders wait for this turn's inquiries."""
         return [id for one in await self._find() for id in one.callers]
 
     async def may_be_silent(self) -> bool:
@@ -163,14 +161,13 @@ class TurnInquiries:
         return tuple(dict.fromkeys((*self._triggers, *logged)))
 
     def _new_callers(self, found: Sequence[Inquiry]) -> list[str]:
-        """Return the turn's messages that are in no inquiry yet, except replies and ends
-        of runs.
-        """
+        """Return the turn's messages that are in no inquiry yet. Skip replies and runs' ends."""
         others = {one.id for one in self._events if one.type in (types.A2A_MESSAGE, *ENDS)}
         others = others.union(*(one.messages for one in found))
         return [id for id in self._handled() if id not in others]
 
     def _noted(self) -> list[str]:
+        """Return the ids of the messages that the conversation log lists as having an inquiry."""
         session = self._state.session
         note = session.log.note(NOTE) if session else ""
         return msgspec.json.decode(note, type=list[str]) if note else []

@@ -16,7 +16,7 @@ from msgspec import Struct
 from actors.delivery import Fence
 
 BITS: Final = 2**23
-"""One MiB for all seats of a node. After a million keys, one free key in nine is read in vain."""
+"""One MiB for all seats of a node. After a million keys, one new key in nine is read in vain."""
 
 LIST_AFTER: Final = 3
 """The number of finished turns under one seat lease after which the seat's keys are listed.

@@ -78,9 +78,7 @@ WORKED: Final = StoreTable(
 
 
 class Ledger:
-    """The rows, keyed by seat and event id. The first writer of a row wins; a sweep erases it
-    later.
-    """
+    """The rows, keyed by seat and event id. A row's first writer wins, and a sweep erases it."""
 
     def __init__(self, store: Store) -> None:
         self._store = store
@@ -88,9 +86,7 @@ class Ledger:
         self._listeners: list[Callable[[Worked], None]] = []
 
     def on_result(self, listener: Callable[[Worked], None]) -> None:
-        """Call the listener whenever this node, as a seat's owner, writes a row that has
-        a result.
-        """
+        """Call the listener whenever this node, as a seat's owner, writes a row with a result."""
         self._listeners.append(listener)
 
     def expect(self, seat: str, event_ids: Sequence[str]) -> None:
@@ -144,7 +140,7 @@ class Ledger:
         return await WORKED.get(self._store, ledger_key(seat, event_id))
 
     async def _any_row(self, seat: str, event_id: str) -> Worked | None:
-        """An unreadable row still shows that some turn has handled the event."""
+        """Like `_row`, but return a blank row for an unreadable one, which counts as handled."""
         try:
             return await self._row(seat, event_id)
         except UnreadableRow:
@@ -241,7 +237,7 @@ def _add_result(rows: list[Worked], result: Result, instead: Mapping[str, Result
 
     An answer can have 1 MiB, so only the first row gets it, and the others point to that row.
     """
-    holders: dict[Result, str] = {}
+    holders: dict[Result, str] = {}  # for each result, the `event_id` of the row that stores it
     for at, row in enumerate(rows):
         task = row.event_id.removeprefix(_RESUMED)
         if not is_named(task) or (own := instead.get(task, result)) is None:

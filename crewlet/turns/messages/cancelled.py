@@ -56,7 +56,7 @@ async def has_cancelled(
     """Whether one of the messages is of a cancelled task. Raises StoreUnavailable.
 
     `began` is the start of their turn, if it is known."""
-    for id in filter(is_derived, messages):
+    for id in filter(is_derived, messages):  # a task with a random id cannot be cancelled
         if await _is_noted(store, ledger_key(handle, id), began):
             return True
     return False

@@ -134,7 +134,7 @@ def _for_whom(constituents: Sequence[Constituent]) -> str:
 def _bullet(one: Constituent, later: Sequence[Constituent]) -> str:
     """Render an earlier message as a bullet, indented so that no line of its text escapes it."""
     head = f"- {_head(one)}"
-    if one.lead:
+    if one.lead:  # a short form of the text, for when a later message has replaced it
         return f"{head} {SUPERSEDED}: {_line(one.lead)}"
     if not one.salient.strip():
         return f"{head} {NOTHING_NEW}"

@@ -1,8 +1,9 @@
 """Tells whether a turn works for an outsider, and so must do without some tools. No I/O.
 
 An outsider is a sender from outside the company, such as a customer. A task with `outsider=True` is
-marked as theirs. So are the questions of any outsider's turn to colleagues, their answers and the
-ends of its runs. Otherwise an outsider could get a tool by way of a colleague.
+marked as an outsider's. A turn that works for an outsider passes the mark on: to its questions to
+colleagues, to their answers, and to the ends of its long runs. Otherwise an outsider could get a
+tool by way of a colleague.
 """
 
 from __future__ import annotations
@@ -47,9 +48,7 @@ def serves_outsider(turn: Turn) -> bool:
 
 
 def is_outsiders(state: AttemptState) -> bool:
-    """Whether an outsider woke this attempt, or an earlier one that the conversation log
-    knows of.
-    """
+    """Whether an outsider woke this attempt, or an earlier turn in its conversation log."""
     return state.woken_from_outside or (state.session is not None and not state.session.insiders)
 
 
@@ -59,7 +58,7 @@ async def lacks_insiders_tools(turn: Turn) -> bool:
 
 
 def withheld_in(state: AttemptState) -> str:
-    """Say which tools the turn has lacked, and which keys open them; or ''."""
+    """Name the tools that were withheld from the turn, and their settings. '' if none was."""
     if not state.withheld:
         return ""
     why = "an outsider woke this turn" if is_outsiders(state) else "its item has a stranger's words"

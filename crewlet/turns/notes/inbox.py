@@ -85,7 +85,7 @@ class NoteQueue:
         self._loop = asyncio.get_running_loop()
         self._lock = threading.Lock()
         self._waiting: list[Note] = []
-        self._on_their_way: Collection[str] = ()
+        self._on_their_way: Collection[str] = ()  # the ids of the notes that `sending` hides
         self._save: Callable[[Sequence[Note]], None] | None = None
 
     def keep(self, earlier: Sequence[Note], save: Callable[[Sequence[Note]], None]) -> None:

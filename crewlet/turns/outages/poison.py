@@ -12,11 +12,11 @@ from msgspec import Struct
 
 PROVEN: Final = 3
 """A message is blamed after this many failures that each followed another turn's success. A flaky
-provider rarely causes that, and a wrong verdict costs one delivery."""
+provider rarely causes that, and blaming it wrongly costs one delivery."""
 
 PATIENCE: Final = 10
-"""After this many failures in a row without a verdict, the seat tries its other messages first. The
-tenth failure comes about 30 minutes after the first."""
+"""After this many failures in a row of a message that is not blamed, the seat tries its other
+messages first. The tenth failure comes about 30 minutes after the first."""
 
 MOST: Final = 100
 """The number of suspect messages remembered for each seat."""
@@ -65,7 +65,7 @@ class PoisonDetector:
 
     def __init__(self) -> None:
         self._suspects: dict[str, dict[str, Suspect]] = {}
-        self._worked: dict[str, float] = {}
+        self._worked: dict[str, float] = {}  # the time of each provider's last success
 
     def failed(self, handle: str, provider: str, message: str, at: float) -> Blame:
         """Count a failure of a message and return its likely cause."""

@@ -41,9 +41,7 @@ class ActiveRuns:
         self._holds = holds
         self._cache: defaultdict[str, dict[str, StoredRun]] = defaultdict(dict)
         self._holding: defaultdict[str, set[str]] = defaultdict(set)
-        """The runs that hold each seat. Kept apart from the cache, because every message
-        checks it.
-        """
+        """The ids of the runs that hold each seat. Every message checks it, so it is an index."""
         self._hold_locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self.on_request: Callable[[str], None] = lambda handle: None
         self.on_change: Callable[[Run], None] = lambda run: None
@@ -118,8 +116,7 @@ class ActiveRuns:
             raise
 
     async def update_hold(self, handle: str) -> None:
-        """Set or lift the hold to match the seat's runs. TimeoutError if the seat does not
-        reply."""
+        """Set or lift the hold to match the seat's runs. Raises TimeoutError without a reply."""
         # With the lock, the later of two concurrent calls sees the final state.
         async with self._hold_locks[handle]:
             if self.holds(handle):

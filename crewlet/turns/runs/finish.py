@@ -70,7 +70,7 @@ class RunFinisher:
             await self._return_reply(run, reply)
         event = notices.ended(run, run.end)
         inbox = topics.inbox(run.handle)
-        # Send on the messages that the loop guard has held, if a person has let them go on.
+        # Send on the messages that the loop guard has held, unless a person has said no.
         for held in () if run.request is None else run.request.released:
             message = notices.released(run, held)
             again = derived_id(message.id, event.id, "released")

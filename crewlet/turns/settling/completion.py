@@ -1,8 +1,8 @@
 """Records a finished turn, and then sends its replies.
 
 The replies are stored first, and the turn's messages are then recorded in the ledger of finished
-turns. So after a crash that follows, the seat's next node can send the replies and need not run the
-turn again.
+turns. If the node crashes after that, the seat's next node can send the replies, and need not run
+the turn again.
 """
 
 from __future__ import annotations
@@ -58,8 +58,8 @@ class CompletionRecorder:
         """Record the triggers and the `shown` messages as handled.
 
         Replies are stored first, so that the seat's next owner can send them if this node dies
-        after the completion. Returns the outboxes' notes, or None if the result stays unknown.
-        Raises Fenced if another node owns the seat.
+        after the completion. Returns the outboxes' remarks for the turn's event, or None if the
+        result of the write stays unknown. Raises Fenced if another node owns the seat.
         """
         own = [message.id for message in turn.messages]
         triggers = triggers_of([event_of(message) for message in turn.messages])

@@ -35,7 +35,7 @@ from crewlet.turns.services import Services
 
 TRIES: Final = 30
 AGAIN_S: Final = 1.0
-"""The same limit as for a completion: about 30 s."""
+"""The writes are retried for about 30 s, as those of a finished turn are."""
 
 UNDECIDED: Final = "could not confirm that the run was opened and its turn recorded"
 
