@@ -33,7 +33,7 @@ GRACE_S: Final = 2.0
 
 RETRY_S: Final = 0.2
 MAX_RETRY_AFTER_S: Final = 60.0
-"""The least and the longest rest of a node after a miss."""
+"""After a miss, a node is not asked again for at least RETRY_S, and at most this long."""
 
 AVOID_S: Final = 30.0
 """How long calls prefer a rate-limited node to one that has failed."""

@@ -140,7 +140,7 @@ class Parts:
     reasons: tuple[Callable[[str], Sequence[tuple[str, str]]], ...] = ()
     """Each returns the code and the text of further lines about a seat, for `crewlet why`."""
     holdings: tuple[Callable[[str], Awaitable[Mapping[str, int]]], ...] = ()
-    """Each counts, by a noun, what `retire` deletes of a seat and only a person may give up."""
+    """Each counts a seat's data by kind. A seat that has any is retired only by a person."""
     retire: tuple[Callable[[str], Awaitable[None]], ...] = ()
     """Called with the handle of a retired seat, to delete what is stored for it."""
     erasers: tuple[Eraser, ...] = ()
@@ -156,7 +156,7 @@ class Parts:
     asks: Asks | None = None
     people: People | None = None
     reveal: Callable[[Secret], Awaitable[str]] | None = None
-    """Gives a token or a header with the current value of a renewed token in it."""
+    """Returns a secret's text, with the current value of any token in it that is renewed."""
     operator_scope: Callable[[AgentServices, Seat], Awaitable[Scope]] | None = None
     """Gives the checkout and the sandbox for a seat's tool servers outside a turn."""
     tracing: TurnTracer | None = None
@@ -253,10 +253,13 @@ class Revisions(Protocol):
         """The revision that this node runs; 0 for a company without a file."""
 
     async def kept(self) -> Sequence[KeptRevision]:
-        """The oldest comes first, and the last is active."""
+        """Return the stored revisions. The oldest comes first, and the last is active."""
 
     async def undone(self, since: datetime) -> int | None:
-        """The revision whose changes a start since then has undone, until the next is applied."""
+        """Return the revision whose changes a node's start has undone after `since`, or None.
+
+        It is None again once a further revision is applied.
+        """
 
     async def text_of(self, number: int | None) -> str:
         """Return the text of the revision `number`, or of the active one if that is None."""
@@ -265,7 +268,7 @@ class Revisions(Protocol):
         """Return the active company, if it has this number."""
 
     async def parse(self, text: str) -> Company:
-        """Raises ConfigError. It imports and runs nothing."""
+        """Parse a company file, without importing or running anything. Raises ConfigError."""
 
     async def check(self, text: str) -> tuple[Company, list[str]]:
         """Like `parse`, and build the handlers. Also return the warnings."""
@@ -313,7 +316,7 @@ class Host:
     agents: Callable[[], AgentServices | None] = lambda: None
     """For a `Job` outside a turn. Call it only once the seats run."""
     has_model: Callable[[str], bool] = lambda handle: True
-    """False for a seat that code works, also if an embedder has put it in an agent's place."""
+    """False if a user's code runs the seat's turns, also code given to `Node(turn=...)`."""
     is_paused: Callable[[str], Awaitable[bool]] = _is_never_paused
     """Whether a person has paused the seat. Raises StoreUnavailable."""
     run_timers: Run | None = None

@@ -73,8 +73,11 @@ class Operation[R_co]:
     args: type[Struct]
     run: R_co
     target: Callable[[Any], str | None] | None = None
-    """Marks an action and extracts the name that it acts on; None is the executing node. That node
-    records the action as `operator_acted`, with this name and no other argument."""
+    """Set for an action: returns, from the arguments, the name of what the action acts on.
+
+    If the function returns None, that is the node that runs the verb. That node records the action
+    as `operator_acted`, with this name and no other argument.
+    """
     where: Where = "here"
     singleton: str = ""
     """The singleton whose node runs the verb, in place of `where`."""
@@ -88,16 +91,17 @@ class Operation[R_co]:
     as_turn: Callable[[Any], str] | None = None
     """Extracts the turn in whose name the verb acts. Another turn's process is refused."""
     title: Callable[[Any], str] | None = None
-    """The name for the record and for that refusal, if it is not the verb's."""
+    """Returns the name to use in `operator_acted` and in a refusal, instead of the verb's."""
     inner: Callable[[Any], Operation[Any] | None] | None = None
-    """Finds the verb that this one runs. It is refused to turns if that one is."""
+    """Returns another verb that this one runs, or None. A turn is refused if either refuses it."""
     for_turns: str = "a person can run it in their own terminal"
+    """The advice at the end of the error for a turn that is refused."""
 
     route: str = ""
     """A method and a path, such as `GET /seats/{handle}`, or ACT. HTTP serves no other verb."""
     role: Role | None = None
-    """The least role for the route. By default an act needs an operator, and a question a viewer.
-    Without `iam: true` there are no admins, and an operator stands in."""
+    """The least role for the route. By default an action needs an operator, and a read a viewer.
+    Without `iam: true` there are no admins, and an operator may do what needs an admin."""
     about: str = ""
     row: Any = dict[str, Any]
     """The route's summary and the type of its rows, for the OpenAPI document."""
@@ -109,7 +113,7 @@ class Operation[R_co]:
     """The limit of a request's body, if it is not the API's own."""
 
     tool: str = ""
-    """What an operator's assistant is told about the verb. It is offered no other verb."""
+    """The verb's description for an operator's assistant. With '', it is not offered as a read."""
     tool_args: Mapping[str, str] | None = None
     """The arguments that the assistant gets, each with its description. By default all."""
 
@@ -196,7 +200,7 @@ def agent_of(company: Company, handle: str) -> Seat:
 
 async def run_of(company: Company, runs: Runs, handle: str, run_id: str) -> Run:
     """Return a run of an agent seat. Raises Refused if there is none."""
-    agent_of(company, handle)
+    agent_of(company, handle)  # raises Refused for any other handle
     if (run := await runs.find(handle, run_id)) is None:
         why = f"{handle} has no run {run_id[:SHOWN]!r}; `crewlet run ls {handle}`"
         raise Refused("not_found", why)

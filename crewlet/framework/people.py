@@ -46,8 +46,9 @@ def speaks_as_person(caller: Caller, *, iam: bool) -> bool:
 
 
 class Person(Struct, frozen=True, kw_only=True):
-    """A token or a session is valid only while the `id` and the `epoch` that it has are current.
+    """A person with a login.
 
+    A token or a session stores the person's `id` and `epoch`, and is valid only while both match.
     `subject` is the issuer and the `sub` of the person's first sign-in."""
 
     id: str
@@ -61,7 +62,7 @@ class Person(Struct, frozen=True, kw_only=True):
 
 
 class Visitor(Struct, frozen=True, kw_only=True):
-    """Someone who signs in, as an identity provider or a proxy has identified them.
+    """A user who signs in, as an identity provider or a proxy has identified them.
 
     - `email` is empty unless it is verified.
     - `subject` is the provider's issuer and its `sub` claim for the visitor.
@@ -84,10 +85,10 @@ class Teammate(Struct, frozen=True, kw_only=True):
 
 @runtime_checkable
 class People(Protocol):
-    """The methods raise Refused with the exit code 1 if this node cannot tell."""
+    """Looks up and adds people. Methods raise Refused, exit code 1, if they cannot be read."""
 
     async def find(self, by: Lookup, value: str = "", *, fresh: bool = False) -> Person | None:
-        """Without `fresh`, the answer may lack the changes of the last seconds."""
+        """Return the person, or None. Without `fresh`, the last seconds' changes may be missing."""
 
     async def all(self) -> list[Person]:
         """Return all people, also the disabled ones."""

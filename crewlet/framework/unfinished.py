@@ -53,7 +53,10 @@ class UnfinishedTask(Struct, frozen=True, kw_only=True):
 
 
 class Tally(Struct, frozen=True):
-    """The oldest come first. Of the tasks that are not `named`, only the Unix times are kept."""
+    """A seat's unfinished tasks, the oldest first.
+
+    `named` has some with their details. `counted` has only the Unix times of the others.
+    """
 
     named: tuple[UnfinishedTask, ...] = ()
     counted: tuple[int, ...] = ()

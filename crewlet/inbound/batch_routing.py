@@ -33,8 +33,7 @@ log = structlog.get_logger(__name__)
 
 
 class ParsedDelivery(Struct, frozen=True):
-    """A parsed delivery. If the event is not a valid webhook, `raw` is None and `fault` says
-    why."""
+    """A parsed delivery. For an invalid webhook, `raw` is None and `fault` says what is wrong."""
 
     event: Event
     raw: RawWebhook | None = None
@@ -52,7 +51,10 @@ def read(event: Event) -> ParsedDelivery:
 
 
 def keys_of(reading: ParsedDelivery) -> frozenset[str] | None:
-    """Return the keys that order a delivery against others, or None if it needs a lookup."""
+    """Return the keys of a delivery's conversations. Deliveries that share a key stay in order.
+
+    Return None if a conversation is still unknown, because it needs a lookup.
+    """
     found = [one for one in reading.parsed if isinstance(one, Notification)]
     if any(one.verdict == "lookup" for one in found):
         return None

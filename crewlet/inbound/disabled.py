@@ -12,7 +12,7 @@ SENDER_DISABLED: Final = "sender_disabled"
 """In a notification's metadata: on arrival, the sender's person was disabled."""
 
 READ_S: Final = 2.0
-"""The time limit for reading them. Slack waits only 3 s for the answer to a delivery."""
+"""The time limit for reading the disabled seats. Slack waits only 3 s for its answer."""
 
 
 class DisabledSeats:
@@ -36,7 +36,7 @@ class DisabledSeats:
     def known(self) -> frozenset[str]:
         """The disabled seats as last read, which is good enough for choosing whom to tell.
 
-        Call `confirm` first if the answer decides what somebody may do.
+        Call `confirm` first if the answer decides what a person may do.
         """
         return self._known if self._source and self._known else frozenset()
 

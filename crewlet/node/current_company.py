@@ -36,10 +36,10 @@ class CurrentCompany:
         self.company = company
         self.status = RevisionStatus()
         self.build_handlers = build_handlers
-        self.fixed_facts: dict[str, str] = {}
+        self.fixed_facts: dict[str, str] = {}  # those of `facts` that no revision changes
         self._held: SeatHandlers | None = None
         self._releases = Tasks()
-        self._stored: Mapping[str, str] = {}
+        self._stored: Mapping[str, str] = {}  # `.env` as it was when the handlers were built
         self.folder = Path()
         """Where `build_handlers` looks for relative paths and modules."""
         self.file: Path | None = None

@@ -38,9 +38,9 @@ class Access:
     turn: Turn | None = None
     """The turn that calls a seat's tool."""
     by_code: bool = False
-    """That turn's own code makes the call, and not its model."""
+    """Whether the handler's own code makes the call, and not its model."""
     only_item: str = ""
-    """The key of that turn's item, if it has a stranger's words and the turn may not leave it."""
+    """If the turn's item has a stranger's words, its key: the turn may use no other. Else ''."""
     caller: Caller | None = None
     """The caller of a verb."""
     provided: Sequence[object] = ()

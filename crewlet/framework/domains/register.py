@@ -21,7 +21,7 @@ if TYPE_CHECKING:  # `crewlet check` needs neither
 
 
 def log_spec(name: str, stream: str, no_barrier: str = "") -> DomainSpec:
-    """`no_barrier` says why a barrier would prove nothing about this log."""
+    """Describe a domain's log. For a log without barriers, `no_barrier` gives the reason."""
     if no_barrier:
         return DomainSpec(name=name, stream=stream, no_barrier=NoBarrier(no_barrier))
     return DomainSpec(name=name, stream=stream, barrier=topics.state_barrier)
@@ -69,7 +69,10 @@ class Domains:
         return [one for one in self.logs if one.areas(company)]
 
     def withholds_reads(self, company: Company) -> bool:
-        """Whether a seat may not even read a domain, so that no turn may read as an operator."""
+        """Whether any seat is denied even the reads of a domain.
+
+        A turn's process may then not read as an operator, which would bypass that setting.
+        """
         return any("none" in one.tool_settings(company).values() for one in self.used_by(company))
 
     def of_verb(self, name: str) -> StateLog | None:
@@ -93,7 +96,7 @@ def storage_fault(
 ) -> str:
     """Why a broker with these settings cannot keep the company's logs; empty if it can.
 
-    `logs` is called only for such a broker, because it imports the node."""
+    `logs` is called only for a broker that cannot, because calling it imports the whole node."""
     if stream.type == "memory":
         setting = "stream.type: memory"
         fix = "use `embedded` or `nats`"

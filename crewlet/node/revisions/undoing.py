@@ -1,6 +1,6 @@
 """Detects a start with an outdated company file, so that the user can be warned. No I/O.
 
-For example, a node starts with its file, somebody adds a seat with `crewlet apply` from another
+For example, a node starts with its file, a person adds a seat with `crewlet apply` from another
 copy, and the node restarts with the first file. That start removes the seat again.
 """
 
@@ -15,14 +15,14 @@ from crewlet.node.revisions.revision import Revision
 
 
 def undoes(text: str, kept: Sequence[Revision], node_id: str, *, is_read_only: bool) -> bool:
-    """Whether starting with the file's `text` undoes a change that somebody else has applied.
+    """Whether starting with the file's `text` undoes a change that another user or node applied.
 
     `kept` has the stored revisions, oldest first. The last one is active, and differs from `text`.
     Only changes after the last revision that `node_id` applied count.
 
-    A text that equals an earlier revision undoes them. A new text in a writable file is taken for
-    an edit of the active revision, because applied changes are written back to that file. A
-    read-only file may never have received them, so its lines are compared with each change.
+    A text that equals an earlier revision undoes those changes. A new text in a writable file is
+    taken for an edit of the active revision, because applied changes are written back to that file.
+    A read-only file may never have received them, so its lines are compared with each change.
     """
     own_last = max((at for at, one in enumerate(kept) if one.by == node_id), default=0)
     texts = [one.source_text for one in kept[own_last:]]

@@ -107,7 +107,8 @@ class SeatFactory:
         return paused.result()
 
     async def _ensure(self, mailbox: Mailbox) -> None:
-        if not await self._services.queue.is_only_mailbox(mailbox):  # known without a request
+        # A mailbox that this node already knows of needs no request to the broker.
+        if not await self._services.queue.is_only_mailbox(mailbox):
             await self._broker.ensure(mailbox)
 
     async def holds_of(self, handle: str) -> list[str]:
@@ -147,6 +148,7 @@ class SeatFactory:
             return failed.run(partition) if self.has_model(handle) else run_as_fetched(partition)
 
         def read_task(delivery: Delivery) -> ReceivedMessage:
+            # A model gets a conversation's tasks in one turn. Other handlers get each task alone.
             message = read(delivery) if self.has_model(handle) else read_tasks_apart(delivery)
             seat = self._current.company.seat(handle)
             return in_background(message) if seat and seat.background else message

@@ -11,11 +11,11 @@ from crewlet.broker.port import CompanyBroker
 from crewlet.company import Company
 
 CONCURRENCY = 64
-"""Mailboxes that are created concurrently (measured: 1.4 to 2 ms each)."""
+"""How many mailboxes are created at a time (measured: 1.4 to 2 ms each)."""
 
 
 async def ensure_mailboxes(broker: CompanyBroker, wanted: Sequence[Mailbox]) -> frozenset[Mailbox]:
-    """Create the missing mailboxes. Return the listed ones that have messages in flight.
+    """Create the missing mailboxes. Return the existing ones that have messages in flight.
 
     It lists first, because `ensure` costs one request for each mailbox that exists."""
     seats = [box.topic for box in wanted if topics.handle_of(box.topic)]

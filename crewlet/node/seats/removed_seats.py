@@ -20,6 +20,7 @@ NAMED: Final = 10
 """Maximum number of seats that a warning lists."""
 
 Holdings: TypeAlias = Callable[[str], Awaitable[Mapping[str, int]]]
+"""Given a seat's handle, counts what a feature stores for it, by kind."""
 
 
 class RemovedSeats:

@@ -68,7 +68,8 @@ async def start_history(
 
     served = await core.broker.serve(subject_of(core.node_id), local.serve)
     closers.push_async_callback(served.close)
-    closers.callback(members)  # saves the departures that no read has looked at
+    # `members` also saves the departures. Call it at the stop, in case no read has done so.
+    closers.callback(members)
     return FleetHistory(
         lambda: Scatter(core.node_id, local, send, core.clock, members(), record.keep_days),
         core.clock.monotonic,

@@ -49,15 +49,12 @@ class LetterRow(Struct, frozen=True, kw_only=True):
 
 
 class ReplayRow(Struct, frozen=True, kw_only=True):
-    """The result of replaying the dead letter `id`. `message_id` is the id of the new copy.
-
-    `replayed` is true only if this call has stored the copy. `note` says what happened.
-    """
+    """The result of one replay. `message_id` is the id of the republished copy."""
 
     id: str
     event_id: str = ""
     message_id: str = ""
-    replayed: bool = False
+    replayed: bool = False  # true only if this call has stored the copy
     note: str = ""
 
 

@@ -34,8 +34,7 @@ class Progress(Struct, frozen=True, kw_only=True):
 
     `outcome` is that of a turn, or `running`, `dead_letter` or `timeout`. For `running`, a program
     works in the run that `reason` names, until `deadline` at the latest. For `suspend` and
-    `timeout`, `awaits` names the colleagues whose replies the seat has not heard. With a workspace,
-    `work` describes the turn's changes, and `verdict` is their check's result.
+    `timeout`, `awaits` names the colleagues whose replies the seat has not heard.
     """
 
     outcome: str
@@ -45,8 +44,8 @@ class Progress(Struct, frozen=True, kw_only=True):
     turn_id: str = ""
     node: str = ""
     deadline: datetime | UnsetType = UNSET
-    work: str | UnsetType = UNSET
-    verdict: str | UnsetType = UNSET
+    work: str | UnsetType = UNSET  # with a workspace, a line that describes the turn's changes
+    verdict: str | UnsetType = UNSET  # the result of their check
     awaits: tuple[str, ...] | UnsetType = UNSET
 
 

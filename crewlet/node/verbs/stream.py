@@ -19,7 +19,7 @@ from crewlet.node.tasks.draft_readers import TooManyReaders
 from crewlet.node.tasks.progress import Progress
 from crewlet.node.verbs.answer import Awaited, progress_of
 
-# A draft precedes each check of the answer, so neither a viewer nor a turn gets it.
+# No check or guardrail has seen a draft, so neither a viewer nor a turn may read it.
 _STREAM: Final[dict[str, Any]] = {"follows": True, "people_only": True}
 
 

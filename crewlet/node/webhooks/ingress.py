@@ -134,7 +134,7 @@ class WebhookEdge:
     ) -> bool:
         """Route or queue a delivery durably. Return False and record a skip if it is a duplicate.
 
-        A duplicate is a vendor's retry or redelivery. The skip is its only trace.
+        A duplicate is a vendor's retry or redelivery. It leaves no other event than the skip.
         """
         event, new = await self._publish(vendor, headers, body, trace, self.direct)
         if not new:

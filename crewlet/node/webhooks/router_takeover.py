@@ -41,7 +41,10 @@ class RouterTakeover:
         self._tasks = Tasks()
 
     def node_died(self, node: str) -> None:
-        """Start the requeue if this is the first live router. Each requeue uses up an attempt."""
+        """Start the requeue if this node has the lowest id among the live routers.
+
+        Only one node does it, because each requeue uses up one of a delivery's attempts.
+        """
         members = map(member_of, self._cache.live(self._clock.monotonic()))
         routers = [one.id for one in members if not one.roles or "ingress" in one.roles]
         if min((id for id in routers if id != node), default=node) == self._node_id:
