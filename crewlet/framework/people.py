@@ -46,9 +46,8 @@ def speaks_as_person(caller: Caller, *, iam: bool) -> bool:
 
 
 class Person(Struct, frozen=True, kw_only=True):
-    """A person with a login.
+    """A token or a session is valid only while the `id` and the `epoch` that it has are current.
 
-    A token or a session stores the person's `id` and `epoch`, and is valid only while both match.
     `subject` is the issuer and the `sub` of the person's first sign-in."""
 
     id: str
