@@ -40,7 +40,7 @@ class InnerCalls:
 
     def __init__(self, log: ConversationLog) -> None:
         self._log = log
-        self._calls: dict[object, tuple[str, str]] = {}
+        self._calls: dict[object, tuple[str, str]] = {}  # each call and its result, as text
 
     async def begin(self, key: object, call: Call) -> None:
         """Note a call with an unknown outcome, unless it is an open call of the log."""

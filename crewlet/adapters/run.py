@@ -105,7 +105,7 @@ class FrameworkRun:
         self._framework = framework
         self._log = session.log
         self._briefing = briefing
-        self._postponed: set[str] = set()
+        self._postponed: set[str] = set()  # ids of the calls that got NOT_YET, which stay open
         self._remark = ""
         self._audience = Audience(turn)
         self._untagged = untagged

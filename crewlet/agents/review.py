@@ -32,7 +32,7 @@ async def reviewed(
 ) -> Outcome | Stopped:
     """Call the handler until `review` accepts its answer. For `wrap` hooks, which may nest.
 
-    Until then the answer is only a draft in the log, so that a crash posts nothing unreviewed.
+    The log has an unreviewed answer only as a draft, so that it is not posted after a crash.
     """
     state = state_of(turn)
     if not isinstance(state.session, AgentSession):

@@ -40,6 +40,7 @@ class Transfers:
         self._site = site
         self._base = base
         self._upstream = upstream
+        # The HTTP method and the host's action of each transfer, by its path at the gateway.
         self._offered: dict[str, tuple[str, _Action]] = {}
 
     async def batch(self, exchange: Exchange, url: str, token: dict[bytes, bytes]) -> None:

@@ -24,8 +24,8 @@ class Refusals:
 
     def __init__(self, record: Callable[[str, str, str], None]) -> None:
         self._record = record
-        self._seen: set[str] = set()
-        self._unread: dict[str, None] = {}
+        self._seen: set[str] = set()  # the fixes that were recorded
+        self._unread: dict[str, None] = {}  # an ordered set of the texts for `take_unread`
         self.last_fix = ""
 
     def take_unread(self) -> str:

@@ -49,6 +49,7 @@ class Ending(Struct, frozen=True, kw_only=True):
 
     @property
     def is_estimated(self) -> bool:
+        """Whether the answer was cut off, or has succeeded without a count of its input."""
         return self.is_cut or not (self.error_kind or self.usage.input_tokens)
 
     def counted(self, sent_tokens: int) -> Usage:

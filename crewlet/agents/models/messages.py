@@ -89,11 +89,11 @@ class Reader(Struct, frozen=True):
         seal = hashlib.sha256(_canonical([self.model, tools if self.binds else ()]))
         origins = [one.get(ORIGIN, self.vendor).split("/") for one in messages]
         anew = (n for n, one in enumerate(origins) if one[0] == self.vendor and one[2:])
-        start = max(anew, default=0)
+        last_anew = max(anew, default=0)  # the vendor has refused the reasoning before this index
         sent = []
         for n, (one, (vendor, *sealed)) in enumerate(zip(messages, origins, strict=True)):
             has_valid_seal = sealed[0] == seal.hexdigest()[:16] if sealed else not self.binds
-            is_valid = has_valid_seal and vendor == self.vendor and n >= start
+            is_valid = has_valid_seal and vendor == self.vendor and n >= last_anew
             sent.append(without(one, ORIGIN) if is_valid else without_reasoning(one))
             if self.binds:
                 seal.update(_canonical(sent[-1]))

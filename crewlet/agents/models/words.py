@@ -119,7 +119,7 @@ class _Prose:
 
     def __init__(self, names: Collection[str]) -> None:
         self._names = names
-        self._held = ""
+        self._held = ""  # text that is not shown yet, because it may be the start of a call
         self._is_at_line_start = True
         self._has_ended = False
 
@@ -161,7 +161,7 @@ class _ReplyText:
 
     def __init__(self, call: object) -> None:
         self.call = call
-        self._raw = ""
+        self._raw = ""  # what cannot be decoded yet: the start of the JSON, or half an escape
         self._is_in_text = False
         self._has_ended = False
 

@@ -176,6 +176,7 @@ async def main(task: dict[str, Any]) -> int:
         code = 1
     process.stdin.close()
     await asyncio.wait([asyncio.ensure_future(process.wait())], timeout=EXIT_S)
+    # If the connection was lost, exit with the agent's own code, or with 1 if that is 0 or unknown.
     return code and (abs(process.returncode or 0) or code)
 
 

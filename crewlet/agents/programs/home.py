@@ -44,7 +44,8 @@ def clear_home(home: Path, written: Collection[str] = ()) -> None:
             is_folder = path.is_dir() and not path.is_symlink()
             inside = path.iterdir() if is_folder else [path]
             is_the_nodes = str(name) in written and done.exists()
-            if not is_the_nodes and not all(any(map(one.match, _OWN)) for one in inside):
+            is_expected = is_the_nodes or all(any(map(one.match, _OWN)) for one in inside)
+            if not is_expected:
                 kept_in = "" if done.exists() else str(aside)
                 log.warning("program_file_removed", path=str(path), kept_in=kept_in)
                 if kept_in and not (aside / name).exists():

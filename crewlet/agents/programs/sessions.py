@@ -107,6 +107,7 @@ class ProgramSession(Struct, frozen=True, kw_only=True):
         self, read: tuple[int, int], progress: Progress, report: Report, preset: Preset
     ) -> ProgramSession:
         """Note a prompt as `read` if the session is sure to have it. Otherwise it is sent again."""
+        # The run has failed, but the model had read the prompt and the session still has it.
         is_kept = progress == "working" and preset.keeps_failed_run(report) and bool(self.told)
         if progress == "finished" or is_kept:
             return structs.replace(self, read=read, unfinished=is_kept, refused=False)

@@ -29,7 +29,7 @@ class Stage(Struct, frozen=True, kw_only=True):
       that it has written nothing where people wait.
     - `resume` says that it continues `session`, instead of beginning it.
     - `note` is what the conversation log had recorded about the session before the turn.
-    - `answer` is the turn's answer so far, which stands if this stage fails.
+    - `answer` is the turn's answer so far, which is kept if this stage fails.
     - `system` is added to the program's system prompt; see `Job.system`.
     - `told` are the ids of the operator's notes that this stage delivers.
     """
@@ -52,7 +52,7 @@ class Start(Struct, frozen=True, kw_only=True):
     - `parked`: the id of the long run in which it has asked a person.
     - `asked`: the colleagues that it has asked.
     - `ends`: where the session's files ended before the start, if its prompt can be taken back.
-    - `run_ends_s`: `TurnRun.ends_s`.
+    - `run_ends_s`: the deadline of the whole run, on the clock `time.monotonic`.
     """
 
     protocol: int

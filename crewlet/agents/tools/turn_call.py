@@ -146,7 +146,7 @@ class TurnCall(Caller):
             return await self._ask(outcome)
         if self._given < len(self._dialogue.answers):
             notices.append(TOO_LATE)
-        elif self._dialogue.answers:
+        elif self._dialogue.answers:  # all were used, so an equal call must ask again
             await self._store(_Dialogue())
         if self.unanswered is not None:
             notices.append(f"The server's question was cancelled: {self.unanswered.message}")
@@ -215,6 +215,7 @@ class TurnCall(Caller):
         server = self._offered.server
         if self._log is None or not self.instance:
             return ""
+        # The note is `INSTANCE SPAN`. The span is the turn's id, or '' for the whole conversation.
         span = "" if server.per == "conversation" else self._turn.turn_id
         instance, _, noted_span = self._log.note(_INSTANCE + server.name).partition(" ")
         await self._log.set_note(_INSTANCE + server.name, f"{self.instance} {span}")

@@ -54,6 +54,7 @@ async def exempt_files(
     if own:
         file.parent.mkdir(exist_ok=True)
         file.write_bytes(b"".join(line + b"\n" for line in (*others, *own)))
+    # The patterns of the files that have gained or lost their exemption.
     if changed := {line.rpartition(b'"')[0] for line in set(lines) ^ {*others, *own}}:
         tracked = await _names(tree, "ls-files", "-z")
         again = (name for name in tracked if _line_for(name).rpartition(b'"')[0] in changed)

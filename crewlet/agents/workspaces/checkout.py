@@ -145,16 +145,16 @@ class Checkout:
         self._one_host = one_host
         self._base = base
         self._index = Index()
-        self._exempt: list[str] = []
-        self._made_at = ""
+        self._exempt: list[str] = []  # the files for which git's conversions are turned off
+        self._made_at = ""  # the commit that `create` has checked out
         self.is_new = False
         """Whether this object has made the checkout, which then had no work of its own."""
         self.fetched_head = ""
         """The branch's commit in the repository at the last `create` or `update`."""
         self.starts: tuple[str, ...] = ()
-        """The commit of the base at that time, and those that the turn before it had."""
+        """The base's commit at the last `create` or `update`, and those of the turn before."""
         self.has_base = False
-        """Whether the checkout then contained that commit of the base."""
+        """Whether the last `create` or `update` left the checkout with all commits of the base."""
 
     async def create(self, fetched: Fetched) -> list[str]:
         """Make the checkout, and return notes for its turn.
@@ -201,8 +201,7 @@ class Checkout:
     async def _follow(
         self, fetched: Fetched, seen: str = "", *, is_empty: bool = False
     ) -> list[str]:
-        """Bring the checkout up to date with the remote, and return what to tell the agent about
-        it.
+        """Bring the checkout up to date with the remote, and return notes for the agent.
 
         The tree must have been reclaimed. `seen` is the remote branch's commit as the last turn
         left it. `is_empty` says that nothing is checked out yet.
@@ -382,8 +381,11 @@ class Checkout:
         needed = (name, self._base, *pushes)
         known = await self.clone.heads(*needed)
         old_base = known.get(HEADS + self._base, "")
-        if "commit" in unpushed or any(known.get(HEADS + to) != pushes[to] for to in pushes):
-            only = () if "commit" in unpushed or set(pushes) - {name} else (name, self._base)
+        # The clone may be out of date in two ways: commits that look unpushed may have been pushed,
+        # or the checkout has logged a push that the clone lacks.
+        looks_unpushed = "commit" in unpushed
+        if looks_unpushed or any(known.get(HEADS + to) != pushes[to] for to in pushes):
+            only = () if looks_unpushed or set(pushes) - {name} else (name, self._base)
             async with self.clone.lock:
                 known = await self.clone.fetch(self.origin.url, env or self._env, only=only)
             unpushed = unpushed and await self.unpushed()  # a push to a URL moves no ref here
@@ -680,9 +682,9 @@ class Checkout:
         """
         tree = self._tree
         branch = self.origin.branch
-        is_new = self.path.suffix == ".new"
-        edited = set() if is_new else {entry[3:] for entry in await tree.status()}
-        if not is_new and not edited:
+        is_being_created = self.path.suffix == ".new"
+        edited = set() if is_being_created else {entry[3:] for entry in await tree.status()}
+        if not is_being_created and not edited:
             self._moving_file.touch()
         try:
             if move == "reset":
@@ -690,12 +692,12 @@ class Checkout:
             else:
                 await tree.git("merge", "--quiet", "--ff-only", "--no-autostash", target)
         except GitFailed as error:
-            if is_new:
+            if is_being_created:
                 raise
             log.warning("workspace_diverged", path=str(self.path), error=str(error))
             await self._undo_half_move()
             return False
-        rules = await self.clone.attributes(target) if is_new else None
+        rules = await self.clone.attributes(target) if is_being_created else None
         self._exempt = await attributes.exempt_files(tree, edited, rules)
         self._moving_file.unlink(missing_ok=True)
         return True

@@ -42,9 +42,9 @@ class BareClone:
     def __init__(self, path: Path) -> None:
         self.path = path
         self.lock = asyncio.Lock()
-        self._was_used = False
-        self._fetched: Mapping[str, str] = {}
-        self._answers: dict[tuple[str, ...], str] = {}
+        self._was_used = False  # whether `fetch` has checked the clone since the node started
+        self._fetched: Mapping[str, str] = {}  # the last fetch's commits by ref; empty if unknown
+        self._answers: dict[tuple[str, ...], str] = {}  # the cache of `remembered`
         self._compared: dict[tuple[str, str], tuple[FileChange, ...]] = {}
 
     @property

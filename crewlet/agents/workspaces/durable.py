@@ -28,6 +28,7 @@ _TICK_S: Final = 0.02
 """The times of files come from a clock that lags by up to 10 ms."""
 
 _flushed_at: dict[Path, float] = {}
+"""When this process last flushed each git folder."""
 
 
 @cache
@@ -103,8 +104,9 @@ def _flush(folder: Path) -> None:
     git_dir = common_dir(folder)
     now = time.time()
     since = _flushed_at.get(git_dir, 0.0)
-    if not now - WRITTEN_BACK_S < since <= now:
+    if not now - WRITTEN_BACK_S < since <= now:  # it is long ago, or the clock was set back
         since = now - WRITTEN_BACK_S
+    # The folders in which git writes, each with how many levels of subfolders are searched.
     depths = {"objects": 1, "lfs/objects": 2, "refs": 32, "reftable": 0, "": 0}
     disk.flush(
         Path(path)

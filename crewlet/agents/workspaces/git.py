@@ -155,8 +155,8 @@ def git_variables(git_dir: Path | None, tree: Path | None, *, personal: bool) ->
     inherited = {k: v for k, v in child_environment("all").items() if not _DROPPED.fullmatch(k)}
     if not personal:
         inherited = {k: v for k, v in inherited.items() if not _PERSONAL.fullmatch(k)} | _IMPERSONAL
-    places = {"GIT_DIR": git_dir, "GIT_WORK_TREE": tree}
-    located = {name: str(path) for name, path in places.items() if path is not None}
+    folders = {"GIT_DIR": git_dir, "GIT_WORK_TREE": tree}
+    located = {name: str(path) for name, path in folders.items() if path is not None}
     return {**inherited, **_VARIABLES, **located, "PATH": absolute_path()}
 
 
@@ -180,7 +180,7 @@ def message_of(lines: Iterable[str]) -> str:
 
 def bare_options(repo: Path) -> list[str]:
     """Return what must follow `git -C repo`: git 3 finds no bare repository by itself."""
-    exists = os.path.exists  # unlike `Path.exists`, it accepts a closed folder
+    exists = os.path.exists  # unlike `Path.exists`, it never raises, even without access
     return ["--git-dir=."] if exists(repo / "HEAD") and not exists(repo / ".git") else []
 
 

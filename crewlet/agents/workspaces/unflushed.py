@@ -49,8 +49,8 @@ class Unflushed:
         self._caches = caches
         self._is_busy = is_busy
         self._has_begun = False
-        self._marked: set[Path] = set()
-        self._idle: set[Path] = set()
+        self._marked: set[Path] = set()  # the checkouts that have a mark
+        self._idle: set[Path] = set()  # the checkouts whose marks the running `flush` will remove
 
     def begin(self) -> None:
         """Put away what an earlier boot has left unflushed. Call it before any use of `root`."""
@@ -80,7 +80,7 @@ class Unflushed:
             await self.flush()
 
     async def flush(self) -> None:
-        """Put the idle checkouts on the disk, so that they keep their edits through a cut."""
+        """Put the idle checkouts on the disk, so that their edits survive a power cut."""
         self._idle = {path for path in self._marked if not self._is_busy(path)}
         await asyncio.to_thread(disk.flush_everything, self._root)
         for path in self._idle:  # without those that were marked again meanwhile

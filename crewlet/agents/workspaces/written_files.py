@@ -33,6 +33,11 @@ _LEAST_BYTES: Final = 4096
 """The least size that a file counts with, because even an empty one takes an inode."""
 
 Kind = Literal["disposable", "untracked", "tracked", "history"]
+"""What a file is to git.
+
+A `disposable` file is ignored by git or is outside the checkout. `history` is git's own record of
+the work, such as its objects.
+"""
 
 
 class Written(Struct, frozen=True):
@@ -75,7 +80,7 @@ def unlinked_bytes(roots: Iterable[Path]) -> int:
 def bulk_of(
     files: Sequence[Written], kind_of: Callable[[Written], Kind], taken: int
 ) -> list[Written]:
-    """Choose which of a command's `files` to free. The command has `taken` so many bytes in all.
+    """Choose which of a command's `files` to free. `taken` is all the bytes that it has used.
 
     A runaway writes many files that are alike, or a few huge ones. So the files are grouped by
     root, kind and whether they are large. Only a group with a fifth of those bytes loses files.

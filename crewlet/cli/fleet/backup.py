@@ -180,7 +180,8 @@ def restore(folder: Path, only: str | None, replace: bool, data: Path, out: Outp
     try:
         for entry in () if replace else entries:
             backups.check_replaceable(data / FOLDER, domains[entry.log])
-        # A restore that was cut off is run again with --replace.
+        # With --replace, the folder keeps the streams that it has. If it has none, they are
+        # restored, because a restore that was cut off is run again with --replace.
         restores_streams = only is None and (not replace or not any(data.glob("*/jetstream")))
         if restores_streams and manifest.streams:
             with _progress("streams", sum(one.bytes for one in manifest.streams)) as progress:

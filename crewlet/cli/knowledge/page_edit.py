@@ -198,7 +198,7 @@ def _save(call: StateCall, base: Json, draft: _Draft, note: Json) -> Json:
                 raise
             latest = call.read("page.show", {"page": id})
             merges = merges + 1
-            if latest["version"] == tried:
+            if latest["version"] == tried:  # so the refusal was not caused by a newer version
                 raise
             continue
         if text != draft.text and reply["outcome"] == "applied":

@@ -129,6 +129,7 @@ class Relay:
             self._node.close()
             self._node = self._request = None
             self._from_node.clear()
+            # Descriptor 0 is standard input. It is registered until the client closes it.
             while self._open and 0 in self._selector.get_map():
                 _refuse(self._open.popitem()[1], LOST)
 

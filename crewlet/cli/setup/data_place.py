@@ -33,8 +33,8 @@ def temporary_data(names: Sequence[str]) -> Iterator[Path]:
     """Yield an empty folder whose path has these unusual names, and no others.
 
     A copy of the node's whole path would be too long for a test's socket."""
-    places = (tempfile.gettempdir(), "/tmp")  # noqa: S108 - the parent of a private folder
-    plain = (one for one in places if os.access(one, os.W_OK) and not unusual_names(Path(one)))
+    parents = (tempfile.gettempdir(), "/tmp")  # noqa: S108 - the parent of a private folder
+    plain = (one for one in parents if os.access(one, os.W_OK) and not unusual_names(Path(one)))
     with tempfile.TemporaryDirectory(
         prefix="doctor-", dir=next(plain, None), ignore_cleanup_errors=True
     ) as top:
@@ -46,17 +46,17 @@ def temporary_data(names: Sequence[str]) -> Iterator[Path]:
 def how_to_move(data: Path, company: Path) -> str:
     """Return advice on how to move the `data` folder of the company in `company` to a plain path.
 
-    It leaves a link at the old place, so that no command or client starts an empty company there.
+    It leaves a link at the old path, so that no command or client starts an empty company there.
     """
     data = data.resolve()
     company = company.resolve()
-    places = (one for one in (*data.parents, Path.home()) if _may_hold_data(one, company))
+    parents = (one for one in (*data.parents, Path.home()) if _may_hold_data(one, company))
     # Another volume may be too small, or end with its container.
-    places = (one for one in places if _volume(one) == _volume(data) == _volume(data.parent))
-    if company.is_relative_to(data) or (place := next(places, None)) is None:
+    parents = (one for one in parents if _volume(one) == _volume(data) == _volume(data.parent))
+    if company.is_relative_to(data) or (new_parent := next(parents, None)) is None:
         return f"move the whole data folder to a plain path, as {GUIDE} describes"
     name = "-".join([*re.findall(r"[A-Za-z0-9]+", company.name), "data"])
-    old, new = (shlex.quote(str(one)) for one in (data, _unused(place / name)))
+    old, new = (shlex.quote(str(one)) for one in (data, _unused(new_parent / name)))
     move = f"mv {old} {new} && ln -s {new} {old}"
     ignore = f"If .gitignore has `{data.name}/`, write `{data.name}`, which also matches the link"
     if not data.exists():  # a node may have made it by the time that the advice is followed
@@ -90,7 +90,7 @@ def about_a_checkout(top: Path, data: Path, repo: str) -> Iterator[str]:
 
 
 def _may_hold_data(folder: Path, company: Path) -> bool:
-    """Whether `folder` is a good new place: plain, writable, and outside git and `company`.
+    """Whether `folder` can take the data: it is plain, writable, and outside git and `company`.
 
     Git would not ignore the data there, and a company's folder often becomes a repository.
     """
