@@ -58,6 +58,7 @@ def is_truncated(progress: Progress, text_bytes: int, tokens: int) -> bool:
     count_has_not_grown = 0 < tokens <= progress.read_tokens
     if not count_has_not_grown or progress.read_tokens < SMALLEST_CONTEXT:
         return False
+    # The most text that this count can explain. An unchanged count is the stronger sign of a cut.
     most_bytes = tokens * (3 if tokens == progress.read_tokens else 6)
     return text_bytes >= max(progress.read_bytes + GROWTH_BYTES, most_bytes)
 

@@ -13,6 +13,7 @@ SLEEP_S: Final = 30.0
 """After a longer sleep, the network or the server has probably dropped each connection."""
 
 LOOK_S: Final = 2.0
+"""How often a timer checks for a sleep, so that a request that is waiting notices it too."""
 
 
 class WakingPool(httpx2.AsyncBaseTransport):

@@ -41,7 +41,7 @@ class Key(Struct, frozen=True, kw_only=True):
     - `spellings` are other names for the key, such as `children` for `units`.
     - `may_be_empty` allows '' as a value.
     - `removable` allows the word `none` in place of one of the tables of a `named` key.
-    - `instead` is a word that may stand in place of a list, as its only entry.
+    - `instead` is a word that may be written instead of a list, and becomes its only entry.
     - `takes_app` allows `${github_apps.NAME}` in the value. The code that uses the value replaces
       that with a current token of the GitHub App.
     - `item` describes each value of a `mapping`.

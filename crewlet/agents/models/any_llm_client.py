@@ -30,11 +30,11 @@ class AnyLlmClient(SdkClient):
         from any_llm import AnyLLM
         from any_llm.exceptions import UnsupportedParameterError
 
-        place = self._provider, self._key or None, self._endpoint.base_url or None
+        arguments = self._provider, self._key or None, self._endpoint.base_url or None
         # The chain and the seat's hold decide about retries, not the vendor's client.
         with contextlib.suppress(UnsupportedParameterError):
-            return AnyLLM.create(*place, max_retries=0, unified_exceptions=True)
-        return AnyLLM.create(*place, unified_exceptions=True)
+            return AnyLLM.create(*arguments, max_retries=0, unified_exceptions=True)
+        return AnyLLM.create(*arguments, unified_exceptions=True)
 
     async def _close(self) -> None:
         """Close the vendor's client inside the library, which has no `close` of its own."""

@@ -23,8 +23,8 @@ class ContextSize:
     def __init__(self, stated: int | None) -> None:
         self._stated = stated
         self.published: int | None = None
-        self._served = 0
-        self._until = float("-inf")
+        self._served = 0  # the size that the server has reported, or 0
+        self._until = float("-inf")  # the server is not asked again before this time
         self._may_ask = not stated
 
     @property

@@ -28,7 +28,7 @@ class RepeatedRefusals:
 
     def __init__(self) -> None:
         self._words = self._first = ""  # the latest refusal, and the first conversation to get it
-        self._is_general = False
+        self._is_general = False  # whether a second conversation has got that refusal
 
     def judged(self, outcome: Outcome, conversation: str) -> Outcome:
         """Return the turn's outcome, or Unavailable if another conversation got the same Nak."""

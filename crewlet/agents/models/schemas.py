@@ -15,6 +15,7 @@ _UNIONS: Final = ("allOf", "anyOf", "oneOf")
 _NOT_AT_THE_TOP: Final = (*_UNIONS, "enum", "not")
 _HOLD_ONE: Final = ("items", "additionalProperties", "not")
 _HOLD_NAMED: Final = ("properties", "$defs", "definitions")
+"""Keywords whose value maps names to schemas. Those of `_HOLD_ONE` have a single schema."""
 
 
 def fitted(function: Json) -> Json:

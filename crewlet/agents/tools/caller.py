@@ -35,10 +35,11 @@ class Scope(Struct, frozen=True):
 class Caller:
     """A caller that cannot wait for a person. It gives `answers` in order, and then cancels.
 
-    - `unanswered`: the question that it cancelled, and `fault`: why its answer did not fit.
+    - `unanswered`: the first question that it has cancelled.
+    - `fault`: why one of `answers` did not fit its question.
     - `key`: names the call among those that wait for an answer.
-    - `continues`: the call has been made, and must not be made again if it no longer waits.
-    - `instance`: the start of the server that got the call; empty if the server has no session.
+    - `continues`: the server already has the call. If that call has ended, it must not be repeated.
+    - `instance`: an id that changes when the called server restarts; empty if it has no session.
     """
 
     def __init__(self, scope: Scope | None = None, answers: Sequence[str] = ()) -> None:

@@ -57,7 +57,7 @@ def _git_in(repository: Path) -> int:
                 continue
             words = (word.removeprefix("--git-dir=") for word in process.cmdline()[1:])
             folder = Path(process.cwd())
-            places = (".", process.environ().get("GIT_DIR", "."), *words)
-            if any((folder / place).is_relative_to(repository) for place in places):
+            paths = (".", process.environ().get("GIT_DIR", "."), *words)
+            if any((folder / path).is_relative_to(repository) for path in paths):
                 return process.pid
     return 0

@@ -46,6 +46,7 @@ def item_rows(data: Path, person: str | None) -> list[Json]:
             if "me" not in wanted.values():
                 note(f"the tracker's rows are missing: {error}")
                 break
+            # The tracker may not know who `me` is. Give the hint only once, at the first filter.
             if humans and kind == "asked":
                 note("to see your own items too, give --person HANDLE")
             continue

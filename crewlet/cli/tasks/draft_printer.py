@@ -12,7 +12,7 @@ from crewlet.cli.common.terminal import visible_lines
 class DraftPrinter:
     """Only appends to the terminal: a draft that is replaced stays visible above the new one.
 
-    `cursor` is the place in the task's stream up to which it has printed.
+    `cursor` is the position in the task's stream up to which it has printed.
     """
 
     def __init__(self) -> None:

@@ -22,6 +22,7 @@ class Origins:
     def __init__(self, settings: DashboardSettings) -> None:
         public = urlsplit(settings.url.lower())
         usual = ":443" if public.scheme == "https" else ":80"
+        # The configured URL's origin as a browser writes it, without the usual port; '' if none.
         self._public = f"{public.scheme}://{public.netloc.removesuffix(usual)}" if public[0] else ""
         self._hosts = {*_LOOPBACK, settings.host.lower(), public.hostname} - set(WILDCARDS)
 

@@ -1,5 +1,4 @@
-"""Builds the command line of a `workspace.wrapper`: the user's own sandbox, such as `docker
-run`."""
+"""Builds the command line of a `workspace.wrapper`: a user's own sandbox, such as `docker run`."""
 
 from __future__ import annotations
 

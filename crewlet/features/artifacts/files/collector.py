@@ -38,6 +38,7 @@ async def collect(service: StateLogService, blobs: Blobs) -> int:
         found = (await service.read(questions.STRAYS, asked, surface="operator")).value
         due_us = service.clock.now().timestamp() * 10**6 - names.GRACE_US
         strays = tuple(found.new)
+        # Write only if there are unknown blobs to record, or a blob has been unused long enough.
         more = bool(strays) or (found.oldest is not None and found.oldest <= due_us)
         while more:
             result = (await service.write(commands.COLLECT, Collect(strays), by=AUTHOR)).result

@@ -13,7 +13,7 @@ from crewlet.features.artifacts.tables.reading import Sheet
 
 
 def keep_held_ids(sheet: Sheet, held: Collection[str]) -> None:
-    """Give a row the file's own spelling of its id, if the table has a row of that name.
+    """Give a row the file's own spelling of its id, if that is among the table's `held` ids.
 
     Reading turns a spreadsheet's `1.0` into the id `1`, but a row may really be called `1.0`."""
     for row in sheet.rows:

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from crewlet.storage.statelog.copy.replica import Replica
 
 POLL_S: Final = 5.0
-"""How often it is read on a node that has no copy of the log, or whose last read failed."""
+"""How often the set is read on a node that has no copy of the log, or whose last read failed."""
 
 
 class DisabledWatch:
@@ -30,7 +30,7 @@ class DisabledWatch:
         self._directory = directory
         self._changed = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
-        self._is_read = False
+        self._is_read = False  # whether the last refresh has succeeded
         host.state_logs.add_companion(self._listen)
 
     async def follow(self, company: Company) -> None:

@@ -25,13 +25,15 @@ class EarlierStops:
 
     def __init__(self, host: Host) -> None:
         self._host = host
+        # By handle: the fence under which the seat's stops were read, and those stops.
         self._read: dict[str, tuple[object, list[Stop]]] = {}
+        # By handle and message id: the stop that `guard` has found and `wrap` must apply.
         self._due: dict[tuple[str, str], Stop] = {}
 
     async def guard(self, work: PendingTurn) -> Defer | None:
         """Before a turn, note which of its messages were stopped, and postpone the others.
 
-        Those have arrived since the stop, and get a turn of their own.
+        The others have arrived since the stop, and get a turn of their own.
         """
         handle = work.seat.handle
         try:

@@ -44,7 +44,7 @@ async def remind(host: Host, before: Reminded) -> Reminded:
         errors = await host.use(Notifier).question(
             question.by, progress.item.key, [question.ask], _text(progress, question), notices
         )
-        if not all(errors):
+        if not all(errors):  # an empty error means that a notice was delivered
             after[key] = (notices + 1, now)
     return after
 

@@ -35,7 +35,7 @@ def _replaced(item: Detail, edits: Sequence[Entry]) -> Iterator[str]:
     Only changes since a person's last edit count, because that edit accepted the earlier ones.
     """
     for field, name, now in (("title", "title", item.title), ("body", "description", item.body)):
-        first = None
+        first = None  # the earliest edit by a turn that no edit by a person has followed
         for edit in (one for one in edits if one.field == field):
             first = (first or edit) if edit.turn else None
         if first is not None and first.old and first.old not in now:
