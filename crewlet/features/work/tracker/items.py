@@ -144,6 +144,15 @@ def body_of(tables: Tables, item: Item) -> str:
     return "" if row is None else str(row[0])
 
 
+def former_keys_of(tables: Tables, item: Item) -> tuple[str, ...]:
+    """Return the keys that the item had in other projects."""
+    rows = tables.all(
+        "SELECT DISTINCT old FROM history WHERE item = ? AND field = 'key' AND old != ?",
+        (item.id, item.key),
+    )
+    return tuple(key for (key,) in rows)
+
+
 def tags_of(tables: Tables, item: Item, kind: str) -> frozenset[str]:
     rows = tables.all("SELECT value FROM tag WHERE item = ? AND kind = ?", (item.id, kind))
     return frozenset(value for (value,) in rows)

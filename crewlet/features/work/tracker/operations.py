@@ -407,16 +407,11 @@ async def purge(access: Access, args: Purge) -> Written:
             await _erase_conversations(access, {args.key.upper()})
         raise
     if item is not None and written.outcome != "unknown":
-        await _erase_conversations(access, _keys_of(item))
+        await _erase_conversations(access, set(item.all_keys))  # each key has had its own
     for gate in (one for one in access.provided if isinstance(one, StateGate)):
         if item is not None and written.outcome != "unknown":
             await gate.purged(item.id)
     return written
-
-
-def _keys_of(item: Detail) -> set[str]:
-    """Return the item's present and former keys. Each key has had its own conversation."""
-    return {item.key, *(one.key for one in item.history)}
 
 
 async def _erase_conversations(access: Access, keys: set[str]) -> None:

@@ -144,6 +144,12 @@ class Detail(Summary, frozen=True, kw_only=True, omit_defaults=True):
     budgets: list[Limited] = []
     parts_cost_usd: float = 0.0
     parts_tokens: int = 0
+    former_keys: tuple[str, ...] = ()
+
+    @property
+    def all_keys(self) -> tuple[str, ...]:
+        """The item's key, and then those that it had in other projects."""
+        return (self.key, *self.former_keys)
 
     def has_open_question(self, by: str, ask: str, text: str) -> bool:
         unanswered = (one for one in self.comments if not one.answered_in)

@@ -28,7 +28,7 @@ async def work_of(host: Host, item: Detail) -> list[Work]:
     for row in rows:
         if await _can_be_restored(host, row, item):
             found[row.branch] = _with_choices(host, found[row.branch], is_mergeable=True)
-    for key in _keys_of(item):
+    for key in item.all_keys:
         for work in await read_work(host.store, key):
             if is_newer(work, found.get(work.branch)):
                 is_mergeable = work.verdict == "passed" and item.state == "review"
@@ -56,19 +56,13 @@ async def help_on(host: Host, item: Detail) -> list[Work]:
     A yes on the item merges none of it.
     """
     store = LandingStore(host.store)
-    rows = {row.id: row for key in _keys_of(item) for row in await store.asked_on(key)}
+    rows = {row.id: row for key in item.all_keys for row in await store.asked_on(key)}
     return [
         replace(view_of(host, row), mergeable=False)
         for row in sorted(rows.values(), key=lambda row: row.changed_at, reverse=True)
         if row.has_edits or row.check
         if all(one.id != item.id for one in row.items)
     ]
-
-
-def _keys_of(item: Detail) -> list[str]:
-    """Return the item's key, and then those that it had in other projects."""
-    earlier = (one.old for one in reversed(item.history) if one.field == "key" and one.old)
-    return [item.key, *earlier]
 
 
 def view_of(host: Host, row: Landing) -> Work:

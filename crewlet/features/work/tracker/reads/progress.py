@@ -16,7 +16,7 @@ from msgspec.structs import replace
 
 from crewlet.features.work.tracker.arguments import Arguments
 from crewlet.features.work.tracker.budgets import parts_cost
-from crewlet.features.work.tracker.items import PARTS, Item, find
+from crewlet.features.work.tracker.items import PARTS, Item, find, former_keys_of
 from crewlet.features.work.tracker.reads.listing import summary_of
 from crewlet.features.work.tracker.results import Summary
 from crewlet.features.work.tracker.schema import NAME
@@ -170,7 +170,6 @@ def _progress(tables: Tables, item: Item) -> OpenItem:
         (item.id, f"{item.assignee} *"),
     )
     acts = last_acts(tables, item)
-    former = "SELECT DISTINCT old FROM history WHERE item = ? AND field = 'key' AND old != ?"
     return OpenItem(
         id=item.id,
         item=Summary(**summary_of(tables, item)),
@@ -185,7 +184,7 @@ def _progress(tables: Tables, item: Item) -> OpenItem:
         since_questions=since_questions(tables, item) if questions else (),
         chases=tuple(moment(at_us) for (at_us,) in chases),
         stopped=None if stopped_us is None else moment(stopped_us),
-        former_keys=tuple(key for (key,) in tables.all(former, (item.id, item.key))),
+        former_keys=former_keys_of(tables, item),
     )
 
 

@@ -23,6 +23,7 @@ from crewlet.features.work.tracker.items import (
     body_of,
     by_id,
     by_key,
+    former_keys_of,
     paths_of_key,
     tags_of,
 )
@@ -103,6 +104,7 @@ def _show(tables: Tables, args: Show) -> Detail:
         budgets=covering(tables, item),
         parts_cost_usd=parts_cost(tables, item.id) if children else 0.0,
         parts_tokens=_parts_tokens(tables, item) if children else 0,
+        former_keys=former_keys_of(tables, item),
     )
 
 
