@@ -25,9 +25,14 @@ def is_row_of(row: TaskRow | None, task: TaskRef) -> bool:
     """Whether `row` belongs to this task, and not to a later task that has reused its id.
 
     A row that is newer than the task by SAME_TASK or more is a later task's. A retried task is the
-    exception, because the retry has renewed its row's time.
+    exception, because the retry has renewed its row's time. If it fails again, `failed_at` has the
+    time of its message.
     """
-    return row is not None and (row.replayed or row.at is None or row.at - task.at < SAME_TASK)
+    if row is None:
+        return False
+    if row.replayed or row.at is None:
+        return True
+    return min(row.at, row.failed_at or row.at) - task.at < SAME_TASK
 
 
 async def steps_of(store: Store, event_id: str, row: TaskRow) -> tuple[StepStatus, ...]:

@@ -19,7 +19,7 @@ from crewlet.node.tasks.send import new_task
 from crewlet.turns.durable import attempt
 from crewlet.turns.durable.rows import STEPS
 from tests.node.tasks.fleet import BROKERS
-from tests.turns.durable.shop import play
+from tests.turns.durable.shop import DAY_S, play
 
 MIB = 1024 * 1024
 
@@ -409,3 +409,19 @@ def test_a_value_that_does_not_fit_its_type_is_not_quoted():
         with pytest.raises(TypeError, match=f"does not fit {shape.__name__}$") as error:
             turn.step_blocking(shape.__name__, lambda key: {"number": "s3cret"}, type=shape)
         assert error.value.__context__ is None
+
+
+def test_a_late_retry_that_fails_again_still_lists_its_steps():
+    async def handler(shop, turn):
+        await turn.step("find", shop.effect("find"))
+        return Nak("the bank hung up", retry=False)
+
+    async def test(shop):
+        await shop.far.send("dev", "refund", id="a")
+        await shop.reaches("a", "failed")
+        await shop.later(8 * DAY_S)
+        await shop.far.retry("dev", "a")
+        await shop.later(60)
+        assert [step.name for step in (await shop.reaches("a", "failed")).steps] == ["find"]
+
+    play(handler, test)
