@@ -8,7 +8,7 @@ import httpx2
 import pytest
 
 from tests.cli.test_prompt import Terminal
-from tests.features.landing.checks.shop import call, claim, mend, run, running, work
+from tests.features.landing.checks.shop import call, claim, mend, run, running, unclaimed, work
 from tests.features.landing.forge.team import working
 from tests.stories.test_pull_requests import forge  # noqa: F401 - a fixture
 
@@ -188,6 +188,20 @@ def test_passed_work_can_be_merged_from_its_item(shop, changes):
     shop.text("approve", key)
     shop.reaches(key, "done")
     assert shop.has("dev", "a.txt")
+
+
+@pytest.mark.certifies(3053)
+def test_a_key_does_not_merge_withdrawn_work_while_another_branch_is_open():
+    with running({"dev": ASK, "two": ASK}) as shop:
+        key, _ = waits(shop, "echo a > a.txt", *unclaimed("echo BUG > b.txt"))
+        shop.write("work.set", key=key, assignee="two", state="doing", comment="Start again.")
+
+        def states():
+            return {one["state"] for one in shop.call("workspace.branches", key=key)}
+
+        shop.wait(lambda: len(states()) == 2 and "withdrawn" in states())
+        shop.command("approve", key)
+        assert "withdrawn" in states() and not shop.has("dev", "a.txt")
 
 
 @pytest.mark.certifies(3053)

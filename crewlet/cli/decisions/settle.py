@@ -289,19 +289,30 @@ def _is_set_aside(work: Row) -> bool:
     return work["state"] in ("withdrawn", "pushed")
 
 
+def _most_current(branches: list[Row]) -> list[Row]:
+    """Return the branches that a yes on their item can mean.
+
+    After a reassignment, a yes that comes too early for the new work must not merge the old one.
+    """
+    planned = [one for one in branches if not _is_set_aside(one)]
+    with_agent = [one for one in branches if one["state"] == "pushed"]
+    return planned or with_agent or branches
+
+
 def _decide_work(
     id: str, text: str, data: Path, state: str = "", *, automerge: bool = False
 ) -> list[Row]:
     """Apply the decision to branches that have no waiting request. Return [] if there are none.
 
-    With `state`, only branches in that state count. A yes goes to one branch, preferably one that
-    is not set aside. A no goes to all that are not withdrawn. If there is such a branch, the no
-    also goes to the branches that do have a request.
+    With `state`, only branches in that state count. A yes goes to one of the most current
+    branches. A no goes to all that are not withdrawn. If there is such a branch, the no also goes
+    to the branches that do have a request.
     """
     found = [one for one in _unasked_work(id, data) if state in ("", one["state"])]
     if text == "yes":
-        ready = [one for one in found if one["mergeable"] or one["approved"] or _is_on_forge(one)]
-        found = sorted(ready, key=_is_set_aside)[:1]
+        current = _most_current(found)
+        ready = [one for one in current if one["mergeable"] or one["approved"] or _is_on_forge(one)]
+        found = ready[:1]
     elif found := [one for one in found if one["state"] != "withdrawn"]:
         found += [one for one in branches_of(data, id) if one["request"]]
     decisions = [{**_decision(id, work, text), **_flag(automerge)} for work in found]
