@@ -35,6 +35,16 @@ sys.meta_path[:] = [
 ]
 """
 
+# Releases up to 0.10.0 give Anthropic's SDK a client of httpx, which the installed version refuses.
+HTTPX = """\
+import sys
+
+import httpx2
+
+del sys.modules["httpx"]
+httpx2.alias_httpx()
+"""
+
 
 def archive(commit: str, *paths: str) -> bytes:
     """Return a release's files as a tar archive. Skips the test without git history."""
@@ -50,6 +60,7 @@ def checkout(folder: Path, commit: str = RELEASE) -> Path:
     folder.mkdir(parents=True, exist_ok=True)
     subprocess.run(["tar", "-x", "-C", str(folder)], input=archive(commit), check=True)
     (folder / "sitecustomize.py").write_text(SITECUSTOMIZE)
+    (folder / "httpx.py").write_text(HTTPX)
     return folder
 
 
