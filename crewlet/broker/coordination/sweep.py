@@ -19,10 +19,10 @@ from crewlet.broker.coordination.table import Row, StoreTable
 from crewlet.broker.coordination.unreadable import UnreadableRow
 
 BATCH: Final = 2_000
-"""The most rows of one erasure. The leases share the rows' log, and their writes wait for it."""
+"""The most rows that one request erases. Writes of leases to the same stream must wait for it."""
 
 MOST: Final = 100_000
-"""Ended rows that a sweep collects before it erases them."""
+"""The most ended rows that a sweep collects before it erases them."""
 
 DELETED_KEPT: Final = timedelta(days=8)
 """How long a tombstone stays. A question's row lasts a week, so few rows lie before an old one."""

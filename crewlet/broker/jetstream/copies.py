@@ -2,6 +2,7 @@
 
 The seat's owner deletes what it has settled, so another group cannot read the seats' stream
 itself. A durable source consumer feeds the copy, and its ack floor says how far the copy is stored.
+A `digest` here is the short hash of a mailbox from which the names of both are made.
 """
 
 from __future__ import annotations
@@ -35,8 +36,11 @@ POLL_S: Final = (0.002, 0.25)
 """First and longest pause between two requests for the progress of a copy."""
 
 STALL_S: Final = 3.0
-"""A source consumer whose last delivery stays unacknowledged this long is reset. If a kill sets
-its state back behind the copy, nats-server 2.15.1 ignores the copy's acks from the second on."""
+"""A source consumer whose last delivery stays unacknowledged this long is reset.
+
+A kill can set the consumer's state back behind the copy. nats-server 2.15.1 then takes the copy's
+first ack and ignores all later ones.
+"""
 
 log = structlog.get_logger(__name__)
 

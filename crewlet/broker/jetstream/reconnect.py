@@ -25,8 +25,11 @@ from crewlet.broker.subjects import is_seat_mailbox
 ELECTED: Final = "$JS.EVENT.ADVISORY.CONSUMER.LEADER_ELECTED"
 
 OURS_S: Final = 10.0
-"""After a longer outage nothing is repaired: the ack window may have ended (20 s for the router),
-and another reader may hold the message now."""
+"""The longest outage after which a client that shares its server still repairs its mailboxes.
+
+After a longer one, the ack window may have ended (20 s for the router), and another reader may hold
+the message now.
+"""
 
 log = structlog.get_logger(__name__)
 
@@ -60,7 +63,7 @@ class ReconnectRecovery:
         self._mailboxes = mailboxes
         self._exclusive = exclusive
         self._down_since: float | None = None
-        self._connections = 0
+        self._connections = 0  # counts the reconnects
         self._logs: dict[Mailbox, DeliveryLog] = {}
 
     # -- what is remembered ----------------------------------------------------------------
@@ -150,7 +153,7 @@ class ReconnectRecovery:
             if pull.abandoned or position in arrived:
                 return None
             # With competing readers, any other message in flight may be another reader's work.
-            alone = self._exclusive or pull.epoch > 0
+            alone = self._exclusive or pull.epoch > 0  # an epoch means that it has the seat's lease
             return delivered.verdict_for(position) if alone or delivered.knows(position) else None
 
         try:

@@ -24,7 +24,7 @@ class TopicGroups:
 
     def __init__(self, api: Api) -> None:
         self._api = api
-        self._answers: dict[Mailbox, tuple[bool, float]] = {}
+        self._answers: dict[Mailbox, tuple[bool, float]] = {}  # `is_only`, and when that expires
         self._asking = asyncio.Lock()
         api.connection.on_down.append(self.forget)
 

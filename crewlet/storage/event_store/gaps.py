@@ -38,6 +38,7 @@ class Gaps:
         self.all: tuple[Gap, ...] = ()
         self._path = path
         self._lock = threading.RLock()
+        # From when a refill is asked for, and from when one is running. None if there is none.
         self._due: int | None = None
         self._refilling: int | None = None
         self._saved: _Saved | None = None
@@ -78,7 +79,7 @@ class Gaps:
             self.on_refill_due()
 
     def begin_refill(self) -> int | None:
-        """Return the time to refill from. It stays due until `end_refill`."""
+        """Return the time to refill from, or None if none is due. It is due until `end_refill`."""
         with self._lock:
             self._refilling = _earlier(self._refilling, self._due)
             self._due = None

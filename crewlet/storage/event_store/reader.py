@@ -130,7 +130,7 @@ class Reader:
                 "at": high.microseconds,
                 "id": high.id,
             }
-            edge = None
+            edge = None  # the time at which this window ends; None if it reaches `low`
             if where.rest:
                 sql = f"SELECT at {source} at >= :low AND at < :at ORDER BY at DESC"
                 edge = db.execute(f"{sql} LIMIT 1 OFFSET {window}", values).get
@@ -251,6 +251,7 @@ class Reader:
         """Return the keys that are the earliest start of a turn which has the wanted events."""
         if not keys:
             return keys
+        # Only `where.rest` is used. Naming a turn keeps the other conditions out of the index part.
         where = conditions_of(Filter(turn="any", failed=wanted.failed, text=wanted.text))
         sql = (
             f"SELECT turn, min(iif(type = :start, at, NULL)), max({where.rest} 1) FROM event "

@@ -20,7 +20,7 @@ class Departures:
 
     def __init__(self, file: Path | None) -> None:
         self._file = file
-        self._left: dict[str, int] | None = None
+        self._left: dict[str, int] | None = None  # by "NODE SESSION"; None before the file is read
 
     def members(self, ended: Iterable[tuple[str, int, int]]) -> list[Member]:
         """Return a member for each (node, session, time at which its end was seen)."""

@@ -38,10 +38,10 @@ class Progress:
         self._through = 0  # the last sequence that was delivered, or is our own barrier
         self._own_barriers: set[int] = set()
         self._pending = 0  # records that the broker has yet to deliver, by its own count
-        self._end = 0
-        self._end_at_start = 0
-        self._empty_through = 0
-        self._news_s: float | None = None
+        self._end = 0  # the log's last sequence as last read; 0 once a delivery is newer than that
+        self._end_at_start = 0  # the same when the follower started
+        self._empty_through = 0  # the broker has nothing more to deliver up to this sequence
+        self._news_s: float | None = None  # when the last delivery or state of the log arrived
         self._drained = 0.0  # recently applied records; `_drain_s` is the time that they took
         self._drain_s = 0.0
 

@@ -1,8 +1,8 @@
 """Puts the streams of a backup into an empty broker, while the fleet's other nodes wait.
 
 The restoring node creates the stream MARKER, and deletes it when it is done. The others wait while
-it exists. A new cluster may not be able to create a stream yet, so until then they ask on the
-subject QUESTION, which the restoring node answers.
+it exists. A new cluster may not be able to create a stream yet. So before MARKER exists, they ask
+on the subject QUESTION, which the restoring node answers.
 
 If several nodes have a backup, each tries to append its address to MARKER. The last message there
 names the one that restores.
@@ -120,6 +120,7 @@ class Restore:
     async def _is_running(self) -> bool:
         """Whether another node is restoring: MARKER exists, or a node answers QUESTION."""
         marker, seats = await asyncio.gather(self._info(MARKER), self._info(names.AGENT))
+        # The seats' stream is restored last. If it exists and MARKER does not, no restore runs.
         if marker is not None or seats is not None:
             return marker is not None
         with contextlib.suppress(Unavailable):
@@ -277,6 +278,7 @@ class Restore:
                 # Sequence numbers of this stream are stored elsewhere, so gaps are filled to give
                 # each message its old number.
                 if stream == OWNERSHIP:
+                    # A `Late` message takes its sequence itself, so the filling stops before it.
                     await self._advance(last, frame.sequence - isinstance(frame, Late))
                 if isinstance(frame, Late):
                     await self._api.ask(frame.subject, frame.body, headers=self._headers(frame))
@@ -355,7 +357,7 @@ class Restore:
     async def _send(self, inbox: str, piece: bytes) -> None:
         """Send one piece of a snapshot to the server's subject `inbox`. Raise if it is refused."""
         if answer := (await self._api.connection.request(inbox, piece, wait_s=WAIT_S)).data:
-            decoded(answer)
+            decoded(answer)  # only to raise ApiError for a refusal
 
     async def _advance(self, last: int, through: int) -> None:
         """Publish short-lived filler messages until the stream's last sequence is `through`."""

@@ -124,6 +124,7 @@ class Applier:
         # Where the log began at the last check, and below which sequence the wakes are deleted.
         self._checked_first = self._wakes_floor = 0
         # Each is empty, or says why the copy cannot go on. `_halted`: a gate cannot be read.
+        # `_foreign`: the log continues another node's copy.
         self._wrong_stream = self._halted = self._foreign = self._problem = self._corrupt = ""
         self._failing_since: float | None = None
         self._busy_since: float | None = None

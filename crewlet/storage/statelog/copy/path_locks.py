@@ -25,14 +25,14 @@ class PathLocks:
         """Take the path, waiting up to `within_s` for it. Return whether it was taken."""
         if self.take(path):
             return True
-        turn: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._waiting[path].append(turn)
+        granted: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._waiting[path].append(granted)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(within_s):
                 try:
-                    await turn
+                    await granted
                 except asyncio.CancelledError:
-                    if not turn.cancelled():  # the lock was handed over just now: pass it on
+                    if not granted.cancelled():  # the lock was handed over just now: pass it on
                         self.release(path)
                     raise
                 return True
@@ -42,7 +42,7 @@ class PathLocks:
         """Hand the path to the first waiter that still waits, or free it."""
         waiting = self._waiting[path]
         while waiting:
-            if not (turn := waiting.popleft()).cancelled():
-                turn.set_result(None)
+            if not (granted := waiting.popleft()).cancelled():
+                granted.set_result(None)
                 return
         del self._waiting[path]

@@ -52,7 +52,7 @@ class GroupCommit:
             raise
 
     def try_commit(self) -> None:
-        with contextlib.suppress(Exception):  # `undone` has it
+        with contextlib.suppress(Exception):  # `commit` has passed the error to `undone`
             self.commit()
 
     def _end(self) -> apsw.Connection | None:
