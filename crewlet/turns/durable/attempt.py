@@ -27,6 +27,7 @@ from crewlet.turns.durable.rows import MAX_STEPS, StepRow, TaskSteps, read_steps
 from crewlet.turns.pending import PendingTurn
 
 TRIES: Final = 30
+"""How often a read or a write of steps is tried while the store is unavailable."""
 AGAIN_S: Final = 1.0
 """The pause between two tries to store a value. If none succeeds, a retry repeats the step."""
 
@@ -35,12 +36,16 @@ class StepContext(Protocol):
     """The part of `NodeTurnContext` that steps use."""
 
     over: bool
+    """The turn has ended."""
 
-    async def catch_up(self) -> None: ...
+    async def catch_up(self) -> None:
+        """Apply what people have decided about the turn, such as to stop it."""
 
-    def checkpoint(self) -> None: ...
+    def checkpoint(self) -> None:
+        """Raise TurnStopped if the turn was asked to stop."""
 
-    def report(self, key: str, text: str) -> None: ...
+    def report(self, key: str, text: str) -> None:
+        """Show people what the turn is doing. An empty `text` removes the report `key`."""
 
 
 class AttemptSteps(Steps):
@@ -50,8 +55,8 @@ class AttemptSteps(Steps):
         self, store: Store, clock: Clock, work: PendingTurn, turn_id: str, context: StepContext
     ) -> None:
         by_event = {message.id: tasks_of(event_of(message)) for message in work.messages}
-        ids = {id: [task.id for task in tasks] for id, tasks in by_event.items()}
-        super().__init__(work.seat.handle, {**ids})
+        task_ids_by_event = {id: [task.id for task in tasks] for id, tasks in by_event.items()}
+        super().__init__(work.seat.handle, {**task_ids_by_event})
         self._store = store
         self._clock = clock
         self._turn_id = turn_id
@@ -59,7 +64,7 @@ class AttemptSteps(Steps):
         self._right = work.partition.right
         self._fence = work.partition.fence
         self._tasks = {task.id: task for tasks in by_event.values() for task in tasks}
-        self._stored: dict[str, TaskSteps] = {}
+        self._stored: dict[str, TaskSteps] = {}  # by task id, read at the task's first step
         self._reading = asyncio.Lock()
         self._running: dict[str, float] = {}
         """The monotonic start of each running step, by its key."""
@@ -72,7 +77,7 @@ class AttemptSteps(Steps):
 
         Raises if no step may begin any more, such as after a failure to store another.
         """
-        task = self._claim(name, event)
+        task = self._claim(name, event)  # the task's id; a second use of the name raises
         stored = self._stored.get(task) or await self._read(task)
         key = step_key(self._handle, task, stored.since, name)
         if stored.has(name):
@@ -125,8 +130,10 @@ class AttemptSteps(Steps):
                     await self._one_ended.wait()
         self._has_ended = True
         for task, stored in self._stored.items():
+            # A task whose sender has chosen its id can arrive twice. The row `begun` gives the
+            # second copy the same idempotency keys, although no step has finished (rows.py).
             if is_named(task) and not stored.has_rows and self._failure is None:
-                with suppress(StoreUnavailable):  # it matters only for a second copy of the task
+                with suppress(StoreUnavailable):  # too rare a need to fail the attempt for
                     await stored.mark_begun(self._clock.now(), self._fence)
         match self._failure:
             case None:
@@ -143,7 +150,7 @@ class AttemptSteps(Steps):
     def _check_may_begin(self, name: str) -> None:
         if self._has_ended or self._context.over:
             raise RuntimeError(f"the step {name!r} comes too late: its turn has ended")
-        right = self._right
+        right = self._right  # what entitles this node to run the seat
         if isinstance(right, SeatLease) and not right.may_settle(self._clock.monotonic()):
             self._failure = self._failure or StoreUnavailable("this node has lost the seat's lease")
         if self._failure is not None:
@@ -166,6 +173,7 @@ class AttemptSteps(Steps):
         return self._stored[task]
 
     async def _retried[T](self, call: Callable[[], Awaitable[T]]) -> T:
+        """Call the store up to TRIES times. A failure is raised, and also kept for `end`."""
         try:
             return await retry_until_answered(call, StoreUnavailable, tries=TRIES, pause_s=AGAIN_S)
         except (Fenced, StoreUnavailable) as error:

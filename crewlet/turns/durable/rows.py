@@ -6,7 +6,7 @@ Each write is fenced: the store refuses it if this node has lost the seat meanwh
 |---------------------------------|------------------------------------------------------|
 | `NAME`                          | a finished step, with its value or its list of parts |
 | `NAME.PART`                     | a part of a large value, written before its step     |
-| `begun`                         | the task's keys are in use, and no step has finished |
+| `begun`                         | fixes SINCE if steps have run, but none has finished |
 
 TASK, NAME and PART are digests. SINCE is the time when the task was sent. A sender may reuse a
 task's id after a week, and SINCE keeps the new task from finding the old one's steps.
@@ -54,7 +54,7 @@ MAX_ROWS: Final = 100_000
 SAME_TASK: Final = timedelta(days=6)
 """Two sends with one id are the same task if they are less than this apart.
 
-An id is free again seven days after its task. The missing day allows for the nodes' clocks.
+An id may be reused after seven days. This is a day less, because the nodes' clocks may differ.
 """
 
 AT_ONCE: Final = 32
@@ -127,9 +127,10 @@ class TaskSteps:
         self._task = task.id
         self.since = _nearest(since_of(task), {int(key.split(".")[2]) for key in keys})
         self._prefix = f"{task_prefix(handle, task.id)}{self.since}."
-        own = [key.removeprefix(self._prefix) for key in keys if key.startswith(self._prefix)]
-        self.has_rows = bool(own)
-        self._finished = {name for name in own if name != BEGUN and "." not in name}
+        endings = [key.removeprefix(self._prefix) for key in keys if key.startswith(self._prefix)]
+        self.has_rows = bool(endings)
+        # The digests of the finished steps' names. An ending with a dot is a part of a value.
+        self._finished = {one for one in endings if one != BEGUN and "." not in one}
 
     @property
     def count(self) -> int:
@@ -184,7 +185,7 @@ class TaskSteps:
         return row
 
     async def _create(self, key: str, row: StepRow, fence: Fence | None) -> bool:
-        """Return False if the row exists."""
+        """Write the row and return True, or return False if `key` already has a row."""
         stored_key = STEPS.stored_key(self._prefix + key)
         value = STEPS.codec.encode(row)
         is_new = True

@@ -1,7 +1,8 @@
-"""Finds the acts without a text on an issue or a pull request that hold its merge. No I/O.
+"""Finds changes to an issue or a pull request, such as a new label, that may object to a merge.
 
-A person may add the label "do not merge", or change the title. Each act that is not listed as
-harmless is copied to the item as a comment, and so makes the node ask before it merges.
+A person can object without writing a comment: they add the label "do not merge", or change the
+title. The forge lists such changes as the entries of a *timeline*. Each entry that is not listed as
+harmless is copied to the item as a comment, and so makes the node ask before it merges. No I/O.
 """
 
 from __future__ import annotations
@@ -31,9 +32,10 @@ def words_among(
     These are left out:
 
     - kinds of entry that are harmless, or that other code deals with (checks/marks/declared.py);
-    - on the issue, all that came before its item was filed (`filed_at`, by the forge's clock) or up
-      to its first hand-over to an agent, because that is part of the order;
-    - the hand-overs themselves, such as a label, which `hands_over` recognises;
+    - *hand-overs*: entries that give the issue to an agent, as a label can. `hands_over` returns a
+      true value for their payload;
+    - the issue's entries up to its first hand-over, or from before its item was filed (`filed_at`,
+      by the forge's clock), because they describe the work and cannot object to it;
     - a new title of the issue, because the issue's edit already reports it;
     - a new title of the pull request that is among `own_titles`, which the node has set.
     """
@@ -46,10 +48,12 @@ def words_among(
         kind = one.payload["kind"]
         if declared.of_entry(kind) == "harmless" or kind in declared.READ_BY_OWN_RULE:
             return False
-        if "issue" not in one.payload:
-            return kind not in _RENAMINGS or _title_in(one) not in own_titles
-        is_task = one.at <= handed_over_at or one.at < filed_at
-        return not (is_task or kind in _RENAMINGS or hands_over(one.payload))
+        is_on_pull_request = "issue" not in one.payload
+        if is_on_pull_request:
+            is_renamed_by_node = kind in _RENAMINGS and _title_in(one) in own_titles
+            return not is_renamed_by_node
+        is_before_work = one.at <= handed_over_at or one.at < filed_at
+        return not (is_before_work or kind in _RENAMINGS or hands_over(one.payload))
 
     return [*filter(is_words, entries)]
 
@@ -67,4 +71,5 @@ def text_of(one: Delivery, number: int) -> str:
 
 
 def _title_in(one: Delivery) -> str:
+    """Return the new title of a renaming, from GitHub's field or else from Gitea's."""
     return fields.short(one.payload, "rename", "to") or fields.short(one.payload, "new_title")

@@ -35,26 +35,27 @@ async def take(host: Host, delivery: Delivery, change: Change) -> None:
     # Only a plain comment can set it. When an issue is reopened on a forge, the text of that change
     # includes comments of other people.
     is_comment = change.event_type.startswith("comment")
+    # Either key says that the sender may not have written the text in person.
     is_own_comment = is_comment and change.metadata.keys().isdisjoint((NAMESAKE_OF, BY_MACHINE))
     names = own_names(host.company(), str(change.metadata.get("assignee", "")))
     if lineages is None or not sets_automerge(said, names):
         return
-    holds = Holds(host, "", exact=False)
-    item = await holds.thread(change.conversation.removeprefix(f"{TRACKER}:"))
-    position = start_of(delivery.position)
-    traced = (await holds.trail(item.key)).items[0]
-    written_at = next((one.act.at for one in traced.changes if one.act.position == position), None)
+    tracker = Holds(host, "", exact=False)  # these reads of the tracker need no seat
+    item = await tracker.thread(change.conversation.removeprefix(f"{TRACKER}:"))
+    position = start_of(delivery.position)  # of the comment, in the tracker's log
+    history = (await tracker.trail(item.key)).items[0]  # the other items are its goals
+    written_at = next((one.act.at for one in history.changes if one.act.position == position), None)
     if written_at is None:  # the text is part of the item's creation, not a later comment
         return
     giver = Giver(delivery.sender)
     if not is_own_comment or not is_person(host.company(), giver.name):
-        why = "only an approver's own, separate comment can set it"
+        why_not = "only an approver's own, separate comment can set it"
     elif item.state in CLOSED:
-        why = f"{item.key} is {item.state}"
+        why_not = f"{item.key} is {item.state}"
     else:
-        why = await lineages.why_it_covers_nothing(giver, "", item)
-    if why:
-        await _reply_why_not(host, item.key, item.assignee or "", written_at, position, why)
+        why_not = await lineages.why_it_covers_nothing(giver, "", item)
+    if why_not:
+        await _reply_why_not(host, item.key, item.assignee or "", written_at, position, why_not)
         return
     mark = Mark(
         effect="automerge",

@@ -51,6 +51,7 @@ async def setup(host: Host) -> Parts:
 
 
 async def _sweep(host: Host, lease: SeatLease) -> None:
-    from crewlet.features.landing.checks.lineage.sweep import sweep  # it imports the tracker
+    # Imported here, so that loading this module does not load the tracker.
+    from crewlet.features.landing.checks.lineage.sweep import sweep
 
     await sweep(host)

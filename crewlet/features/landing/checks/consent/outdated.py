@@ -22,13 +22,13 @@ async def current_request(host: Host, handle: str, run_id: str, *, is_yes: bool)
     That is usually `run_id` itself. But a new objection replaces a request with one that quotes the
     objection. A no to the old request then goes to the new one, and a yes to it raises Refused.
     """
-    rows = await LandingStore(host.store).open(handle)
+    rows = await LandingStore(host.store).open(handle)  # the stored state of each open branch
     row = next((one for one in rows if run_id in (one.request, *one.outdated)), None)
     if row is None or row.state in ENDED:
         return run_id
     if not is_yes:
         return row.request if row.state == "waiting" else run_id
-    keepers = host.find(Keepers)
+    keepers = host.find(Keepers)  # a seat's `Keeper` changes the stored state of its branches
     if keepers is None or (keeper := keepers.latest(handle)) is None:
         raise Refused("not_so", f"{handle} is just starting; try again", exit=1)
     await expect_shown(keeper, row, run_id=run_id)
@@ -38,18 +38,21 @@ async def current_request(host: Host, handle: str, run_id: str, *, is_yes: bool)
 async def expect_shown(keeper: Keeper, row: Landing, *, run_id: str = "", by: str = "") -> Landing:
     """Raise Refused if a yes would pass over an objection that the approver was not shown.
 
-    The error quotes the objections. Otherwise, return the updated landing. There are two cases:
+    The error quotes the objections. Otherwise, return `row`, the branch's stored state, as it is
+    now. There are two cases:
 
     - A yes to the request `run_id` is refused if that request has been replaced.
     - A yes without a request is refused if someone other than its giver `by` has an objection that
       was never shown. The error counts as showing it, so the same yes succeeds the second time.
     """
     giver = person_named(keeper.host.company(), by)
+    # `alone` locks the branch. `apply` gives an input to its state machine, and returns its state.
     async with keeper.alone(row) as apply:
         row = await apply(None)  # no input: this reads the stored state
         consent = await read_consent(keeper.host, row, exact=True)
         unseen = [one for one in consent.words if one.shown_at is None and one.by != giver]
         row = await apply(inputs.Consented(consent, shown_at=keeper.host.clock.now()))
-    if run_id in row.outdated or (unseen and not run_id):
+    was_replaced = run_id in row.outdated
+    if was_replaced or (unseen and not run_id):
         raise Refused("outdated", sentences.not_shown(row, run_id))
     return row

@@ -25,14 +25,11 @@ async def consent_on(host: Host, item: Detail) -> Consent:
 
 
 async def outlook(host: Host, item: Detail) -> str:
-    """Return the answer to a person who has just set `automerge`."""
+    """Return a line for the person who has just set `automerge`: will the work merge by itself?"""
     row = await _row_of(host, item)
     consent = await read_consent(host, row, exact=False)
-    if (
-        why := sentences.words_stand(consent.words)
-        or consent.doubt
-        or what_still_asks(row, consent)
-    ):
+    objections = sentences.words_stand(consent.words)  # a sentence, or '' if there are none
+    if why := objections or consent.doubt or what_still_asks(row, consent):
         return f"automerge is set, but the node still asks you. {why}"
     return "automerge is set: its work and that of its parts merges when it passes"
 
@@ -51,4 +48,5 @@ async def _row_of(host: Host, item: Detail) -> Landing:
     around = await read_surroundings(host.state_logs, item.key)
     seats = (item.assignee, *(around.part_seats if around else ()), *merging)
     seat = next((one for one in seats if one in merging), "")
-    return replace(new_landing("", seat, ""), items=(Item(item.key, item.id),))
+    blank = new_landing("", seat, "")  # it has no repository and no branch
+    return replace(blank, items=(Item(item.key, item.id),))

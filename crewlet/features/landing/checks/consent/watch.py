@@ -23,19 +23,19 @@ from crewlet.features.landing.checks.marks.recorder import Recorder
 from crewlet.features.landing.checks.people.holds import Holds
 
 ANSWER_S: Final = 10.0
-"""How long a new no leaves a request as it is.
+"""How long after a person's refusal the watch leaves an open request to merge unchanged.
 
-`crewlet refuse KEY` stores its no first, and then answers the request. A look between the two would
-ask the approvers again about the commit that one of them is refusing. A yes to the request is
-still shown the no, because it reads the lineage itself."""
+`crewlet refuse KEY` stores the refusal first, and then answers the request. An update between the
+two would ask the approvers again about the commit that one of them is refusing. A person who
+approves in that time is still shown the refusal, because each approval reads the lineage again."""
 
 
 class _Signs(Struct, frozen=True):
     """Values that are cheap to read. While they stay equal, the lineage is not read again."""
 
     row_changed_at: datetime
-    last_item_change: int
-    marks_stored_here: int
+    last_item_change: int  # a position in the tracker's log
+    marks_stored_here: int  # how often this node has stored an act of a person
     is_in_turn: bool
 
 
@@ -52,21 +52,25 @@ class LineageWatch:
     def __init__(self, keeper: Keeper) -> None:
         self._keeper = keeper
         self._host = keeper.host
-        self._holds = Holds(keeper.host, keeper.seat, exact=False)
-        self._seen: dict[str, _Seen] = {}
+        self._holds = Holds(keeper.host, keeper.seat, exact=False)  # reads items from the tracker
+        self._seen: dict[str, _Seen] = {}  # by the id of the branch's stored state
 
     async def look(self, row: Landing, merge: str, *, is_full: bool) -> None:
         """Read the branch's lineage if it may have changed, and update the branch's request.
 
-        `merge` is the seat's `workspace.merge`. With `is_full`, the lineage is read in any case.
-        Only that finds a message that still waits in a mailbox, or an act that another node has
-        recorded. Raises as `Keeper` and `read_consent`.
+        `row` is the branch's stored state, and `merge` is the seat's `workspace.merge`. With
+        `is_full`, the lineage is read even if the signs are unchanged. They do not show a message
+        that still waits in a mailbox, or an act that another node has recorded.
+
+        Raises the errors of `Keeper` and `read_consent`.
         """
         seen = self._seen.get(row.id)
         if seen and not is_full and seen.signs == await self._signs(row, seen.item_ids):
             return
         places = Places(self._host, self._holds.trail)
-        await places.pieces(roots_of(row))
+        await places.pieces(
+            roots_of(row)
+        )  # this walk fills `places.items` with the lineage's items
         item_ids = tuple(one.item.id for one in places.items.values())
         signs = await self._signs(row, item_ids)
         async with self._keeper.alone(row) as apply:
@@ -75,19 +79,20 @@ class LineageWatch:
             consent = await read_consent(self._host, row, exact=False)
             if row.state == "waiting" and self._has_new_no(consent):
                 return
-            # Without the mode, objections are noted but no request is withdrawn. That must wait
-            # while a running turn can still change the work.
+            # While a running turn can still change the work, no request may be withdrawn. With ''
+            # in place of `merge`, objections are only noted.
             await apply(Consented(consent, "" if is_in_turn(self._keeper, row) else merge))
         self._seen = {id: one for id, one in self._seen.items() if id in self._keeper.rows}
         self._seen[row.id] = _Seen(item_ids, signs)
 
     def _has_new_no(self, consent: Consent) -> bool:
+        """Whether a refusal is less than ANSWER_S old, and no request has quoted it yet."""
         now = self._host.clock.now()
         unshown = (one for one in consent.words if one.is_no and one.shown_at is None)
         return any(abs(now - one.at).total_seconds() < ANSWER_S for one in unshown)
 
     async def _signs(self, row: Landing, item_ids: tuple[str, ...]) -> _Signs:
         recorder = self._host.find(Recorder)
-        news = recorder.news if recorder else 0
+        marks_stored = recorder.news if recorder else 0
         last_change = await self._holds.last_change(item_ids)
-        return _Signs(row.changed_at, last_change, news, is_in_turn(self._keeper, row))
+        return _Signs(row.changed_at, last_change, marks_stored, is_in_turn(self._keeper, row))

@@ -36,12 +36,14 @@ async def combined(repository: Repository, spans: Iterable[Span], *, binary: boo
         for facts, path in zip(fields[::2], fields[1::2], strict=False):
             old_mode, new_mode, old, new, _ = facts.removeprefix(":").split()
             by_path[path].append((Entry(old_mode, "blob", old), Entry(new_mode, "blob", new)))
+    # Layer N becomes the Nth diff. It maps a path to the file's entries before and after.
     layers = defaultdict[int, dict[str, tuple[Entry, Entry]]](dict)
     for path, changes in by_path.items():
         for index, change in enumerate(joined(changes)):
             layers[index][path] = change
     diffs = []
     for layer in layers.values():
+        # git compares trees, so each side gets a tree with only these files.
         before = await tree_with(repository, ((path, one[0]) for path, one in layer.items()))
         after = await tree_with(repository, ((path, one[1]) for path, one in layer.items()))
         diffs.append(await diff_of(repository, before, after, binary=binary))

@@ -18,6 +18,7 @@ QUOTED_FILES: Final = 10
 QUOTED_LINES: Final = 20
 """The most lines that are quoted of one file."""
 LINE_CHARS: Final = 200
+"""The most characters that are quoted of one line."""
 
 
 async def quotes_of(
@@ -25,6 +26,7 @@ async def quotes_of(
 ) -> tuple[Quote, ...]:
     """Quote how `commit` changes these files. Raises GitFailed and OSError.
 
+    The diff begins at the commit `base`, or with an empty `base` at the start of the history.
     Lock files and binary files are left out, and at most QUOTED_FILES are quoted.
     """
     readable = [path for path in paths if not is_lock_file(path)][:QUOTED_FILES]

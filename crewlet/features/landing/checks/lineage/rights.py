@@ -17,18 +17,22 @@ from crewlet.framework.people import People, is_admin, is_local
 
 
 def signer_of(company: Company, caller: Caller) -> Giver | None:
-    """Return the caller's name and rights, by the same rules as for `crewlet run answer`.
+    """Return the caller's name and rights, to be stored with the `automerge` that they set.
 
-    Return None if the caller can approve nothing, as an agent or a person's assistant. The result
-    has a `login` only for an admin whose role can be looked up again later.
+    Return None if the caller can approve nothing, as an agent or a person's assistant. The rules
+    are those of `crewlet run answer`. The result has a `login` only for an admin whose role can be
+    looked up again later.
     """
     by = author_of(company, caller)
     if by.assistant or (not by.seat and is_agent(company, by.name)):
         return None
+    # An admin may approve any seat's work. Without logins (`iam`) there are no roles, and each
+    # caller who is not identified as a person has that right.
     may_answer_all = is_admin(caller) if company.iam else not caller.is_person
     login = caller.person if company.iam and not is_local(caller) else ""
     name = by.seat or by.name.removeprefix(NAMESAKE)
     if not may_answer_all and not (caller.is_person and caller.user == name):
+        # Any other caller counts only as the person whom the node has identified.
         return None
     return Giver(name, may_answer_all, login if may_answer_all else "")
 
@@ -44,7 +48,7 @@ async def may_approve(host: Host, giver: Giver, seat: str, *, exact: bool) -> bo
         await host.disabled.confirm(exact=exact)
         if giver.name not in host.disabled.known:
             return True
-    if not (giver.is_admin and giver.login):
+    if not (giver.is_admin and giver.login):  # there is no admin's login to look up again
         return giver.is_admin
     people = next((one for one in host.provided() if isinstance(one, People)), None)
     try:

@@ -1,7 +1,9 @@
-"""Erases the stored records of where work came from and who objected, once none needs them.
+"""Erases old records of where work came from and who objected, unless open work still needs them.
 
 These rows (marks/store.py) cannot simply expire: an item may stay open for months, and an objection
-must hold for as long. So a row goes only if it is 30 days old and no open work descends from it.
+must hold for as long. So the sweep works like a garbage collector. It starts at all open work,
+walks back to each item and conversation that the work descends from, and keeps the rows of those.
+Any other row is erased once it is 30 days old.
 """
 
 from __future__ import annotations
@@ -34,42 +36,60 @@ KEPT: Final = timedelta(days=30)
 
 async def sweep(host: Host) -> None:
     """Erase the old rows that no open work needs. Raises CrewletError, and may be repeated."""
-    before = host.clock.now() - KEPT
+    cutoff = host.clock.now() - KEPT
     tables: tuple[StoreTable[Any], ...] = (ORIGINS, IN_CONVERSATIONS, ON_ITEMS)
     old: list[tuple[StoreTable[Any], Row[Any]]] = [
         (table, row)
         for table in tables
         for row in await table.readable(host.store)
-        if row.value.at < before
+        if row.value.at < cutoff
     ]
-    needed = await _needed(host) if old else set()
+    needed = await _needed_keys(host) if old else set()
     for table, row in old:
         if row.key not in needed:
             await table.discard(host.store, row.key, row.revision)
 
 
-async def _needed(host: Host) -> set[str]:
+async def _needed_keys(host: Host) -> set[str]:
     """Return the keys of the rows in the lineage of any open work."""
-    places = Places(host, Holds(host, "", exact=False).trail)
-    for root in await _open_work(host):
-        await places.pieces([root])
+    # `trail` reads an item and the goals above it from the tracker. That needs no seat.
+    read_item_and_goals = Holds(host, "", exact=False).trail
+    reached = Places(host, read_item_and_goals)
+    for start in await _open_work(host):
+        await reached.pieces([start])  # the walk fills `reached.items` and `reached.conversations`
     needed = set()
-    for place in places.items.values():
-        needed |= {key_of(place.item.id), key_of(place.item.filing.turn)}
-    for one in places.conversations.values():
-        needed |= {conversation_key(one.seat, one.conversation), key_of(one.conversation)}
+    for item in (one.item for one in reached.items.values()):
+        marks_key = key_of(item.id)  # in ON_ITEMS
+        origin_key = key_of(item.filing.turn)  # in ORIGINS, by the turn that created the item
+        needed |= {marks_key, origin_key}
+    for one in reached.conversations.values():
+        marks_key = conversation_key(one.seat, one.conversation)  # in IN_CONVERSATIONS
+        origin_key = key_of(one.conversation)  # in ORIGINS, if this is a colleague's question
+        needed |= {marks_key, origin_key}
     return needed
 
 
 async def _open_work(host: Host) -> list[Origin]:
-    """Return the place of each open item, question, long run and branch with unmerged changes."""
-    names = [("", f"{TRACKER}:{key}") for key in await open_filings(host.state_logs)]
+    """Return where the walks start: each open item, question, long run and unmerged branch.
+
+    An `Origin` names a seat and a conversation. An item counts as the conversation `TRACKER:KEY`,
+    which belongs to no seat. A task outside any conversation is named by `log_of_event`.
+    """
+    open_item_keys = await open_filings(host.state_logs)
+    seats_and_conversations = [("", f"{TRACKER}:{key}") for key in open_item_keys]
     for channel in (stored.channel for stored in await ChannelStore(host.store).all()):
-        names.append((channel.target, log_of_event(request_id(channel.id))))
+        # A question is a task of the colleague who was asked.
+        seats_and_conversations.append((channel.target, log_of_event(request_id(channel.id))))
     for run in await host.runs.all():
         tasks = map(log_of_event, run.origin.triggers)
-        names += ((run.handle, name) for name in (run.origin.conversation_identity, *tasks))
+        seats_and_conversations += (
+            (run.handle, name) for name in (run.origin.conversation_identity, *tasks)
+        )
     now = host.clock.now()
-    roots = [Origin(seat=seat, conversation=name, at=now) for seat, name in names if name]
-    rows = await LandingStore(host.store).search()
-    return [*roots, *(root for row in rows if row.has_edits for root in roots_of(row))]
+    starts = [
+        Origin(seat=seat, conversation=name, at=now)
+        for seat, name in seats_and_conversations
+        if name
+    ]
+    branches = await LandingStore(host.store).search()
+    return [*starts, *(start for one in branches if one.has_edits for start in roots_of(one))]

@@ -19,9 +19,9 @@ from crewlet.turns.context import log_of_event
 
 
 def filer_of(item: Traced) -> Origin | None:
-    """Return the item on which a turn was working when it filed `item`.
+    """Return the origin of `item`: the other item on which a turn was working when it filed it.
 
-    Return None if there is none. For a turn in a chat, those releases kept no record.
+    Return None if there is none. For a turn in a chat, the old releases kept no record.
     """
     if not item.filed_on:
         return None
@@ -32,14 +32,17 @@ def filer_of(item: Traced) -> Origin | None:
 async def asker_of(host: Host, task: str) -> Origin | None:
     """Return where the question behind a colleague's `task` came from, or None if that is lost.
 
-    It follows the chain of questions back to an item, or to a task without a conversation.
+    `task` names the conversation in which the colleague works on the question. The asker may have
+    been asked in turn, so the chain is followed back to an item, or to a task outside any
+    conversation.
     """
     async for question in questions_behind(host, task):
         if question.asked_in.startswith(f"{TRACKER}:"):
             return Origin(
                 seat=question.asker, conversation=question.asked_in, at=question.opened_at
             )
-        if not question.asked_in and len(question.chain) == 1:
+        is_first_question_of_task = not question.asked_in and len(question.chain) == 1
+        if is_first_question_of_task:
             conversation = log_of_event(question.work_key)
             return Origin(seat=question.asker, conversation=conversation, at=question.opened_at)
     return None
@@ -51,7 +54,8 @@ async def shown_until(host: Host, row: Landing) -> datetime | None:
     Otherwise return None. Objections from before that time count as shown, so that the upgrade
     alone does not replace an open request.
     """
-    if row.words is not None or not row.request:
+    was_lineage_read = row.words is not None  # the old releases did not store `words`
+    if was_lineage_read or not row.request:
         return None
     run = await host.runs.find(row.seat, row.request)
     return None if run is None else run.opened_at

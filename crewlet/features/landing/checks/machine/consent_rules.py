@@ -26,12 +26,14 @@ from crewlet.features.landing.checks.machine.transitions import (
 )
 
 ASKING: Final = ("waiting", "declined")
+"""The states in which a person was asked to merge, and has not said yes."""
 
 
 def consented(row: Landing, given: Consented) -> Landing:
-    """Note the objections that stand, and withdraw a request that is no longer needed.
+    """Note the objections that still count, and withdraw a request that is no longer needed.
 
-    No request is withdrawn if `given.merge`, the seat's mode, is empty.
+    No request is withdrawn if `given.merge`, the seat's `workspace.merge`, is empty. If
+    `given.shown_at` is set, a person is being shown the objections at that time.
     """
     consent = given.consent
     if row.state in ENDED or (consent.awaits_yes and given.shown_at is None):
@@ -48,8 +50,8 @@ def _reconsidered(row: Landing, given: Consented) -> Landing:
     """Withdraw the request to merge if the work no longer needs a person's yes.
 
     The work then goes to its pull request, or back to the lander for its check and merge. If the
-    agent has instructions to read, it is woken first. A request that asks a person to waive a
-    trouble with CI always stays.
+    agent has instructions to read, it is woken first. A request that asks a person to merge despite
+    a problem with CI (a `waiver`) always stays.
     """
     if row.state not in ASKING or row.check is None or head_of(row).waiver:
         return row
@@ -65,6 +67,7 @@ def _reconsidered(row: Landing, given: Consented) -> Landing:
 
 
 def _facts(row: Landing, merge: str, consent: Consent) -> Facts:
+    """Return the input for `ruling`. A pull request's stored mode takes the place of `merge`."""
     assert row.check is not None
     doubt = pull_of(row).compared.doubt if row.has_pull else ""
     merge = pull_of(row).merge if row.has_pull else merge
@@ -72,7 +75,7 @@ def _facts(row: Landing, merge: str, consent: Consent) -> Facts:
 
 
 def what_still_asks(row: Landing, consent: Consent) -> str:
-    """Return why a request stays although `automerge` is set, or ''."""
+    """Return why the node still asks a person although `automerge` is set, or '' if it does not."""
     if row.state not in ASKING or row.check is None:
         return ""
     ruled = ruling(with_consent(row, consent), _facts(row, "auto", consent))

@@ -1,7 +1,7 @@
 """The types that show an agent's work to a person: `Work` on an item, `Review` for a decision.
 
 They hold what the node has seen in git, beside what the agent says. They name commits, so they
-outlast the checkout.
+outlast the checkout. The docstrings of the classes are part of the OpenAPI document.
 """
 
 from __future__ import annotations
@@ -32,27 +32,35 @@ class Work(Struct, frozen=True, kw_only=True):
     branch: str
     start: str = ""
     head: str = ""
+    # A long list of commits or files is cut short. Its count is that of the whole list.
     commits: tuple[Commit, ...] = ()
     commit_count: int = 0
     files: tuple[FileChange, ...] = ()
     file_count: int = 0
     unpushed: str = ""
-    check: Finding | None = None
-    sent_back: int = 0
+    check: Finding | None = None  # the whole result of the check, or None before the check
+    sent_back: int = 0  # the most failed checks that one turn was sent to mend
+
+    # The fields below are empty in the store. people/views.py fills them in for display, from the
+    # company file and from the branch's stored state, its `Landing`.
     merges: bool = False
     approved: bool = False
     mergeable: bool = False
-    state: str = ""
+    state: str = ""  # a `State` of row.py, such as "waiting"
     base: str = ""
-    waits_for: str = ""
+    waits_for: str = ""  # a phrase such as "its check", or ''
     pull_request: str = ""
     answer: str = ""
     reason: str = ""
-    words: tuple[Words, ...] = ()
-    automerge: str = ""
+    words: tuple[Words, ...] = ()  # people's objections that still count against the merge
+    automerge: str = ""  # the name of the person who has set `automerge`, or '' if it is not set
 
     @property
     def verdict(self) -> str:
+        """The check's result in a word, such as "passed", or '' before the check.
+
+        The merge of the work replaces that word with "merged".
+        """
         return "" if self.check is None else self.check.verdict
 
     @property
@@ -60,12 +68,13 @@ class Work(Struct, frozen=True, kw_only=True):
         return bool(self.unpushed) or (bool(self.files) and self.verdict != "merged")
 
 
+# A `Words` as a `Review` shows it. Its "reader" is the person who has asked for the review.
 class ReadWords(Struct, frozen=True, kw_only=True):
     """What a person has written about the work. It `is_yours` if the reader has written it."""
 
     by: str
     at: datetime
-    where: str
+    where: str  # a phrase such as "on its goal ENG-1"
     text: str
     is_yours: bool
 
@@ -77,20 +86,20 @@ class Review(Struct, frozen=True, kw_only=True):
     `summary` is the agent's own. `check` is the verdict, `why` the reason that the node asks,
     and `findings` what needs a person in the change, with the `quotes` of its protected files."""
 
-    request: str
-    key: str
+    request: str  # '' if no request to merge is open
+    key: str  # '' if the branch has no item
     title: str
     seat: str
     branch: str
     base: str
     commit: str
     summary: str
-    check: str
+    check: str  # the check's result as a line for people; `Work.check` has it as an object
     why: str
-    findings: str
+    findings: str  # '' if nothing in the change itself needs a person
     quotes: tuple[Quote, ...]
-    words: tuple[ReadWords, ...]
-    automerge: str
+    words: tuple[ReadWords, ...]  # people's objections that still count against the merge
+    automerge: str  # the name of the person who has set `automerge`, or '' if it is not set
     files: tuple[FileChange, ...]
     file_count: int
-    pull_request: str
+    pull_request: str  # a URL, or ''

@@ -4,9 +4,9 @@ Reading an item or changing its priority is harmless. Any act that is missing he
 *words*: a possible objection, after which the node asks before it merges. So a new kind of event on
 GitHub can never let work through.
 
-There are four lists: the node's own operations, an item's fields, the entries in a forge's
-timeline, and vendors' webhook events. The first is complete, and a test fails if an operation is
-missing from it.
+An act is one of the node's own operations, a change to an item's field, an entry in a forge's
+timeline, or a vendor's webhook event. One function at the end looks up each of these kinds. Only
+the list of operations is complete: a test fails if an operation is missing from it.
 """
 
 from __future__ import annotations
@@ -22,9 +22,10 @@ def _names(text: str) -> frozenset[str]:
     return frozenset(text.split())
 
 
+# Each row has a meaning, and the names of operations that have it, separated by spaces.
 _OPERATIONS: Final[tuple[tuple[Meaning, str], ...]] = (
     # These count as words by default. Their text or field may show otherwise: approvals/grammar.py
-    # recognises "Thanks!", a yes and a no.
+    # recognises "Thanks!", a yes and a no. `seat.tell` sends a person's note to a running turn.
     ("words", "send seat.tell webhook.test work.comment work.set work.purge"),
     ("words", "run.stop task.cancel task.erase turn.stop"),
     ("yes", "run.answer workspace.automerge workspace.decide"),
@@ -48,7 +49,8 @@ _OPERATIONS: Final[tuple[tuple[Meaning, str], ...]] = (
     ("harmless", "work.changes work.history work.labels work.load work.ls work.projects"),
     ("harmless", "work.show workspace.branches workspace.consent workspace.diff workspace.ls"),
     ("harmless", "task.history workspace.parts_diff workspace.review"),
-    # These pause, resume or reorder work.
+    # These pause, resume or reorder work. Unlike `seat.tell`, `tell` has no text for an agent: it
+    # sends a control command to a consumer.
     ("harmless", "drain dlq.drop dlq.replay node.drain node.undrain task.reschedule task.retry"),
     ("harmless", "seat.attach seat.detach seat.hold seat.move seat.pause seat.quiesce"),
     ("harmless", "seat.release seat.resume seat.unquiesce tell"),
@@ -93,7 +95,7 @@ HARMLESS_IN_TIMELINE: Final = _names(
     "mentioned referenced cross-referenced connected issue_ref commit_ref comment_ref pull_ref "
     # A person's own removal of a blocker
     "remove_dependency blocked_by_removed "
-    # A yes
+    # Turning on the forge's own auto-merge, which is in favour of the merge
     "auto_merge_enabled auto_squash_enabled auto_rebase_enabled pull_scheduled_merge"
 )
 """The kinds of entry on an issue or a pull request, as GitHub and Gitea name them."""
@@ -102,9 +104,9 @@ READ_BY_OWN_RULE: Final = _names(
     # Posts are copied to the item.
     "commented comment reviewed review code line-commented commit-commented "
     "review_dismissed dismiss_review "
-    # These end or begin the item.
+    # These close or reopen the item.
     "closed close reopened reopen merged merge_pull "
-    # The pull request and git show these, and the node makes them too.
+    # The node learns of these from the pull request's state and from git. It also causes them.
     "committed pull_push head_ref_force_pushed base_ref_force_pushed head_ref_deleted "
     "head_ref_restored delete_branch added_to_merge_queue removed_from_merge_queue deployed "
     "deployment_environment_changed"
@@ -119,7 +121,7 @@ _HARMLESS_EVENTS: Final = _names(
     # Milestones, assigning, and asking for a review
     "*.milestoned *.demilestoned *.assigned *.unassigned issue_assigned "
     "*.review_requested *.review_request_removed *.ready_for_review "
-    # CI runs in the name of the person who has pushed.
+    # CI events, which name the person who has pushed although that person has said nothing
     "status check_run.* check_suite.* workflow_job.* workflow_run.* pipeline build"
 )
 

@@ -25,6 +25,7 @@ from crewlet.sources import Notification
 from crewlet.turns.runs.events import ENDS
 
 GUEST: Final = "a guest"
+"""The name in a mark for a writer who has no seat in the company."""
 
 
 def person_named(company: Company, name: str) -> str:
@@ -60,15 +61,19 @@ def _of_task(event: Event, seat: str, company: Company) -> list[Mark]:
     signer = event.value("signed", Giver, None)
     by = signer.name if signer else person_named(company, event.value("sender", str, ""))
     read = read_comment(event.value("text", str, ""), own_names(company, seat))
-    is_silent = schedules.is_task(event) or (read.meaning == "courtesy" and not read.automerge)
-    marks = [] if is_silent else [_mark(event, "words", by or "a sender")]
+    is_harmless = schedules.is_task(event) or (read.meaning == "courtesy" and not read.automerge)
+    marks = [] if is_harmless else [_mark(event, "words", by or "a sender")]
     if signer and event.value("automerge", bool, False):
         marks.append(Mark(effect="automerge", by=by, at=event.timestamp, giver=signer))
     return marks
 
 
 def _of_notification(event: Event, seat: str, company: Company) -> list[Mark]:
-    """Return the marks for a message from a vendor, such as a post in a chat."""
+    """Return the marks for a message from a vendor, such as a post in a chat.
+
+    Only an approver can give a yes. From any other person, `crewlet approve` (a "go-ahead") and
+    `crewlet automerge` count as words.
+    """
     act = act_of(event, company)
     found = event.value("notification", Notification, None)
     if act is None or found is None or act.agent or act.is_bot:
@@ -84,6 +89,7 @@ def _of_notification(event: Event, seat: str, company: Company) -> list[Mark]:
         marks.append(_mark(event, "yes", by))
     elif read.meaning != "courtesy" or (read.automerge and not is_approver):
         marks.append(_mark(event, "no" if read.meaning == "no" else "words", by))
+    # Whether this person may approve the work is checked later, before each merge.
     if read.automerge and act.person and not hides_other_mention(event, names):
         marks.append(Mark(effect="automerge", by=by, at=event.timestamp, giver=Giver(by)))
     return marks

@@ -2,8 +2,8 @@
 
 Before a merge, the node looks for objections wherever the work came from. Only the node that runs a
 seat sees its turns and messages, so it stores them here: an *origin* when a turn files an item or
-asks a colleague, and a *mark* when a person writes. A *place* is the item, conversation or task
-that either refers to.
+asks a colleague, and a *mark* when a person writes. Both belong to a *place*: an item, a
+conversation, or a task outside any conversation. An item's place has the name `TRACKER:KEY`.
 
 A conversation gets a stored row of marks only when it needs one: work descends from it, a person
 sets `automerge` there, or a person acts on one of its turns. The seat's node remembers which
@@ -58,6 +58,7 @@ from crewlet.turns.notes.inbox import fate_id, is_told
 from crewlet.turns.pending import PendingTurn
 
 AGAIN_S: Final = 2.0
+"""How long messages are deferred if their marks cannot be stored."""
 
 
 @dataclass
@@ -94,8 +95,8 @@ class _Seat:
 class Recorder:
     """Stores origins and marks. Methods raise StoreUnavailable.
 
-    `running` has this node's turns, by id. `news` rises with each write of marks, so that a reader
-    can tell cheaply whether anything has changed.
+    `running` has this node's turns, by id. `news` counts this node's writes of marks, so that a
+    caller can tell cheaply whether anything has changed.
     """
 
     def __init__(self, host: Host) -> None:
@@ -109,19 +110,22 @@ class Recorder:
     async def take_messages(self, work: PendingTurn) -> Defer | None:
         """Store the marks of arriving messages, or defer the messages if the store is down.
 
-        It runs before the stages that take an answer out of the messages.
+        It must run before the hooks that remove a person's answer to a request from the messages.
+        It returns None to let the turn go on.
         """
         handle = work.seat.handle
         by_conversation = defaultdict(list)
         for event in map(event_of, work.messages):
             by_conversation[conversation_identity(event)].append(event)
         try:
-            for event in by_conversation.pop("", ()):  # tasks outside any conversation
+            # A task outside any conversation is a place of its own. Its text orders the work and
+            # is no objection, so only its `automerge` is stored.
+            for event in by_conversation.pop("", ()):
                 marks = marks_in(event, handle, self._host.company())
-                if given := [one for one in marks if one.effect == "automerge"]:
-                    await self.mark(handle, log_of_event(event.id), *given)
+                if automerges := [one for one in marks if one.effect == "automerge"]:
+                    await self.mark(handle, log_of_event(event.id), *automerges)
             for conversation, events in by_conversation.items():
-                if not conversation.startswith(f"{TRACKER}:"):
+                if not conversation.startswith(f"{TRACKER}:"):  # an item has its own history
                     await self._keep(handle, conversation, events, work.partition.fence)
         except UnreadableRow:
             return None  # before a merge, the damaged row makes the node ask a person
@@ -135,23 +139,23 @@ class Recorder:
         """Store the marks of these messages if the conversation needs a row, else remember them."""
         company = self._host.company()
         marks = [one for event in events for one in marks_in(event, handle, company)]
-        marks = [one for one in marks if one.effect != "yes"]
+        marks = [one for one in marks if one.effect != "yes"]  # it answers only one request
         seat = self._seats.get(handle)
-        if seat is None or seat.fence != fence:
+        if seat is None or seat.fence != fence:  # another node may have had the seat meanwhile
             keys = await IN_CONVERSATIONS.keys(self._host.store, f"{handle}.")
             seat = self._seats[handle] = _Seat(fence, set(keys))
         key = conversation_key(handle, conversation)
         if any(one.effect == "automerge" for one in marks):
             await self.mark(handle, conversation, *marks)
         elif marks and key in seat.keys:
-            await self._add_if_kept(seat, key, marks)
+            await self._add_if_row_exists(seat, key, marks)
         if marks and key not in seat.keys:
-            seat.unkept.pop(key, None)
+            seat.unkept.pop(key, None)  # so that the dict stays in order of use, the oldest first
             seat.unkept[key] = marks
             if len(seat.unkept) > tasks.MAX_TASKS:
                 del seat.unkept[next(iter(seat.unkept))]
 
-    async def _add_if_kept(self, seat: _Seat, key: str, marks: Sequence[Mark]) -> None:
+    async def _add_if_row_exists(self, seat: _Seat, key: str, marks: Sequence[Mark]) -> None:
         """Add marks to the conversation's row, but create no row if it is gone."""
 
         def added(row: Marks | None) -> Marks | None:
@@ -204,13 +208,13 @@ class Recorder:
     # -- turns --------------------------------------------------------------------------
 
     async def wrap(self, call: Call, turn: Turn) -> Outcome | Stopped:
-        """Keep track of the turn while it runs, so that its filings and questions find it."""
+        """Run the turn, and keep it in `running` for `before_filing` and `before_asking`."""
         running = self.running[turn.turn_id] = Running(turn)
         try:
             await self._mark_restored_notes(turn)
             outcome = await call(turn)
             if isinstance(outcome, Suspend):  # its task stays open, and may yet file or ask
-                with suppress(StoreUnavailable):  # a handler that has ended is not run again
+                with suppress(StoreUnavailable):  # an error here would run the handler again
                     await self._open_task(running)
             return outcome
         finally:
@@ -251,7 +255,7 @@ class Recorder:
     async def task_time(self, turn: Turn) -> datetime | None:
         """Return when the turn's work was ordered in its conversation, or None if that is unknown.
 
-        tasks.py says which message that is. Ended tasks are dropped from the stored row on the way.
+        tasks.py says which message that is. This also drops ended tasks from the stored row.
         """
         handle, conversation = turn.seat.handle, conversation_in(turn)
         row = None
@@ -298,6 +302,7 @@ class Recorder:
         origin = running.origin = running.origin or await self._origin_of(running)
         if event_of_log(origin.conversation) or origin.conversation.startswith(f"{TRACKER}:"):
             return origin  # a lone task gets no later messages, and an item has its own history
+        # The branch's stored state may have people's messages from before this row existed.
         said = running.row.said if running.row else ()
         marks = [
             Mark(effect="words", by=one.by, at=one.read_at or one.at, event_id=one.event_id)
@@ -313,6 +318,7 @@ class Recorder:
         return origin
 
     async def _origin_of(self, running: Running) -> Origin:
+        """Describe the turn. If `since` stays NEVER, each message in its place counts as later."""
         turn = running.turn
         since = NEVER
         if running.row is not None and running.row.chat == conversation_in(turn):

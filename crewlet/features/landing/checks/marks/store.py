@@ -25,6 +25,7 @@ from crewlet.features.landing.checks.machine.consent import Effect
 from crewlet.features.landing.checks.machine.row import NEVER
 
 MAX_MARKS: Final = 200
+"""How many marks are kept for one place."""
 MAX_OF_WRITER: Final = 10
 """How many marks of words are kept for one person in one place. Other effects keep one each."""
 
@@ -49,11 +50,12 @@ class Origin(Struct, frozen=True, kw_only=True, omit_defaults=True):
 class Mark(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A person's act that the tracker's history does not show, such as a chat message or a stop.
 
+    - `effect` is what the act means for a merge, and `by` names the person.
     - `operation` names the command that they used, such as `turn.stop`, if any.
     - `event_id` is the event that has the act's text, if any.
     - `position` orders a mark on an item: the act came with the change at this position in the
       tracker's log, or right after it.
-    - `giver` has the rights of the person who set `automerge`. Other marks have none.
+    - `giver` is the person who set `automerge`, with their rights. It is None in other marks.
     - `is_comment`: that `automerge` was the last line of the comment at `position`.
     """
 
@@ -81,8 +83,8 @@ class OpenTask(Struct, frozen=True, kw_only=True, omit_defaults=True):
 class Marks(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The stored row of one place: its marks, the oldest first, and its open tasks.
 
-    `cut_at` is set if there were more than MAX_MARKS: marks up to that time are lost. `at` dates
-    the row for the sweep. An ordinary new message does not renew it.
+    `cut_at` is set if there were more than MAX_MARKS: marks up to that time are lost. `at` is the
+    time from which lineage/sweep.py counts the row's age. An ordinary message does not renew it.
     """
 
     marks: tuple[Mark, ...] = ()
@@ -106,7 +108,11 @@ _BUCKET: Final = Bucket("lineage", log=OWNERSHIP)
 _UNTIL: Final = "it is 30 days old and no open work descends from it"
 
 ORIGINS: Final = StoreTable(_BUCKET, "origin.{digest}", Origin, erasure="no_text", until=_UNTIL)
-"""The origin of an item, by the id of the turn that filed it, or of a question, by its task."""
+"""Where items and questions came from.
+
+The key is `key_of` a name: for an item, the id of the turn that filed it; for a question, the
+conversation in which the colleague works on it.
+"""
 
 IN_CONVERSATIONS: Final = StoreTable(
     _BUCKET, "conversation.{handle}.{digest}", Marks, erasure="no_text", until=_UNTIL
@@ -118,6 +124,7 @@ ON_ITEMS: Final = StoreTable(_BUCKET, "item.{digest}", Marks, erasure="no_text",
 
 
 def key_of(name: str) -> str:
+    """Return a digest of the name, which may have characters that a key cannot have."""
     return digest_of(name.encode(errors="replace"))
 
 

@@ -1,9 +1,11 @@
 """Finds the message in a chat that ordered a turn's work. Each later one may be an objection.
 
-That message, the *task*, is the earliest one whose work is still open. Ada writes "Add a flag", and
-the lead files an item. She then writes "Merge nothing today", and the lead files another. The first
-item is still open, so "Add a flag" is the task of both items, and her second message holds the
-merge of both.
+That message is the earliest one whose work is still open. This module calls it the *task*, although
+it need not come from `send` or `request`.
+
+Ada writes "Add a flag", and the lead files an item. She then writes "Merge nothing today", and the
+lead files another. The first item is still open, so "Add a flag" is the task of both items, and her
+second message holds the merge of both.
 """
 
 from __future__ import annotations
@@ -23,11 +25,17 @@ from crewlet.turns.contract.turn import Turn
 from crewlet.turns.inquiries.rules import reply_id, request_id
 
 MAX_TASKS: Final = 200
+"""The most open tasks that are stored for one conversation."""
 MAX_CHANNELS: Final = 50
+"""The most questions to colleagues that are stored for one open task."""
 
 
 def time_of(turn: Turn, still_open: Sequence[OpenTask]) -> datetime | None:
-    """Return the time of the turn's task: its first message, or an earlier open task."""
+    """Return the time of the turn's task: its first message, or an earlier open task.
+
+    An event that only continues earlier work, such as a colleague's reply, is no such message. The
+    result is None if the turn has only such events, and no task is open.
+    """
     messages = (one.timestamp for one in turn.events if one.type not in FOLLOW_UPS)
     return min((*messages, *(one.since for one in still_open)), default=None)
 
@@ -54,29 +62,30 @@ async def open_among(host: Host, turn: Turn, tasks: Sequence[OpenTask]) -> tuple
     """
     if not tasks:
         return ()
-    turns = {turn.turn_id, *(run.origin.turn_id for run in host.runs.of(turn.seat.handle))}
-    turns |= await _with_open_items(host, [one.turn_id for one in tasks])
+    with_open_work = {turn.turn_id, *(run.origin.turn_id for run in host.runs.of(turn.seat.handle))}
+    with_open_work |= await _with_open_items(host, [one.turn_id for one in tasks])
     for index, task in enumerate(tasks):
-        if task.turn_id in turns:
+        if task.turn_id in with_open_work:
             return tuple(tasks[index:])
         for channel in task.channels:
-            if await _is_open(host, channel):
+            if await _is_question_open(host, channel):
                 return tuple(tasks[index:])
     return ()
 
 
 async def _with_open_items(host: Host, turns: Sequence[str]) -> set[str]:
     """Return those of these turn ids whose turn has filed an item that is still open."""
-    from crewlet.features.work.tracker.reads.trail import open_filings  # it imports the tracker
+    # Imported here, so that loading this module does not load the tracker.
+    from crewlet.features.work.tracker.reads.trail import open_filings
 
     return set((await open_filings(host.state_logs, turns)).values())
 
 
-async def _is_open(host: Host, id: str) -> bool:
+async def _is_question_open(host: Host, id: str) -> bool:
     """Whether the question with this channel id is open.
 
-    It is until the asker has handled the reply, and the colleague's branch for it, if any, is
-    merged, withdrawn or refused.
+    It stays open until the asker has handled the reply, and the colleague's branch for the
+    question, if any, is merged, withdrawn or refused.
     """
     if (stored := await ChannelStore(host.store).get(id)) is None:
         return False
@@ -85,6 +94,10 @@ async def _is_open(host: Host, id: str) -> bool:
         return True
     if channel.reply is not None and not await host.ledger.has(channel.asker, reply_id(id)):
         return True
-    task = log_of_event(request_id(id))
-    rows = await LandingStore(host.store).open(channel.target)
-    return any(task in row.places and row.state not in (*ENDED, "declined") for row in rows)
+    # The colleague works on the question in this conversation. A branch's `places` are the
+    # conversations whose turns have worked on it.
+    conversation = log_of_event(request_id(id))
+    branches = await LandingStore(host.store).open(channel.target)
+    return any(
+        conversation in one.places and one.state not in (*ENDED, "declined") for one in branches
+    )

@@ -23,6 +23,7 @@ from crewlet.framework.operation import SHOWN
 from crewlet.turns.runs.publication import MAX_FILES
 
 MAX_PARTS: Final = 200
+"""The most parts of one goal that are read, at all depths together."""
 
 
 async def diff_of_parts(host: Host, key: str, *, binary: bool) -> PartsDiff:
@@ -36,13 +37,14 @@ async def diff_of_parts(host: Host, key: str, *, binary: bool) -> PartsDiff:
         by_repo[place_of(host, row.repo)].append(row)
     files: list[FileDiff] = []
     omitted = 0
-    for place, of_repo in by_repo.items():
-        repository = await _repository(host, place, of_repo)
+    for location, of_repo in by_repo.items():
+        repository = await _repository(host, location, of_repo)
         for diff in await combined(repository, await _spans(repository, of_repo), binary=binary):
             files += diff.files
             omitted += diff.more_files
-    sizes = accumulate(len(one.patch) for one in files[:MAX_FILES])
-    shown = files[: sum(size <= ALL_BYTES for size in sizes)]
+    running_totals = accumulate(len(one.patch) for one in files[:MAX_FILES])
+    count_that_fits = sum(total <= ALL_BYTES for total in running_totals)
+    shown = files[:count_that_fits]
     return PartsDiff(keys, shown, omitted + len(files) - len(shown), more_parts=has_more)
 
 
@@ -81,7 +83,10 @@ def _counts(row: Landing, state: str) -> bool:
 
 
 async def _repository(host: Host, place: str, rows: Sequence[Landing]) -> Repository:
-    """Return the node's clone of the repository `place`, fetched if it lacks a needed commit."""
+    """Return the node's clone of a repository, fetched if it lacks a commit of these branches.
+
+    `place` is the repository's location, as `place_of` spells it.
+    """
     specs = (one for one in host.company().workspaces.values() if one.repo)
     spec = next((one for one in specs if place_of(host, one.repo) == place), None)
     if spec is None or (workspaces := host.workspaces()) is None:
@@ -104,9 +109,10 @@ async def _spans(repository: Repository, rows: Sequence[Landing]) -> list[Span]:
         for earlier in row.merges:
             spans += await _of_merge(repository, earlier.head, earlier.commit)
         if row.merge is not None:
-            own = await _of_merge(repository, row.head, row.merge.commit)
-            spans += own or [(row.work.start, row.head)]
+            on_base = await _of_merge(repository, row.head, row.merge.commit)
+            spans += on_base or [(row.work.start, row.head)]
     unmerged = {row.head: row.work.start for row in rows if row.merge is None}
+    # `--independent` prints those of the commits that are no ancestor of another.
     heads = await repository.git("merge-base", "--independent", *unmerged) if unmerged else ""
     return [*spans, *((start, head) for head, start in unmerged.items() if head in heads)]
 
@@ -118,5 +124,6 @@ async def _of_merge(repository: Repository, head: str, commit: str) -> list[Span
     """
     if not commit or not await repository.has(commit):
         return []
+    # A merge commit's first parent is the base before the merge.
     parents = (await repository.git("rev-parse", f"{commit}^@")).split()
     return [(parents[0], commit)] if head in parents[1:] else []

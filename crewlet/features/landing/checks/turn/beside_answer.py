@@ -1,6 +1,8 @@
 """Writes the lines that the node adds to an agent's answer after a check. No I/O.
 
-They have the verdict (`found`), the line that says what the turn has `pushed`, and the next step.
+The lines give the check's result, what the turn has pushed, and the next step. In the functions,
+`row` is the branch's stored state, `found` is the check's result, and `pushed` is the finished line
+about the push.
 """
 
 from __future__ import annotations
@@ -11,20 +13,22 @@ from crewlet.features.landing.checks.machine.verdict import Finding
 
 
 def whole(row: Landing, found: Finding, pushed: str) -> str:
-    """Return all that a reader needs who sees only the answer, as in a terminal."""
+    """Return all the lines, for a person who sees only the answer, as in a terminal."""
     return _lines(found.text, pushed, _next_step(row))
 
 
 def short(row: Landing, found: Finding, pushed: str) -> str:
-    """Return a shorter form for the item, where the node's request or question has the details.
+    """Return a shorter form for a comment on the item, or '' if the whole form is needed there.
 
-    Return '' if there is no such request or question. The outcome stays, because the agent's answer
-    may claim another. The commit stays, because a goal's lead is given only the answers about a
+    It is enough when the node also posts a request to merge or a question about the failure, which
+    has the details. It still says whether the check passed, because the agent's answer may say
+    otherwise. It still names the commit, because a goal's lead is given only the answers about a
     part's last commit.
     """
     if row.state == "waiting" and found.reported == "passed":
         return f"Check passed on {found.head[:7]}."
-    if row.state == "failed" and row.mender == "person" and found.verdict == "failed":
+    is_left_to_person = row.state == "failed" and row.mender == "person"
+    if is_left_to_person and found.verdict == "failed":
         return _lines(f"{CHECK_FAILED} on {found.head[:7]}.", pushed, _next_step(row))
     return ""
 
