@@ -24,12 +24,19 @@ class LandingEraser(Eraser):
     tables = (ROWS, COPIES, MERGED)
 
     def __init__(self, host: Host, keepers: Keepers) -> None:
+        self._host = host
         self._store = host.store
         self._keepers = keepers
 
     async def kept(self, scope: Scope) -> Iterable[Kept]:
+        from crewlet.features.landing.checks.lineage.quoted import items_quoting  # slow to import
+
         rows = [row for row in await ROWS.values(self._store) if _has_worked_on(scope, row)]
-        return [Kept(f"the commits of {row.branch} in {row.repo}") for row in rows if row.head]
+        kept = [Kept(f"the commits of {row.branch} in {row.repo}") for row in rows if row.head]
+        if scope.handle:  # without one it is an item's conversation, and not a chat
+            keys = await items_quoting(self._host, scope.handle, scope.conversation)
+            kept += [Kept(f"the item {key}", f"crewlet work purge {key}") for key in keys]
+        return kept
 
     async def erase(self, scope: Scope) -> None:
         redacted = partial(without_text, scope)

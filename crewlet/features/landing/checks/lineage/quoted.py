@@ -1,0 +1,43 @@
+"""Finds the items on which the node may have quoted a conversation.
+
+What a person writes in a chat holds the work that has come from it. So the node quotes it in that
+work's requests, and gives it to the agent as an instruction. An erasure lists these items.
+"""
+
+from __future__ import annotations
+
+from crewlet.features.landing.checks.lineage.places import Places, roots_of
+from crewlet.features.landing.checks.marks.store import IN_CONVERSATIONS, Origin, conversation_key
+from crewlet.features.landing.checks.people.holds import Holds
+from crewlet.features.landing.checks.store import COPIES
+from crewlet.features.work.tracker.reads.trail import open_filings
+from crewlet.framework.feature import Host
+from crewlet.sources.native import TRACKER
+
+
+async def items_quoting(host: Host, seat: str, conversation: str) -> list[str]:
+    """Return the keys of the items whose work descends from the conversation.
+
+    Raises LogRefusal and StoreUnavailable.
+    """
+    row = await IN_CONVERSATIONS.get(host.store, conversation_key(seat, conversation))
+    if row is None or not any(mark.event_id for mark in row.marks):
+        return []  # no person has written there since work came from it
+
+    read_trail = Holds(host, "", exact=False).trail
+
+    async def descends(roots: list[Origin]) -> bool:
+        places = Places(host, read_trail)
+        await places.pieces(roots)
+        reached = {(one.seat, one.conversation) for one in places.conversations.values()}
+        return (seat, conversation) in reached
+
+    keys = set()
+    # An agent is given instructions before its item has a branch.
+    for key in await open_filings(host.state_logs):
+        if await descends([Origin(seat="", conversation=f"{TRACKER}:{key}", at=row.at)]):
+            keys.add(key)
+    for landing in await COPIES.values(host.store):
+        if not keys.issuperset(landing.keys) and await descends(roots_of(landing)):
+            keys.update(landing.keys)
+    return sorted(keys)
