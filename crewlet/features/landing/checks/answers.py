@@ -28,7 +28,7 @@ async def take(keeper: Keeper, run: Run) -> None:
     The request is then ended, unless the branch still waits for it or for the merge that it
     approved.
     """
-    asked = requests.merge_of(run)
+    asked = requests.merge_of(run)  # the commit and base, or None if it is no request to merge
     if asked is None or run.request is None or run.request.used_in:
         return
     verdict = run.request.verdict
@@ -49,12 +49,12 @@ async def take_all(keeper: Keeper) -> None:
     It reads nothing from the store while the seat's requests and branches agree.
     """
     waiting = {row.request: row for row in keeper.rows.values() if row.state == "waiting"}
-    landing = {row.answered for row in keeper.rows.values() if row.state == "approved"}
+    being_merged = {row.answered for row in keeper.rows.values() if row.state == "approved"}
     for run in keeper.host.runs.of(keeper.seat):
         is_open = waiting.pop(run.run_id, None) is not None and not run.over
-        if not is_open and run.run_id not in landing:
+        if not is_open and run.run_id not in being_merged:
             await take(keeper, run)
-    for row in waiting.values():
+    for row in waiting.values():  # the loop above has removed all whose request was found
         await _decline_if_unasked(keeper, row)
 
 
@@ -70,7 +70,7 @@ async def _decline_if_unasked(keeper: Keeper, row: Landing) -> None:
 
 
 async def take_ahead(keeper: Keeper) -> None:
-    """Take the answers that people have written as comments or in a chat."""
+    """Apply the answers in comments and chat messages that still wait in the seat's mailbox."""
     await comments.take_ahead(keeper)
     waiting = (row for row in keeper.rows.values() if row.state == "waiting")
     if conversations := {row.source.conversation for row in waiting}:

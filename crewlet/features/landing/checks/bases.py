@@ -38,10 +38,11 @@ class Base(Struct):
         """
         await self.landing.acquire()
         self.lands = branch
-        with ExitStack() as place:
-            place.callback(self._leave)
-            late = asyncio.get_running_loop().call_later(SLOWER * usual_s + GRACE_S, place.close)
-            place.callback(late.cancel)
+        # The stack releases the lock exactly once: at the block's end, or when the timer fires.
+        with ExitStack() as stack:
+            stack.callback(self._leave)
+            timer = asyncio.get_running_loop().call_later(SLOWER * usual_s + GRACE_S, stack.close)
+            stack.callback(timer.cancel)
             yield
 
     def _leave(self) -> None:

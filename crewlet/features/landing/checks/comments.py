@@ -100,15 +100,16 @@ class _Comment:
         self._position = start_of(native.position_of(found))
 
     async def take(self) -> bool:
-        """Apply the comment to the item's passed branches. Return whether it needs no turn."""
+        """Apply the comment to the item's passed branches. Return True if it needs no turn."""
         logs = self._host.state_logs
+        # From now on, even a cheap read of the tracker must include this comment.
         logs.raise_floor(Position.parse(native.position_of(self._found)))
         item = await read_item(logs, self.key, stale=True)
         rows = await self._keeper.store.of_item(item.id) if item else []
         rows = [row for row in rows if row.passed is not None]
         own = [row for row in rows if row.seat == self._keeper.seat]
         if not own and self._keeper.seat in self._found.addressed:
-            return False
+            return False  # the work is another seat's, and this seat is meant to read the comment
         is_only = sum(map(is_waiting, rows)) <= 1
         with suppress(Rejected, inputs.Stale):  # the item was purged, or has a new assignee
             return any([await self._take_for(row, is_only=is_only) for row in own or rows])
@@ -122,6 +123,7 @@ class _Comment:
         post, effect, answers = await self._read(row)
         if post is None:
             return False
+        # Otherwise the comment came with another change of the item, which needs a turn.
         is_only_comment = self._found.event_type.startswith("comment")
         if post.meaning == "words":
             return is_only_comment and await self._was_verdict(row)
@@ -148,7 +150,7 @@ class _Comment:
         # while the request is still open.
         others = tuple(one for one in row.taken if one.position != self._position)
         thread = await thread_of(self._host, replace(row, taken=others), record)
-        if not (self._act.person and self._act.said):
+        if not (self._act.person and self._act.said):  # no person has written it themselves
             posts = (
                 replace(one, is_approver=False) if one.position == self._position else one
                 for one in thread.posts
@@ -162,7 +164,7 @@ class _Comment:
     async def _was_verdict(self, row: Landing) -> bool:
         """Whether this comment was already stored as a yes or a no.
 
-        That stands, even if its text would be read as words today.
+        It then stays one, even if its text would be read as words today.
         """
         taken = (one.effect for one in row.taken if one.event_id == self._event.id)
         return next(taken, await self._given(row)) in ("yes", "no")
@@ -183,7 +185,7 @@ class _Comment:
         goes to the row. One that the row no longer accepts counts as "words".
         """
         taken = Taken(post.position, effect, self._event.id)
-        at = post.at if post.place else self._event.timestamp
+        at = post.at if post.place else self._event.timestamp  # a `place` is on a forge
         if effect not in ("yes", "no"):
             await self._keeper.apply(row, inputs.Heard(taken))
             return effect

@@ -69,7 +69,7 @@ def _may_send_help_back(company: Company, handle: str) -> bool:
 
 
 def _what_merges(own: Sequence[Landing], key: str, merge: str, *, has_hint: bool) -> list[str]:
-    """Return the sentence that tells the agent when its work will be merged, or an empty list.
+    """Return a list with the sentence that tells the agent when its work will be merged, if any.
 
     `own` has the landings of the turn's conversation, `key` is the turn's item or '', and `merge`
     is the merge mode. `has_hint` says that `Checks._hint_for` already has a sentence for it.
@@ -149,7 +149,8 @@ class Checks:
     async def take_mail(self, work: PendingTurn) -> Defer | None:
         """Before a turn, apply the answers to merge requests that are in the seat's mail."""
         handle = work.seat.handle
-        # Only its turn can end the program of an adopted run.
+        # An adopted turn resumes an agent program that has outlived a node's restart. It must run
+        # whatever its mail says, because only that turn can end the program.
         if handle not in self._host.company().workspaces or work.adopted_turn:
             return None
         from crewlet.features.landing.checks import answers
@@ -234,36 +235,39 @@ class Checks:
             return Told()
         rows = self._keeper_of(turn).rows.values()
         own = [row for row in rows if row.source.conversation == conversation_of(turn)]
-        again = [sentences.claim_again(row) for row in own if row.claims]
+        claim_again = [sentences.claim_again(row) for row in own if row.claims]
         hint = await self._hint_for(turn)
         consent = consent_at_start(self._host, turn)
-        states = _what_merges(own, item_of(turn), consent.mode(spec.merge), has_hint=bool(hint))
-        if states and item_of(turn) and spec.reviewer:
-            states.append(sentences.reviewed_first(spec.reviewer))
-        if await Finishing(self._host).tools(turn):
-            states.append(sentences.WITHOUT_ITEM)
-            again += [sentences.FINISH_AGAIN for row in own if row.hold and not row.claims]
+        merging = _what_merges(own, item_of(turn), consent.mode(spec.merge), has_hint=bool(hint))
+        if merging and item_of(turn) and spec.reviewer:
+            merging.append(sentences.reviewed_first(spec.reviewer))
+        if await Finishing(self._host).tools(turn):  # it has a tool to call its work finished
+            merging.append(sentences.WITHOUT_ITEM)
+            claim_again += [sentences.FINISH_AGAIN for row in own if row.hold and not row.claims]
         elif spec.merges and asked_on_item(turn):
-            states.append(sentences.AS_HELP)
+            merging.append(sentences.AS_HELP)
         elif spec.forge and not (spec.merges and item_of(turn)):
-            states.append("Set an item to done when its work is finished.")
+            merging.append("Set an item to done when its work is finished.")
         if spec.forge:
-            states.append(sentences.PULL_REQUEST)
-        rules = [f"Your pushed work must pass {named(spec.check)}.", *states, *again, *hint]
+            merging.append(sentences.PULL_REQUEST)
+        rules = [f"Your pushed work must pass {named(spec.check)}.", *merging, *claim_again, *hint]
         if consent.instructions:
             rules.append(sentences.INSTRUCTED)
         facts = (state_of(turn).taken_out, sentences.instructed(consent.instructions))
         return Told(" ".join(rules), "\n\n".join(filter(None, facts)))
 
     async def _hint_for(self, turn: Turn) -> list[str]:
-        """Return a sentence with the node's hint to people on this item, or an empty list."""
+        """Return a list with one sentence that quotes the node's hint on this item, if any.
+
+        A *hint* tells people what would merge the work. The node appends it to the agent's reply.
+        """
         rows = [row for row in self._keeper_of(turn).rows.values() if item_of(turn) in row.keys]
         if not rows or rows[0].passed is None:
             return []
         from crewlet.features.landing.checks.hints import hints_on
         from crewlet.features.landing.checks.machine.hint import for_reply
 
-        with suppress(CrewletError):  # the reply still ends with it
+        with suppress(CrewletError):  # the reply gets the hint even if the agent is not told
             found, _ = await hints_on(self._host, rows[0], item_of(turn))
             hint = for_reply(rows[0], found)
             return [sentences.told_by_node(hint.text)] if hint else []

@@ -76,8 +76,10 @@ async def _answer(host: Host, delivery: Delivery, change: Change) -> None:
     approvers = list(host.disabled.without(approvers))
     # The person wrote it themselves, and their login is not also an agent's handle.
     is_own = "said" in change.metadata and NAMESAKE_OF not in change.metadata
+    # A "go-ahead" is the comment `crewlet approve`. The node's reply stores a `mark` in place of a
+    # turn's id, by which later reads recognise that reply.
     if read.meaning == "go-ahead" and (read.run_id or await _has_request(host, goal, at)):
-        return
+        return  # it is meant for a request, and not for the parts
     if read.meaning == "go-ahead" and is_own and delivery.sender in approvers:
         mark = f"{GOAL_YES}{position}"
         text = sentences.goal_approved(key, delivery.sender)
@@ -86,7 +88,7 @@ async def _answer(host: Host, delivery: Delivery, change: Change) -> None:
         or read.meaning == "courtesy"
         or (read.meaning != "go-ahead" and _is_told(goal))
     ):
-        return
+        return  # the comment holds no part, or the node has already explained how to free them
     else:
         mark = GOAL_STEP
         text = sentences.goal_step(key, approvers)

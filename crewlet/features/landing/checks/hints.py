@@ -1,6 +1,7 @@
 """Posts on an item what would merge its work, after a person's comment has not done so.
 
-machine/hint.py decides when, and has the wording. forge/hints.py does the same on GitHub and Gitea.
+Such a reply is a *hint*, and `row` is the stored state of the branch that waits. machine/hint.py
+decides when one is due, and has the wording. forge/hints.py posts hints on GitHub and Gitea.
 """
 
 from __future__ import annotations
@@ -53,6 +54,7 @@ async def hints_on(
     thread = await thread_of(host, row, record)
     if approvers is None:
         approvers = host.disabled.without(host.company().approvers_of(row.seat))
+        # A person whose login is also the seat's handle cannot approve that seat's work here.
         if namesake := await namesake_of(host, row.seat):
             approvers = [one for one in approvers if one != namesake]
             posts = (
@@ -99,7 +101,7 @@ async def tell_on_items(host: Host, row: Landing) -> None:
     """Post each hint that is due on the row's items, unless it is there or a reply will have it."""
     for key in row.keys if is_waiting(row) else ():
         found, record = await hints_on(host, row, key)
-        for hint in (one for one in found if not one.post.place):
+        for hint in (one for one in found if not one.post.place):  # a `place` is on a forge
             if _is_told(host, hint, record) or await awaits_reply(host, row, hint, record):
                 continue
             op_id = derived_op_id(max(hint.since, hint.post.at), row.id, key, hint.way, step="hint")
@@ -120,7 +122,8 @@ async def awaits_reply(
 ) -> bool:
     """Whether to hold the hint back, because the agent's reply to the comment is still to come.
 
-    For a hint on a forge, `posted` is the position up to which the agent's comments are there.
+    For a hint on a forge, `posted` is the position in the tracker's log up to which the agent's
+    comments have been copied to the forge. For a hint on the item it is None.
     """
     post = hint.post
     is_overdue = host.clock.now() - (post.read_at or post.at) > REPLY_WITHIN

@@ -124,7 +124,7 @@ class Keeper:
     async def _apply(self, default: Landing, given: Input | None) -> Landing:
         """Do the work of `apply`, with the row's lock held. Effects left by a crash go first."""
         stored, revision = await self.store.read(default.id)
-        if stored is None and default.changed_at != NEVER:
+        if stored is None and default.changed_at != NEVER:  # it was stored once, and is gone
             await self._forget(default.id)
             raise Stale("its item was purged")
         if stored is not None and stored.seat != self.seat and not isinstance(given, Moved):

@@ -55,7 +55,7 @@ LOAD_S: Final = 30.0
 """The period of the slower work: to reload the rows, look at idle ones, and fetch bases."""
 
 QUIET_S: Final = 10.0
-"""The wait after a hold has ended. Its end usually wakes the agent, whose turn goes first."""
+"""The wait after a hold has ended. That usually wakes the agent, and its turn should go first."""
 
 AGAIN_S: Final = (5.0, 10.0, 30.0, 60.0, 120.0, *[300.0] * 11)
 """The waits after errors such as an unreachable repository. After that hour a person is asked."""
@@ -95,7 +95,7 @@ class Lander:
         await upgrade.catch_up(self._keeper)
         await answers.take_published(self._keeper)
         self._loaded_at = self._now()
-        # Apart from `_look`, so that a slow fetch holds up no answer of a person.
+        # This runs separately from `_look`, so that a slow fetch delays no person's answer.
         watch = partial(self._watch_bases, MergesByHand(self._keeper), Leftovers(self._keeper))
         bases = Chore(f"bases {self._seat}", watch, LOAD_S)
         looks = Chore(f"landings {self._seat}", self._look, LOOK_S, wake=self._keeper.changed)
@@ -237,7 +237,9 @@ class Lander:
         if row.hold is not None and row.hold.code == PAUSED:
             if await self._host.is_paused(self._seat):
                 return False
-            if row.needs_claim:  # a new comment would be a hold; a chat's may wait as mail
+            # For an item's work, a new comment would have been a hold above. For a chat's work, a
+            # new message may still wait in the mailbox, so the tests below apply.
+            if row.needs_claim:
                 return True
         if self._now() - since < QUIET_S:
             return False
@@ -245,7 +247,7 @@ class Lander:
         if await has_mail(self._host, self._seat):
             return False
         if not (row.items or row.is_claimed or await is_idle(self._host, row)):
-            return False  # half of a task would be offered
+            return False  # a further turn may follow, so the work may be only half done
         return await Holds(self._host, self._seat, exact=False).first(row) is None
 
     # -- checking and merging -----------------------------------------------------------

@@ -2,6 +2,9 @@
 
 Work for a chat or a colleague has no open item that would remind anyone of it. So a person is asked
 to merge it, or the report names it.
+
+Such a branch is *left over* once its task has ended. It is *stranded* if it waits for a colleague's
+reply that no turn will read. A `row` is a branch's stored state.
 """
 
 from __future__ import annotations
@@ -37,7 +40,7 @@ class Leftovers:
         self._host = keeper.host
         self._seat = keeper.seat
         self._is_loaded = False
-        self._compared: set[tuple[str, str]] = set()
+        self._compared: set[tuple[str, str]] = set()  # the (base, head) that were found unmerged
 
     async def look(self) -> None:
         """Offer stranded branches, note those whose task has ended, and clear the gone ones."""
@@ -103,7 +106,7 @@ class Leftovers:
         if "dropped" in await self._item_states(row):
             return inputs.Cleared()
         is_help = row.state == "passed" and leftover_rules.is_help(row)
-        if is_help and self._host.is_agent_or_program(self._seat):  # only in old rows
+        if is_help and self._host.is_agent_or_program(self._seat):  # from an older release
             return inputs.Stranded((), self._may_have_guests())
         return inputs.LeftOver(self._host.clock.now())
 
@@ -116,7 +119,7 @@ class Leftovers:
         return any(spec.forge for spec in self._host.company().workspaces.values())
 
     async def _gone(self, repository: Repository, rows: list[Landing]) -> list[Landing]:
-        """Return those that a person has deleted or merged. One fetch serves all."""
+        """Return the branches that a person has deleted or merged. One fetch serves all."""
         refs = await repository.fetch(*{name for row in rows for name in (row.base, row.branch)})
         gone = [row for row in rows if await self._is_gone(repository, *_tips(row, refs))]
         self._compared = {_tips(row, refs) for row in rows if row not in gone}
@@ -162,4 +165,5 @@ async def _is_suspended(host: Host, row: Landing) -> bool:
 
 
 def _tips(row: Landing, refs: Mapping[str, str]) -> tuple[str, str]:
+    """Return the latest commits of the base and of the branch, with '' for a missing one."""
     return refs.get(HEADS + row.base, ""), refs.get(HEADS + row.branch, "")

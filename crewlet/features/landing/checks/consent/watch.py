@@ -68,9 +68,7 @@ class LineageWatch:
         if seen and not is_full and seen.signs == await self._signs(row, seen.item_ids):
             return
         places = Places(self._host, self._holds.trail)
-        await places.pieces(
-            roots_of(row)
-        )  # this walk fills `places.items` with the lineage's items
+        await places.pieces(roots_of(row))  # the walk fills `places.items`
         item_ids = tuple(one.item.id for one in places.items.values())
         signs = await self._signs(row, item_ids)
         async with self._keeper.alone(row) as apply:

@@ -18,6 +18,8 @@ TEXT_BYTES: Final = 1024 * 1024
 
 
 class Entry(Struct, frozen=True):
+    """One file of a git tree, as `git ls-tree` lists it. `id` names its object."""
+
     mode: str
     kind: str
     id: str
@@ -39,12 +41,16 @@ async def texts_of(repository: Repository, files: Listing) -> dict[str, str]:
     asked = "\n".join(ids.values()).encode()
     said = await git(repository.clone.path, "cat-file", "--batch=%(objectsize)", stdin=asked)
     stream = io.BytesIO(os.fsencode(said))
+    # For each file, git prints a line with its size, then its bytes, and then a line feed.
     contents = {path: stream.read(int(stream.readline()) + 1) for path in ids}
     return {path: one[:TEXT_BYTES].decode("utf-8-sig", "replace") for path, one in contents.items()}
 
 
 async def restored(repository: Repository, commit: str, old: Listing, paths: Iterable[str]) -> str:
-    """Return a child of `commit` that has these paths as `old` has them, or not at all."""
+    """Make a child of `commit` in which these paths are as in `old`, and return its id.
+
+    A path that `old` lacks is deleted.
+    """
     absent = Entry("0", "blob", "0" * len(commit))
     entries = ((path, old.get(path, absent)) for path in paths)
     tree = await tree_with(repository, entries, commit)

@@ -48,7 +48,11 @@ class OwnWork(Struct, frozen=True):
 async def own_work(
     trials: Trials, tips: Tips, row: Landing, check_fence: Callable[[], Awaitable[None]]
 ) -> OwnWork:
-    """Replay and push the branch if it has commits that the base has lost. Raises as `Trials`."""
+    """Replay and push the branch if it has commits that the base has lost.
+
+    `tips` has the latest commits of the branch and its base, and `row` is the branch's stored
+    state. `check_fence` raises if this node has lost the seat. Other errors are those of `Trials`.
+    """
     if not trials.spec.merges or not tips.base:
         return OwnWork(tips)
     repository = await trials.repository()
@@ -69,6 +73,7 @@ async def own_work(
     try:
         await repository.push(tips.branch, tips.head, head)
     except GitFailed as error:
+        # The push may have arrived although git has reported a failure.
         if (await repository.fetch(tips.branch)).get(HEADS + tips.branch) != head:
             said = one_line(error.said, SAID_CHARS)
             text = f"{CHECK_FAILED}: the branch has {lost}, and could not be replaced ({said})."
@@ -106,7 +111,7 @@ def _doubt(tips: Tips, row: Landing, commits: Split) -> str:
         files = listed([shown(path) for path in commits.returned])
         return f"It brings back what {tips.base_name} has lost of {files}, so a person decides."
     if row.needs_person and not row.is_only_asked:
-        return ""
+        return ""  # the row already has a lasting reason to ask a person
     earlier = set(commits.own or (one.id for one in row.work.commits)) - {tips.head}
     for ref, commit in tips.refs.items():
         if commit in earlier and ref.startswith(HEADS) and commit != tips.base:

@@ -96,12 +96,12 @@ def _outermost(tree: Path, tracked: Iterable[str], needed: Iterable[Path]) -> It
     """
     real = (Path(os.path.realpath(path)) for path in needed)
     inside = [path.relative_to(tree) for path in real if path.is_relative_to(tree)]
-    kept = {str(step) for path in inside for step in (path, *path.parents)}
-    whole = tuple(f"{path}/" for path in inside)
+    leads_to_needed = {str(step) for path in inside for step in (path, *path.parents)}
+    needed_prefixes = tuple(f"{path}/" for path in inside)
     names = set()
     for path in tracked if (tree / ".git").exists() else ():
-        if not f"{path}/".startswith(whole):
-            steps = accumulate(path.split("/"), "{}/{}".format)
-            names.add(next((step for step in steps if step not in kept), path))
+        if not f"{path}/".startswith(needed_prefixes):
+            steps = accumulate(path.split("/"), "{}/{}".format)  # "a", "a/b", "a/b/c.py"
+            names.add(next((step for step in steps if step not in leads_to_needed), path))
     # Hiding a link would hide its target, which may lie anywhere.
     return (tree / name for name in names if not (tree / name).is_symlink())

@@ -34,7 +34,8 @@ async def restored_by(repository: Repository, base: str, head: str, merge: str) 
     found = restored | unclear
     own_merges = await clone.git("rev-list", "--merges", "--parents", head, "--not", base)
     for merged, own, other, *_ in map(str.split, own_merges.splitlines()):
-        restored, _ = await clone.replay(own, other, merged)  # the agent has decided the unclear
+        # The unclear files are ignored here: the agent has decided on them in its own merge.
+        restored, _ = await clone.replay(own, other, merged)
         found |= restored - await clone.changed(merged, head)
     return found
 
@@ -56,6 +57,7 @@ class _Clone:
             return restored, unclear
         commits = await self.git("rev-list", f"-{MAX_COMMITS}", own, "--not", other)
         for earlier in commits.split()[1:]:
+            # With `earlier` as its parent, git takes that as the base of the merge with `own`.
             sibling = await self.git("commit-tree", "-p", earlier, "-m", "-", f"{merged}^{{tree}}")
             tree, conflicts = await self._merge(sibling, own)
             restored |= await self.changed(merged, tree) - conflicts

@@ -71,7 +71,8 @@ def takes_back(
     """Whether the work restores lines that the base has replaced, or drops lines that it added.
 
     `work` is the patch from the base to the merged work, and `backwards` the patch from the base to
-    its `earlier_text`.
+    its `earlier_text`. So in a hunk of `backwards`, `old` has the lines that the base has gained,
+    and `new` has the earlier lines that they replaced.
     """
     earlier_words = _words([earlier_text])
     for back in backwards:

@@ -74,6 +74,7 @@ class Judge:
             ran = await self._trials.run(checkout, tips)
         await self._on_ran(ran)
         place = f"on {head[:7]} with {base}"
+        # A sentence for each submodule that the checkout could not update, or ''.
         lacking = one_line(" ".join(checkout.unfilled.values()), 600)
         if ran.failure:
             return (await self._failed(tips, ran, place)).adding(lacking)

@@ -79,8 +79,8 @@ class NodeFiles:
         for top in checkouts_around(folders):
             for path, status in changes.items():
                 file = top / path
-                around = file.parents[: path.count("/")]
-                is_used = file in on_the_way or not self._files.isdisjoint(around)
+                own_folders = file.parents[: path.count("/")]  # those below `top`
+                is_used = file in on_the_way or not self._files.isdisjoint(own_folders)
                 if is_used or (status == "A" and self._can_be_imported(file)):
                     found.setdefault(top, []).append(path)
         return found

@@ -36,7 +36,10 @@ _SUBMODULE: Final = "160000"
 
 
 class Change(Struct, frozen=True):
-    """What becomes of a file of the base. `status` is git's letter, and `path` the new name."""
+    """What becomes of a file of the base. `modes` and `objects` are pairs of old and new.
+
+    `status` is git's letter (Added, Deleted, Modified, Renamed), and `path` is the new name.
+    """
 
     status: str
     path: str
@@ -92,11 +95,14 @@ class _Comparison(Struct, frozen=True):
     async def taken_back(self, work: Mapping[str, Change], earlier: str) -> set[str]:
         """Return the files that the work takes back to `earlier`, as a whole or in part."""
         back = await _changes(self.repository, self.base, earlier)
+        # `back` leads back in time. A file that it adds is one that the base has removed since,
+        # and a file that it deletes is one that the base has added.
         removed = {one.path for one in back.values() if one.status in "AR"}
         paths = {path for path, one in work.items() if one.path in removed}
         paths |= {path for path in work.keys() & back if _is_restored(work[path], back[path])}
         new_names = {path for path, one in back.items() if one.status in "DR"}
         paths |= await self._only_paired({path: work[path] for path in work.keys() & new_names})
+        # The other files that both have changed are compared line by line.
         if not (both := (work.keys() & back) - paths):
             return paths
         backwards = await _hunks(self.repository, self.base, earlier, _names(back, both))
@@ -109,7 +115,10 @@ class _Comparison(Struct, frozen=True):
         return paths
 
     async def _only_paired(self, work: Mapping[str, Change]) -> set[str]:
-        """Return the files that look renamed because another is equal, but that no commit moves."""
+        """Return the files that the diff shows as renamed, although no commit has moved them.
+
+        The work has really deleted them. Git has only paired each with an equal new file.
+        """
         if not (renames := {old: one.path for old, one in work.items() if one.status == "R"}):
             return set()
         log = partial(self.repository.git, "log", "-z", "--format=", f"{self.base}..{self.merge}")

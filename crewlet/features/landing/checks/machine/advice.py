@@ -23,7 +23,8 @@ class Audience(Struct, frozen=True):
 
     - `approvers` are those whose comment in that place can be a yes.
     - `logins` maps people's handles to their names on the forge.
-    - `has_several`: the item has another request or waiting branch, so a comment must name its one.
+    - `has_several`: the item has another request or waiting branch, so an approving comment must
+      say which request it means.
     """
 
     approvers: Sequence[str]
@@ -65,7 +66,7 @@ def way_to_merge(
     `reviewers` are the people who might approve, such as the reader. If others have requested
     changes, those take their place.
     """
-    vetoes = row.pull.vetoes if row.pull else ()
+    vetoes = row.pull.vetoes if row.pull else ()  # people's requests for changes
     if vetoes:
         reviewers = [one.by for one in vetoes if one.may_say_yes and not one.is_disabled]
     review_is_yes = objections.allow(reviewers) and bool(reviewers or not vetoes)
@@ -85,7 +86,7 @@ def way_to_merge(
 
 
 def who_objects(objections: Objections, audience: Audience) -> str:
-    """Name the people whose comments stand against a review, as the start of a sentence."""
+    """Begin a sentence that names the people whose comments keep a review from merging."""
     others = [one for one in objections.by if one not in objections.approving]
     waiting = f"{audience.listed(others) or 'A person'} may have asked to wait"
     if not objections.approving:

@@ -26,13 +26,15 @@ from crewlet.features.landing.checks.machine.transitions import (
 from crewlet.features.landing.checks.machine.yes import Yes, objection
 
 MAX_USED: Final = 100
+"""How many ids of reviews that were already judged a pull request remembers."""
 
 
 def with_reviews(row: Landing, seen: Seen, commits: tuple[str, ...]) -> Landing:
     """Return the row with the yes that the pull request's reviews give it now, if any.
 
-    `commits` are the head and the earlier heads with the same change; a review of any of them
-    counts. An earlier yes by review ends if that review is gone, or an objection stands.
+    `row` is the branch's stored state, and `seen` is one read of its pull request. `commits` are
+    the head and the earlier heads with the same change; a review of any of them counts. An earlier
+    yes by review ends if that review is gone, or an objection still counts against it.
     """
     pull = row.pull
     assert pull is not None
@@ -44,9 +46,9 @@ def with_reviews(row: Landing, seen: Seen, commits: tuple[str, ...]) -> Landing:
     used = (*ended, *pull.used_reviews)[-MAX_USED:]
     row = replace(row, pull=replace(pull, used_reviews=used))
     unused = [one for one in approvals.values() if one.id not in used and one.commit in commits]
-    is_void = row.needs_approver or bool(standing(row, seen.remarks, approvals_in(seen)))
+    no_review_counts = row.needs_approver or bool(standing(row, seen.remarks, approvals_in(seen)))
     if row.yes is not None and row.yes.review is not None:
-        if is_void or (review := approvals.get(row.yes.review)) is None:
+        if no_review_counts or (review := approvals.get(row.yes.review)) is None:
             row = replace(after_remarks(row, seen.remarks), yes=None)
         else:
             row = replace(row, yes=_yes_of(review, row))
@@ -56,6 +58,7 @@ def with_reviews(row: Landing, seen: Seen, commits: tuple[str, ...]) -> Landing:
     )
     if row.approved_by:
         return row
+    # Only a review after this time counts. A yes that is still here is for an earlier commit.
     outdated_at = row.yes.at if row.yes else row.refused_at
     # Try each, the oldest first: one person's approval may count where a later one does not.
     for review in sorted(unused, key=lambda one: (one.at, one.id)):
@@ -64,7 +67,7 @@ def with_reviews(row: Landing, seen: Seen, commits: tuple[str, ...]) -> Landing:
             yes = _yes_of(review, row)
             row = replace(row, pull=replace(pull, used_reviews=used), yes=yes)
             row = after_remarks(row, seen.remarks)
-            if is_void:
+            if no_review_counts:
                 row = replace(row, yes=None)
     return _moved_on(row)
 

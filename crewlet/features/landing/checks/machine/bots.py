@@ -17,7 +17,9 @@ from crewlet.features.landing.checks.machine.transitions import entered, owing, 
 from crewlet.turns.contract.branch import listed
 
 MAX_HEARD: Final = 100
+"""How many ids of reviews that the agent was sent a pull request remembers."""
 TEXT_CHARS: Final = 12_000
+"""The most characters of reviews that the agent is sent at once."""
 
 CHANGED: Final = "The agent changed it after a bot's review, so a person decides."
 ADVICE: Final = (
@@ -39,7 +41,9 @@ def unheard(row: Landing, seen: Seen) -> list[BotReview]:
 
 
 def sent_back(row: Landing, seen: Seen) -> Landing | None:
-    """Send the bots' new reviews to the agent. None if there are none, or no round is left.
+    """Return the branch's state `row` with an effect that sends the bots' new reviews to the agent.
+
+    Return None if there are none, no round is left, or a person has pushed the head.
 
     The claim and a yes stay. So if the agent answers without a new commit, no person is asked
     again.

@@ -102,8 +102,9 @@ def hints(
 def for_reply(row: Landing, found: Sequence[Hint]) -> Hint | None:
     """Return the one of these hints that ends the agent's reply, if any.
 
-    The words to which the agent replies renew the request, so its present id would merge nothing.
-    A hint with that id is left out, and the node posts the new one after the turn."""
+    The comment to which the agent replies will replace the request to merge with a new one, so the
+    present request's id would merge nothing. A hint with that id is left out, and the node posts
+    a hint with the new id after the turn."""
     if not found or (found[-1].follows_words and row.request and row.request in found[-1].way):
         return None
     return found[-1]
@@ -170,7 +171,10 @@ def _why_failed(yes: Post, audience: Audience) -> str:
 
 
 def _yeses_since_words(found: Effects) -> tuple[list[Post], str]:
-    """Return the yeses that no objection follows, and if there are none, who ended the last."""
+    """Return the yeses that no objection follows, and who has ended the last yes.
+
+    That name is '' if the last yes still counts, or if there never was one.
+    """
     yeses: list[Post] = []
     ended_by = ""
     for post, effect in found:
@@ -185,6 +189,7 @@ def _yeses_since_words(found: Effects) -> tuple[list[Post], str]:
 
 def _needs_yes(row: Landing, thread: Thread, found: Effects) -> bool:
     """Whether the work needs a yes. While CI runs, this foresees that `auto` will ask."""
+    # `is_freed` means that `automerge` applies. Then only the pull request can still need a yes.
     if row.is_freed and not row.words and row.state not in ("waiting", "declined", "passed"):
         return row.state == "submitted" and row.pull is not None and row.pull.needs_yes
     if thread.merge != "auto" or row.needs_person or row.state in ("waiting", "declined", "passed"):

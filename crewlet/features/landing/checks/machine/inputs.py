@@ -201,7 +201,8 @@ class Held(Input, frozen=True):
 class Consented(Input, frozen=True):
     """The node has read what people did on the items and conversations behind the work.
 
-    `merge` is the seat's mode. Only if it is given is a request withdrawn that is no longer needed.
+    `merge` is the seat's `workspace.merge`. If it is empty, an open request to merge stays, even
+    if it is no longer needed.
     `shown_at` is set if the objections are being shown to a person who has tried to say yes.
     """
 
@@ -218,7 +219,7 @@ class Decided(Input, frozen=True):
     verdict: Verdict
     run_id: str = ""
     heard: int = 0
-    """As in `Yes`."""
+    """For a yes, the position in the tracker's log up to which comments came before it."""
 
 
 class Heard(Input, frozen=True):
@@ -268,7 +269,7 @@ class Stranded(Input, frozen=True):
 
     channels: tuple[str, ...]
     has_guest: bool = False
-    """As in `Answered`."""
+    """An outsider may have written on the item that the work is for."""
 
 
 class Overlooked(Input, frozen=True):
@@ -286,6 +287,6 @@ class Cleared(Input, frozen=True):
 
 
 class Adopted(Input, frozen=True):
-    """The row as upgrade.py has made it from other records."""
+    """upgrade.py has built the whole row from an older release's records."""
 
     row: Landing

@@ -55,7 +55,7 @@ def decided(row: Landing, given: Decided) -> Landing:
     if verdict.answer == "expired":
         _expect_offer(row, given)
         return _declined(with_pass(row), verdict)
-    row = asked(row, sentences.ASKED_BEFORE)
+    row = asked(row, sentences.ASKED_BEFORE)  # once a person has decided, `auto` asks from then on
     if verdict.answer == "yes":
         return _accepted(row, given)
     return _refused(replace(row, claim=""), verdict)
@@ -69,7 +69,7 @@ def heard(row: Landing, given: Heard) -> Landing:
         return row
     verdict = given.decided.verdict
     yes = row.yes if row.approved_by else None
-    if verdict.answer == "no":  # only a later yes that is no review outranks a no
+    if verdict.answer == "no":  # a later approving review does not outrank a no; any other yes does
         yes = row.go_ahead
     return row if yes and yes.at > verdict.at else decided(row, given.decided)
 

@@ -236,9 +236,9 @@ class Head(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """When it entered the forge's own merge queue, by `queue_request`."""
     queue_request: str = ""
     is_stuck: bool = False
-    """The node has said that it could not take it out of that queue."""
+    """The node has told people that it could not take the pull request out of that queue."""
     is_foreign: bool = False
-    """No turn has pushed it."""
+    """Someone other than the agent has pushed the commit."""
     was_returned: bool = False
     """This commit has failed on the forge once, so another failure goes to a person."""
     was_blocked: bool = False
@@ -264,9 +264,9 @@ class Pull(Struct, frozen=True, kw_only=True, omit_defaults=True):
     closed_claim: str = ""
     """The commit that was claimed as done when a person closed it."""
     was_closed: bool = False
-    """The branch's pull request was closed once. What held the merge then still counts."""
+    """The branch's pull request was closed once. The objections from that time still count."""
     replaced: tuple[int, ...] = ()
-    """Earlier pull requests that could not be reopened. Their requests for changes stand."""
+    """Earlier pull requests that could not be reopened. Their requests for changes still count."""
 
     tries: int = 0
     """How often the node has asked the forge to open it. Each try is stored beforehand."""
@@ -276,7 +276,7 @@ class Pull(Struct, frozen=True, kw_only=True, omit_defaults=True):
     head: Head = Head()
     compared: Comparison = Comparison()
     due: Due = ""
-    """What the node does next, by the last read."""
+    """What the node does next, according to its last read of the forge. '' means nothing."""
 
     lacks_approval: bool = False
     """It waits for an approving review, which the base's protection demands."""

@@ -5,6 +5,9 @@ returns the new state. No I/O.
 
 Such work is `submitted` where other work would be `approved`. The node pushes only approved work to
 the base, so it never goes around the pull request.
+
+The verbs below, from transitions.py, each return a changed row: `entered` a state, `judged` with a
+verdict to report, `held` for a reason, and `owing` effects that the node must still carry out.
 """
 
 from __future__ import annotations
@@ -62,7 +65,7 @@ from crewlet.features.landing.checks.machine.yes import CLOCK_ERROR
 from crewlet.sources.native import TRACKER
 
 JUDGED: Final[tuple[State, ...]] = ("submitted", "waiting", "declined", "failed")
-"""The states in which a read of the forge acts on CI and all else, and not only on reviews."""
+"""The states in which all of a read of the forge counts, such as CI. In others, only reviews do."""
 
 MAX_EARLIER: Final = 100
 """How many earlier heads, and how many replaced pull requests, a row remembers."""
@@ -275,7 +278,10 @@ def _not_shown(row: Landing, seen: pull_inputs.Seen) -> Landing:
 
 
 def _only_reviews(row: Landing, seen: pull_inputs.Seen) -> Landing:
-    """The work has passed, but is not left to its pull request. Only an approval moves it on."""
+    """Apply only the reviews, to passed work that is not yet meant to merge by its pull request.
+
+    An approval then moves it on. One for a commit that the row lacks makes the node fetch that.
+    """
     if seen.found.head == row.head:
         row = with_reviews(row, seen, (row.head, *head_of(row).earlier))
         return with_pull(with_needs(row, seen), due="")
@@ -338,6 +344,7 @@ def _not_rebased(row: Landing, *, can_mend: bool) -> Landing:
     found = Finding(verdict="failed", head=row.head, text=text, reason="conflict", on_forge=True)
     row = owing(entered(row, "failed"), *(SetState(key, "doing") for key in row.claims))
     row = with_pull(with_head(judged(row, found), was_returned=True), due="", is_rebased=True)
+    # `was_returned`: the agent has had this commit back before. `is_foreign`: it did not push it.
     if head.was_returned or head.is_foreign or conflicts >= MAX_CONFLICTS or not can_mend:
         return owing(replace(row, mender="person"), AskForHelp())
     return owing(with_pull(replace(row, mender="agent"), conflicts=conflicts + 1), Wake())
@@ -357,7 +364,8 @@ def _ended(row: Landing, given: pull_inputs.Ended) -> Landing:
         row = replace(row, source=replace(row.source, verdict=check.text))
     if check is None or check.head != found.head:
         text = f"Not checked: the node has no verdict on {found.head[:7]}."
-        if given.late and given.late == row.head:  # which has replaced any verdict on that commit
+        # The merged commit may have had a verdict, which that of the late commit has replaced.
+        if given.late and given.late == row.head:
             text = f"The pull request ended at {found.head[:7]}."
         check = Finding(verdict="passed", head=found.head, text=text, skipped=True)
     check = check.merged(found.base, found.merge)

@@ -85,6 +85,7 @@ def ruling(row: Landing, facts: Facts) -> Ruling:
         return Keep()
     if not (row.is_offered or row.approved_by):
         return Keep(sentences.UNCLAIMED)
+    # A running turn has moved its item back. Only a later yes overrides that, and not a review.
     is_review = row.yes is not None and row.yes.review is not None
     if any(is_review or not row.has_yes_since(move.at) for move in row.moves):
         return Hold("check", f"the answer of {row.seat}, which has moved its item back")
@@ -140,14 +141,14 @@ def _doubt(row: Landing, facts: Facts) -> Offer | None:
 
 
 def _is_refused(row: Landing, consent: Consent) -> bool:
-    """Whether a person has refused this very commit, and has set `automerge` since.
+    """Whether a person has refused this very commit, although the refusal has ended since.
 
     `automerge` ends the refusal only for a new commit.
     """
     if consent.words or consent.refused_at is None:
         return False
-    has_passed = row.passed is not None and row.passed.at <= consent.refused_at
-    return has_passed or row.refused == row.head
+    had_passed_by_then = row.passed is not None and row.passed.at <= consent.refused_at
+    return had_passed_by_then or row.refused == row.head
 
 
 def _instruction(row: Landing, facts: Facts) -> Hold | Tell | None:
@@ -180,7 +181,7 @@ def _need_for_a_yes(row: Landing, facts: Facts) -> Offer | None:
         return Offer(sentences.STOPPED if row.is_stopped else sentences.NOT_CLAIMED_AGAIN)
     if not _is_auto(facts):
         return Offer(consent.doubt)
-    if not all(one.goal for one in consent.words):
+    if not all(one.goal for one in consent.words):  # an objection is somewhere else than on a goal
         return Offer(consent.doubt)
     if not row.is_claimed:
         return Offer(consent.doubt or sentences.NOT_CLAIMED, is_lasting=False)

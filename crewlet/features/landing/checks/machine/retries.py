@@ -16,13 +16,14 @@ from crewlet.features.landing.checks.machine.verdict import CheckNote, Finding
 PASS_HOLDS: Final = timedelta(days=1)
 """How long a pass counts for the same commits and settings."""
 MAX_CONFLICTS: Final = 10
+"""How many conflicts with a moving base go back to the agent without using up its retries."""
 
 SETUP_WAITS: Final = tuple(timedelta(minutes=minutes) for minutes in (1, 4, 10))
 """The waits before each new try, if `setup` fails on the base too, as in a registry's outage."""
 
 
 def still_holds(found: Finding, head: str, base: str, settings: str, now: datetime) -> bool:
-    """Whether a pass makes a check of these commits needless."""
+    """Whether the earlier result `found` is a pass that makes a check of these commits needless."""
     if found.verdict != "passed" or found.at is None or now - found.at > PASS_HOLDS:
         return False
     return (found.head, found.base, found.settings) == (head, base, settings)
@@ -34,7 +35,7 @@ def is_repeated(found: Finding, earlier: Finding | None) -> bool:
 
 
 def is_new_conflict(found: Finding, note: CheckNote) -> bool:
-    """Whether it conflicts with a commit of the base that is new to the turn.
+    """Whether the failure is a conflict with a commit of the base that is new to the turn.
 
     After MAX_CONFLICTS, no conflict counts as new.
     """

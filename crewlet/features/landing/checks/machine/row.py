@@ -265,7 +265,7 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     taken: tuple[Taken, ...] = ()
     """What the latest commands and courtesy in comments have done. That never changes."""
     chat: str = ""
-    """For work that began outside an item: its conversation."""
+    """The conversation in which the work began, or '' if it began on an item."""
     asked_at: datetime = NEVER
     """The time of the message in `chat` that ordered the work."""
     said: tuple[Remark, ...] = ()
@@ -273,7 +273,7 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     places: tuple[str, ...] = ()
     """The conversations whose turns have had its checkout, since the unmerged work began."""
     words: tuple[Words, ...] | None = None
-    """The objections that stood at the last read of its lineage (see consent.py)."""
+    """The objections that counted at the last read of its lineage, or None before the first."""
     automerge: str = ""
     """Who had set `automerge` for this work at that read, or ''."""
     told_at: datetime = NEVER
@@ -284,7 +284,7 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     last_yes: Yes | None = None
     """The most recent yes, even one that has ended. It merges nothing."""
     go_ahead: Yes | None = None
-    """The last yes that was no review. It has ended all earlier holds, also for later commits."""
+    """The last yes by command or comment. It ends all earlier holds, also for later commits."""
     yes_ended: str = ""
     """A sentence that says whose comment has ended the last yes to this change, or ''."""
     refused_at: datetime | None = None
@@ -303,9 +303,9 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Why the work is being merged, or was."""
 
     unmerged: str = ""
-    """The last commit that has passed while `is_unattended`, until it is merged or refused."""
+    """The last commit that has passed without an open item, until it is merged or refused."""
     left_at: datetime | None = None
-    """Since when nothing is going to offer or merge that commit."""
+    """When the node found that no turn is going to offer or merge that commit."""
 
     hold: Hold | None = None
     needs_person: str = ""
@@ -326,7 +326,7 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     send_backs: int = 0
     """How often a person has sent the work back with a reason."""
     in_turn: bool = False
-    """The turn that checked the work lands it too, and not the lander."""
+    """The turn that checked the work merges it too, and not the lander."""
 
     opinion: Opinion | None = None
     rejections: int = 0

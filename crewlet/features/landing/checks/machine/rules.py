@@ -71,6 +71,7 @@ from crewlet.features.landing.checks.machine.transitions import (
 )
 from crewlet.features.landing.checks.machine.verdict import Finding
 
+# The most entries of a row's `starts`, `merges`, `tasks`, `said` and `places`, in this order.
 MAX_STARTS: Final = 200
 MAX_MERGES: Final = 20
 MAX_TASKS: Final = 100
@@ -91,6 +92,8 @@ def step(row: Landing, given: Input) -> Landing:
 
 def _started(row: Landing, given: inputs.Started) -> Landing:
     """Note what a starting turn knows: its base, its items and its conversation."""
+    # `starts[0]` is the base's commit at which the unmerged work began. After a merge, new work
+    # begins at the base's tip, unless the checkout has kept unpushed edits on an older commit.
     is_at_tip = given.has_tip or not row.work.unpushed
     begins_anew = not row.starts or (row.state == "merged" and is_at_tip)
     if given.tip:
@@ -101,6 +104,7 @@ def _started(row: Landing, given: inputs.Started) -> Landing:
     if len(starts) > MAX_STARTS:
         starts = (*starts[: MAX_STARTS // 2], *starts[-MAX_STARTS // 2 :])
     for item in given.items[:1]:
+        # A branch is *aside* if a seat other than the item's assignee has begun it.
         is_aside = given.is_aside and (row.is_aside or not (row.made_for or row.head))
         row = replace(row, made_for=item.id, is_aside=is_aside)
     if given.place:
@@ -129,7 +133,7 @@ def _in_chat(row: Landing, given: inputs.Started) -> Landing:
     """Note who has written in the chat since the message that ordered the work.
 
     That first message is no objection, but each later one may be. Only each writer's last is kept.
-    A branch without unmerged changes takes the turn's first message as its new order.
+    A branch without unmerged changes takes the turn's first message as the start of new work.
     """
     if given.asked_at and not row.has_edits:
         later = (one for one in row.said if one.read_at and one.read_at > given.asked_at)
@@ -197,9 +201,10 @@ def _answered(row: Landing, given: inputs.Answered) -> Landing:
         for item in given.items:
             row = _read(row, inputs.Read(item.key, item.read, had_words=False))
     is_decided = row.state not in ENDED and row.yes is not None
+    # Once a person has said yes, the agent can make a claim but not take one back.
     claims = {item.id: item.claim for item in given.items if item.claim or not is_decided}
     items = _with_items(row, given.items).items
-    claimed = row.claim if row.is_stopped else row.head
+    claimed = row.claim if row.is_stopped else row.head  # no new claim counts for stopped work
     # An earlier claim ends if the agent has been given new instructions since.
     kept = row.claim if given.told_at <= row.told_at else ""
     new = replace(
@@ -267,8 +272,8 @@ def _as_ruled(row: Landing, given: inputs.Passed) -> Landing:
     )
     match ruling(row, facts):
         case Merge(reason=reason):
-            is_landers = row.state == "approved" and row.approved_by and not row.in_turn
-            in_turn = given.in_turn and not is_landers
+            is_left_to_lander = row.state == "approved" and row.approved_by and not row.in_turn
+            in_turn = given.in_turn and not is_left_to_lander
             return approved(with_check(row, found), reason, in_turn=in_turn)
         case Offer() as offer:
             return asking(row, found, offer, has_doubt=has_doubt(row, facts))
@@ -348,7 +353,7 @@ def _held(row: Landing, given: inputs.Held) -> Landing:
 def _withdrawn(row: Landing, given: inputs.Withdrawn) -> Landing:
     """Withdraw the work, because its items were closed or taken from the seat.
 
-    If none of those was claimed and the branch has other items, it only loses those.
+    If the branch has other items too, and no lost item was claimed, it goes on without the lost.
     """
     if row.state in ENDED:
         return row
@@ -407,7 +412,8 @@ def _adopted(row: Landing, given: inputs.Adopted) -> Landing:
 def _expect_check(row: Landing, found: Finding, *, in_turn: bool) -> None:
     """Raise Stale if the verdict is outdated.
 
-    It is if the head has changed. The lander's is also if a turn or a person has changed the state.
+    Any verdict is outdated once the head has changed. One from outside a turn is also outdated if a
+    turn or a person has changed the row's state meanwhile.
     """
     _expect_head(row, found.head)
     if not in_turn:

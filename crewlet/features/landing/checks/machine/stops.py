@@ -64,11 +64,11 @@ def moved_back(row: Landing, given: MovedBack) -> Landing:
     row = replace(row, automerge="")
     # A person's move is an objection that their `automerge` can end. After an agent's, only a yes
     # merges the work.
-    held_for = asked if move.is_persons else doubted
+    needing_person = asked if move.is_persons else doubted
     if row.yes is not None:
-        row = replace(held_for(row, sentences.moved_after_yes(move, row.yes.by)), yes=None)
+        row = replace(needing_person(row, sentences.moved_after_yes(move, row.yes.by)), yes=None)
     elif move.key in row.claims:
-        row = held_for(row, sentences.STOPPED)
+        row = needing_person(row, sentences.STOPPED)
     elif row.has_pull and not move.is_persons:
         row = doubted(row, sentences.STOPPED)
     items = tuple(replace(one, claim="") if one.key == move.key else one for one in row.items)

@@ -32,7 +32,7 @@ class Yes(Struct, frozen=True, kw_only=True, omit_defaults=True):
     commit: str
     at: datetime
     heard: int = 0
-    """The tracker's position of the last change before it, or of the comment that is the yes."""
+    """The position in the tracker's log of the last change before the yes, or of its comment."""
     is_comment: bool = False
     review: int | None = None
     """The forge's id of the approving review, if it is one."""
@@ -70,8 +70,8 @@ class Remark(Struct, frozen=True, kw_only=True):
     - `position` is its place in the tracker's log. It is 0 if it is not on the item, and `read_at`
       then says when the node found it.
     - `review` is the id of the forge's review that it is part of, and `event_id` its chat message.
-    - `is_drop`: it changes a state or a link. That ends a yes, but keeps no later review from being
-      one.
+    - `is_drop`: it changes a state or a link. That ends an earlier yes. Unlike a comment, it does
+      not keep a later approving review from counting.
     """
 
     by: str
