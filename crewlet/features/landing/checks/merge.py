@@ -75,8 +75,8 @@ class Merger:
         self._on_ran = on_ran
         self._confirm = confirm
         self._trials = Trials(job, job.spec)
-        self._tested = ""
-        self._is_deleted = False
+        self._tested = ""  # the merge commit on which this object has last run the check
+        self._is_deleted = False  # the branch was missing at the last fetch
 
     @property
     def trials(self) -> Trials:
@@ -134,7 +134,7 @@ class Merger:
             if not self._may_land(found):
                 return found
         base = self._keeper.bases[place_of(self._host, self.row.repo), tips.base_name]
-        if base.lands:
+        if base.lands:  # the name of another branch that is being merged into this base
             self._report(f"waits for the merge of {base.lands} into {tips.base_name}")
         async with base.turn(self.row.branch, self.row.check.seconds if self.row.check else 0.0):
             return await self._land()
@@ -148,8 +148,8 @@ class Merger:
         tips = self._at_head(tips)  # the node may have rebased the head since the fetch
         settings = settings_of(self.trials.spec)
         now = self._host.clock.now()
-        holds = earlier and retries.still_holds(earlier, tips.head, tips.base, settings, now)
-        if earlier and holds and await self._has(earlier):
+        is_valid = earlier and retries.still_holds(earlier, tips.head, tips.base, settings, now)
+        if earlier and is_valid and await self._has(earlier):
             return earlier.held_by("")
         if merged := await self._if_merged(tips):
             return merged
@@ -248,7 +248,8 @@ class Merger:
         for _ in range(LANDINGS):
             earlier = self.row.check
             found = await self.check(tips, earlier)
-            if earlier is None or found.at != earlier.at:
+            has_run_again = earlier is None or found.at != earlier.at
+            if has_run_again:
                 await self.fetch(self.row.base)  # a person may have deleted the branch meanwhile
             try:
                 async with self._keeper.alone(self.row) as apply:
@@ -294,7 +295,10 @@ class Merger:
         return await git(repository.clone.path, "commit-tree", *parents, *content, env=env)
 
     async def _if_merged(self, tips: Tips) -> Finding | None:
-        """Return the verdict on offered work that the base has by now, as after a crash."""
+        """Return the verdict `merged` if the base already has the passed work, or else None.
+
+        That happens if a crash came between the push of the merge and its record.
+        """
         row = self.row
         if (
             row.state not in ("held", "reviewing", "waiting", "declined", "approved")

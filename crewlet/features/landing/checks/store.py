@@ -23,6 +23,7 @@ from crewlet.features.landing.checks.machine import stored
 from crewlet.features.landing.checks.machine.row import ENDED, Landing
 
 KEPT: Final = timedelta(seconds=MERGES.age_s or 0)
+"""How long the log of merges is kept, and so is a row that nothing needs any more."""
 
 _BRIEF: Final = replace(LANDINGS, age_s=MERGES.age_s)
 
@@ -185,6 +186,7 @@ class LandingStore:
         before = set() if old is None else _ids(old)
         for item_id in before ^ _ids(new):
             copy = new
+            # An item that the branch has left keeps the last state that it had, marked as ended.
             if old is not None and item_id in before:
                 copy = old if old.state in ENDED else replace(old, state="withdrawn")
             await COPIES.put(self._store, _prefix(item_id) + new.id, copy)
@@ -225,7 +227,7 @@ def is_held_in_chat(row: Landing) -> bool:
 
 
 def table_of(row: Landing) -> StoreTable[Landing]:
-    """ROWS, with the age that a write of this row has."""
+    """Return the table through which to write the row: ROWS, or a view of it whose rows expire."""
     return _WITHOUT_ITEM if _may_expire(row) else ROWS
 
 

@@ -91,9 +91,10 @@ async def row_of_request(keeper: Keeper, run: Run, asked: Publication) -> Landin
         raise Stale("the seat has another repository now")
     async with keeper.alone(blank) as apply:
         row = await apply(None)
-        if asked.landing:
+        if asked.landing:  # only a release with rows names the row in its request
             return row
-        if run.run_id in (row.request, row.answered):  # a kill may have followed the adoption
+        # The row was already built, but a crash may have left the old records.
+        if run.run_id in (row.request, row.answered):
             return await _without_records(keeper, row, asked.items)
         if row.state == "merged" and row.head == asked.commit:
             return row

@@ -7,7 +7,11 @@
 | a hand-over or an ending | an event of 28 days ago, which may be a repeat | `is_old` |
 | a link | a year since the last change of a closed item | `has_expired` |
 
-A `Detail` has only the latest 20 changes, so an earlier reopening, close or reassignment is missed.
+A *post* is a comment or a review. A *hand-over* gives an issue to an agent, and an *ending* takes
+it away or closes it. A *link* is the stored tie between an item and its issue.
+
+An item's `Detail` has only its latest 20 changes, so an earlier reopening, close or reassignment is
+missed.
 """
 
 from __future__ import annotations

@@ -57,11 +57,11 @@ class Board:
         return derived_op_id(renewed(at, self._host.clock.now(), ages.MONTH), *parts, step="forge")
 
     async def write(self, command: Command[Any], args: Any, by: Author, op_id: str = "") -> int:
-        """Return the packed position of the change, or 0 if that is not known."""
+        """Change the tracker. Return the change's position in its log, or 0 if that is unknown."""
         try:
             written = await self._host.state_logs.write(command, args, by=by, op_id=op_id)
         except LogRefusal as refusal:
-            if refusal.code == "op_reused":  # an earlier try has written it, in other words
+            if refusal.code == "op_reused":  # an earlier try has written it, with other text
                 return 0
             raise
         if written.outcome == "unknown":

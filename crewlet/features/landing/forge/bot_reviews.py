@@ -28,6 +28,7 @@ MAX_REVIEWS: Final = 10
 """How many recent reviews without a request for changes are searched for comments on lines."""
 
 PART_BYTES: Final = 2000
+"""The most bytes of a review's own text, and of each of its comments on lines."""
 
 
 def is_bot(login: str) -> bool:
@@ -45,8 +46,10 @@ async def read(
     pull = pull_of(row)
     of_bots = [one for one in listed if _is_bots(one) and not people.seat(_author(one))]
     objections = {one.id for one in forge.verdicts_in(of_bots) if not one.approves}
-    heard = {_author(one) for one in of_bots if one.get("id") in pull.heard.reviews}
-    wanted = (one for one in of_bots if not (pull.heard.lines and _author(one) in heard))
+    # `pull.heard` has the reviews that the agent was already sent. Once it has had comments on
+    # lines, the later reviews of those bots count only if they request changes.
+    bots_heard = {_author(one) for one in of_bots if one.get("id") in pull.heard.reviews}
+    wanted = (one for one in of_bots if not (pull.heard.lines and _author(one) in bots_heard))
     recent = list(filter(_stands, wanted))[-MAX_REVIEWS:]
     found = []
     for one in of_bots:
@@ -64,7 +67,7 @@ async def read(
                     text=text,
                     objects=objects,
                     has_lines=bool(lines),
-                    is_first=_author(one) not in heard,
+                    is_first=_author(one) not in bots_heard,
                 )
             )
     return tuple(found)

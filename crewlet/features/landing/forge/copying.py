@@ -2,6 +2,9 @@
 
 Only people who may push, or have a role, can direct the agent this way. checks/machine/thread.py
 then decides what the copy means for the merge.
+
+A *post* is a comment or a review. The item's *link* is the stored record of its issue, its pull
+request and the posts that were copied (links.py).
 """
 
 from __future__ import annotations
@@ -94,6 +97,7 @@ class Copying:
         read = read_comment(text, self._names, self._item.key)
         is_yes = read.meaning == "go-ahead" and self._by.name in self._approvers
         later = await self._later_requests() if is_yes else []
+        # A newer request that is not about a merge, as for a tool call, must not get this yes.
         if not all(map(merge_of, later)):
             await self._say_too_early()
             return
@@ -118,7 +122,7 @@ class Copying:
         await self._write(text, replace(self._by, guest=True), op_id, set())
 
     def _is_whole(self, text: str) -> bool:
-        """Whether the text is the post as written: no comment on a line, and no cut one."""
+        """Whether `text` is exactly what the person wrote, with nothing added or cut off."""
         body = redacted_for_storage(fields.text(post_of(self._one), "body"))
         return self._one.event != DISMISSAL and text.split() == body.split()
 

@@ -78,7 +78,7 @@ async def _poll_often(forges: Forges, alarm: Lasting, lease: SeatLease) -> None:
     sweep_at = clock.monotonic() + times.FIRST_SWEEP_S
     try:
         while True:
-            news = forges.news
+            news = forges.news  # a counter; if it rises, `pause` below ends early
             seats = [first for first, *_ in seats_by_place(forges.host.company()).values()]
             if reasons := [why for seat in seats if (why := await _poll(forges, seat, lease))]:
                 alarm.failed(reasons[0])
@@ -147,7 +147,7 @@ async def _guard(forges: Forges, work: PendingTurn) -> Defer | None:
 
 
 async def _limit_tools(forges: Forges, call: Call, turn: Turn) -> Outcome | Stopped:
-    """Run a turn. If it is on an item, let `_limit_for` limit its tools for `insiders`."""
+    """Run a turn. If it is on an item, `_limit_for` may limit the tools meant for `insiders`."""
     item = turn.work_item
     if item is not None and item.backend == TRACKER and forges.is_used:
         state_of(turn).insiders_limit = partial(_limit_for, forges, item.id)

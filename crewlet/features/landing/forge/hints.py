@@ -52,12 +52,13 @@ class Hints:
 
     async def _post_for(self, row: Landing, item: Item, failures: ThreadFailures) -> None:
         link = await self._links.of_item(item.id)
+        # A hint is posted on the forge only if a person has written there, or objects.
         has_readers = link.copies or link.uncopied or pull_of(row).objections.by
         if link.place != place_of(self._forge.address) or not has_readers:
             return
         found, record = await self._hints_on(row, item.key)
         for hint in found:
-            number = hint.post.place
+            number = hint.post.place  # of the issue or pull request, or 0 for the item itself
             if not number or (marker := _marker(hint, number)) in link.told:
                 continue
             posted = start_of(await self._links.posted(self._forge.address))

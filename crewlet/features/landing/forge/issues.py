@@ -26,6 +26,7 @@ def seat_for(change: Payload, vendor: str, company: Company, seats: Collection[s
     if login := fields.name(change, "assignee", "login"):
         seat = company.by_contact(f"{vendor}_login", login)
         return seat.handle if seat is not None and seat.handle in seats else ""
+    # A label names a seat through the company's routes, so it is parsed like a webhook.
     source = registry.find(vendor)
     assert source is not None
     [found] = source.parse({f"x-{vendor}-event": "issues"}, {**change, "action": "labeled"})

@@ -95,6 +95,7 @@ class Link(Struct, frozen=True, kw_only=True, omit_defaults=True):
     wording: str = ""
     """A digest of the issue's title and text, as the agent has them."""
     quoted: Quoted | None = None
+    """Set while the item is being reopened with a quote of the posts that it has missed."""
 
 
 class Shown(Struct, frozen=True, array_like=True):
@@ -189,7 +190,7 @@ class Links:
         await POSTED.put(self._store, place_of(address), position)
 
     async def unposted(self, address: Address) -> list[results.Entry]:
-        """Return the agents' comments before `posted` that their threads have not taken."""
+        """Return the agents' comments from before `posted` that could not be posted yet."""
         return await UNPOSTED.get(self._store, place_of(address)) or []
 
     async def set_unposted(self, address: Address, comments: list[results.Entry]) -> None:

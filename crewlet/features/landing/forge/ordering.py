@@ -25,7 +25,11 @@ def most_ahead(skew: timedelta) -> timedelta:
 
 
 async def dated(seen: Seen, row: Landing, links: Links, skew: timedelta) -> Seen:
-    """Give each copied comment the time of its original, and shift all to the node's clock."""
+    """Give each copied comment the time of its original, and shift all to the node's clock.
+
+    `seen` is one read of the pull request of the branch `row`. `skew` is how far the forge's clock
+    is ahead of the node's.
+    """
     ahead = most_ahead(skew)
     copies: dict[int, Copy] = {}
     for item in row.items if seen.remarks else ():

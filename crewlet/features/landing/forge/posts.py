@@ -123,5 +123,5 @@ def _edited_at(wording: Wording, last: Wording, now: float) -> float | None:
     is_older_read = wording.changed_at < last.changed_at
     if wording.digest == last.digest or is_older_read:
         return None
-    # GitHub need not tell when a review was edited. In doubt, the edit is the latest word.
+    # GitHub need not tell when a review was edited. In doubt, it counts as edited just now.
     return wording.changed_at if wording.changed_at > last.changed_at else now

@@ -1,4 +1,8 @@
-"""What people and agents read about a landing. No code depends on this wording. No I/O."""
+"""The texts that tell people and agents why a branch is merged or not. No I/O.
+
+No code depends on this wording. `row` is the branch's stored state, and `found` is the result of
+its check. `words` are people's possible objections to the merge.
+"""
 
 from __future__ import annotations
 
@@ -126,13 +130,14 @@ def words_stand(words: Sequence[Words]) -> str:
     text = f"{place}, {last.by} {REFUSED if last.is_no else DISCUSSED}"
     if others := [*dict.fromkeys(one.by for one in words if one.by != last.by)]:
         text += f" Before that, {listed(others)} wrote too."
-    if last.goal and all(one.goal == last.goal for one in words):  # it ends no others
+    # A yes on a goal ends only the objections on that goal, so it helps only if all are there.
+    if last.goal and all(one.goal == last.goal for one in words):
         text += f" An approver's comment `{APPROVE}` on {last.goal} ends that for all its parts."
     return text
 
 
 def quotes_of(words: Sequence[Words]) -> tuple[str, ...]:
-    """Return a line for each of up to QUOTED comments. Each writer's last one is kept first."""
+    """Return a line for each of up to QUOTED comments. Each writer's last is dropped last."""
     last = {one.by: one for one in words}.values()
     kept = [*sorted(words, key=lambda one: one in last)][-QUOTED:]
     return tuple(
@@ -166,7 +171,7 @@ def instructed(words: Sequence[Words]) -> str:
 
 
 def told_to_claim(row: Landing, words: Sequence[Words]) -> str:
-    """The node's own end of the message that wakes an agent for `automerge`."""
+    """Return the node's advice that ends the message which wakes an agent for `automerge`."""
     follow = " Do what those words ask of your work." if words else ""
     return f"A person has set automerge.{follow} {claim_again(row)}"
 
@@ -339,7 +344,10 @@ def no_answer_needed(found: Finding) -> str:
 
 
 def sent_back(verdict: Verdict) -> list[str]:
-    """Return the comments that have the whole reason. The tracker refuses a NUL."""
+    """Quote why a person has sent the work back, in as many comments as that takes.
+
+    NUL characters are removed, because the tracker refuses them.
+    """
     text = verdict.text.replace("\x00", "")
     pieces = [text[at : at + COMMENT_CHARS] for at in range(0, len(text) or 1, COMMENT_CHARS)]
     comments = []

@@ -3,9 +3,9 @@
 `row` is the branch's stored state, and `seen` that read of the forge (GitHub or Gitea).
 
 `LINES` is an ordered list of obstacles, such as a draft, new commits, red CI or a request for
-changes. Each is a function that returns the new row, or None if it does not apply. The first that
-applies decides. If none does, the forge is ready, and reason.py decides. A merge then still waits
-for its turn and for a check on the current base: see queue.py.
+changes. Each *line* is a function that returns the new row, or None if it does not apply. The first
+that applies decides. If none does, the forge is ready, and reason.py decides. A merge then still
+waits for its turn and for a check on the current base: see queue.py.
 """
 
 from __future__ import annotations
@@ -132,7 +132,7 @@ def _noted(row: Landing, seen: Seen) -> Landing:
     A new comment of a person also resets the counts of how often the work was sent back.
     """
     pull = pull_of(row)
-    if seen.spoken > pull.spoken:
+    if seen.spoken > pull.spoken:  # the positions of a person's last comment
         row = with_pull(row, spoken=seen.spoken, rounds=0, conflicts=0)
         row = with_head(row, was_returned=False)
     if seen.found.head != row.head:
@@ -235,6 +235,7 @@ def _unfinished_ci(row: Landing, seen: Seen) -> Landing | None:
 def _hidden_check(row: Landing, seen: Seen) -> Landing | None:
     """Wait for a check that the token cannot read. GitHub does not say if it runs or failed."""
     head = head_of(row)
+    # GitHub says `unstable` if a check has not passed. All visible ones are green, so it is hidden.
     if seen.found.mergeability != "unstable" or head.green_since is None:
         return None
     if seen.at - (head.since or seen.at) < SILENT_AFTER:
@@ -289,9 +290,10 @@ def _protected(row: Landing, seen: Seen) -> Landing | None:
         doubt = facts.doubt or facts.consent.doubt or facts.found.doubt
         what = f"an approving review. {doubt}" if doubt else "an approving review"
         return with_pull(for_person(submitted(row), what), lacks_approval=True)
-    # After each move of the base, GitHub needs a moment to repeat its verdict.
-    verdict = seen.found.mergeability
-    if verdict != "blocked" and not (verdict == "unknown" and head_of(row).was_blocked):
+    # After each move of the base, GitHub says `unknown` for a moment. Its last answer then counts.
+    state = seen.found.mergeability
+    is_blocked = state == "blocked" or (state == "unknown" and head_of(row).was_blocked)
+    if not is_blocked:
         return None
     # Only admins can read a classic protection, which most often wants an approval.
     may_lack_approval = not seen.approvals and not seen.demands
@@ -319,7 +321,7 @@ LINES: Final[tuple[Callable[[Landing, Seen], Landing | None], ...]] = (
 )
 
 
-# -- what they read --------------------------------------------------------------------
+# -- what lines read -------------------------------------------------------------------
 
 
 def facts_of(row: Landing, seen: Seen) -> Facts:
@@ -364,7 +366,7 @@ def head_of(row: Landing) -> Head:
     return head if head.commit == row.head else Head(commit=row.head)
 
 
-# -- what they decide ------------------------------------------------------------------
+# -- what lines decide -----------------------------------------------------------------
 
 
 def with_pull(row: Landing, **changes: Any) -> Landing:
@@ -428,6 +430,7 @@ def _returned(row: Landing, seen: Seen, text: str, output: str) -> Landing:
     )
     row = owing(entered(row, "failed"), *(SetState(key, "doing") for key in row.claims))
     row = with_head(judged(row, found), was_returned=True)
+    # `was_returned`: the agent has had this commit back before. `is_foreign`: it did not push it.
     if head.was_returned or head.is_foreign or rounds >= seen.retries:
         return owing(replace(row, mender="person"), AskForHelp())
     row = posted(row, with_work(f"It goes back: round {rounds + 1} of {seen.retries}.", text))

@@ -48,6 +48,7 @@ WORDS_CHARS: Final = 500
 """How much of an objection's text a row keeps."""
 
 MAX_OUTDATED: Final = 20
+"""How many ids of replaced requests to merge a row remembers."""
 
 
 def owing(row: Landing, *effects: Effect) -> Landing:
@@ -116,7 +117,7 @@ def asked(row: Landing, why: str) -> Landing:
 
 
 def with_consent(row: Landing, consent: Consent) -> Landing:
-    """Store the objections that stand. An open request that does not quote one becomes outdated.
+    """Store the objections that still count. A request that misses one of them becomes outdated.
 
     `renewed` then replaces that request, so that no one says yes without having seen the objection.
     """
@@ -125,6 +126,7 @@ def with_consent(row: Landing, consent: Consent) -> Landing:
         known.get(one.key) or replace(one, text=redacted_for_storage(one.text)[:WORDS_CHARS])
         for one in consent.words
     )
+    # Without objections, `words` becomes empty, but stays None if it was None.
     new = replace(row, words=words or (row.words and ()), automerge=consent.automerge)
     if not row.request or row.request in row.outdated or all(one.shown_at for one in words):
         return new
@@ -180,6 +182,8 @@ def after_remarks(row: Landing, remarks: Sequence[Remark]) -> Landing:
     if later := objection(yes, remarks):
         why = sentences.yes_ended(yes.by, later.by)
         return replace(asked(row, why), yes=None, yes_ended=why)
+    # A post that reached the item only after the yes does not end it, if it was written before.
+    # But the person had not seen it, so their yes no longer overrides a hold (`despite`).
     has_unseen = any(one.position > yes.heard and not one.is_yes for one in remarks)
     return replace(row, yes=replace(yes, despite="")) if has_unseen else row
 
@@ -243,7 +247,7 @@ def asking(row: Landing, found: Finding, offer: Offer, *, has_doubt: bool = Fals
 
 
 def approved(row: Landing, reason: str = "", *, in_turn: bool) -> Landing:
-    """Mark the work as ready for its merge. A request that got the yes stays open until then."""
+    """Mark the work as ready for its merge. The request that got the yes is ended only then."""
     if row.request != row.answered or row.open_review:
         row = entered(row, "approved")
     return replace(row, state="approved", hold=None, in_turn=in_turn, reason=reason, left_at=None)
@@ -260,7 +264,7 @@ def submitted(row: Landing) -> Landing:
 
 def merged(row: Landing, found: Finding, *, in_turn: bool) -> Landing:
     """Record the merge, close the claimed items, and clear what applied only to this change."""
-    # A request has shown the pass, so only the merge is news.
+    # If a request has already shown people that the check passed, the post leaves that part out.
     shown = row.check.outcome if row.requests and row.check and not found.skipped else ""
     row = replace(row, pull=row.pull and replace(row.pull, state="merged"))
     row = judged(replace(entered(row, "merged"), reason=row.reason), found)
@@ -291,7 +295,7 @@ def with_new_work(row: Landing, work: Work) -> Landing:
     """Begin again with a new change, for which neither the verdict nor a yes holds."""
     work = replace(work, check=None)
     row = replace(row, passed=None, yes_ended="")
-    if row.state == "merged":  # it has kept the count for the report
+    if row.state == "merged":  # a merged row keeps this count until now, for the report
         row = replace(row, rejections=0)
     return replace(
         entered(row, "pushed"), work=work, request="", yes=None, rechecks=0, opinion=None

@@ -25,6 +25,8 @@ _BOTH_OF_E80F399E: Final = "slow and red"
 
 
 class Trouble(Struct, frozen=True):
+    """One kind of problem with CI, a `text` about it for people, and the names of its `jobs`."""
+
     kind: str
     text: str
     jobs: Sequence[str] = ()

@@ -27,8 +27,8 @@ from crewlet.turns.messages.cancelled import has_cancelled, is_cancelled_work
 async def unsettled(host: Host, row: Landing) -> list[Channel]:
     """Return the questions that hold the merge: with no reply yet, or with an unread one.
 
-    Closed channels are looked at only if no other holds it. A week may have many, and each can cost
-    a read.
+    Closed channels are looked at only if no other holds the merge. A week's worth of them is
+    stored, and each can cost a read.
     """
     channels = await _channels_of(host, row.seat)
     for states in (("open", "answered"), ("closed",)):
@@ -98,6 +98,7 @@ async def questions_behind(host: Host, log: str) -> AsyncIterator[Channel]:
     first_message = event_of_log(log)
     if first_message is None or not is_derived(first_message) or is_named(first_message):
         return  # no question began it, so the week's channels need not be read
+    # A *work key* identifies the messages of a turn. Each channel has that of the turn that asked.
     by_work_key = {
         work_key([message]): stored.channel
         for stored in await ChannelStore(host.store).all()

@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 
 CLOSED: Final = ("done", "dropped")
 TRIES: Final = 5
+"""How often a change is tried while others keep changing the same item."""
 
 
 def assigner_of(item: Detail) -> str:
@@ -112,7 +113,7 @@ class ItemWriter:
             await self._write(UPDATE, UpdateItem(key=key, state="doing", if_match=item.version))
 
     async def ask(self, key: str, person: str | None, text: str, op_id: str) -> None:
-        """Ask a person on the item. It closes the node's earlier question, so one is open."""
+        """Ask a person on the item, and close the node's earlier question, so only one is open."""
         if (item := await self.own(key)) is not None:
             await self.comment(op_id, key=key, text=text, ask=person, answers=_question(item))
 
@@ -138,7 +139,8 @@ class ItemWriter:
             with suppress(Rejected, BadParams):
                 await self._write(ADD_COMMENT, AddComment(**fields), op_id)
         except LogRefusal as refusal:
-            if refusal.code not in ("op_reused", "deleted"):  # else it is written, or needless
+            # With these two codes, an earlier try has written the comment, or the item is gone.
+            if refusal.code not in ("op_reused", "deleted"):
                 raise
 
     async def _write(self, command: Command[Any], args: Any, op_id: str = "") -> None:

@@ -75,15 +75,17 @@ async def thread_of(host: Host, row: Landing, record: Record) -> Thread:
         return replace(post, meaning=read.meaning, run_id=read.run_id, reason=read.reason)
 
     start = end_of_task(company, record.changes)
+    # The position 0 is that of a post on the forge which the item has no copy of. Those stay.
     posts = [with_meaning(one) for one in whole.posts if not 0 < one.position <= start]
     taken = {one.position for one in row.taken}
     commands = {one.position for one in posts if one.meaning in ("go-ahead", "no")}
     edits = (one for one in record.changes if one.field != "comment" and is_words(company, one))
     merge = spec.merge if spec else "off"
+    has_unhandled_command = commands - taken - {0}  # only that needs the requests, a costly read
     return Thread(
         posts=tuple(posts),
         now=host.clock.now(),
-        requests=await _requests(host, row, item.key) if commands - taken - {0} else (),
+        requests=await _requests(host, row, item.key) if has_unhandled_command else (),
         merge=row.pull.merge if row.pull and row.has_pull else merge,
         edits=tuple(one for one in map(remark_of, edits) if one.position > start),
     )
@@ -101,7 +103,7 @@ def handed_over_at(company: Company, changes: Sequence[Entry]) -> int:
 
 
 def end_of_task(company: Company, changes: Sequence[Entry]) -> int:
-    """Return the position up to which the item's changes are the order, and no objection.
+    """Return the position up to which the item's changes describe the work, and cannot object.
 
     That is its hand-over to an agent, or else its creation. `changes` must be its whole history.
     """

@@ -62,7 +62,7 @@ class Claims(StateGate):
         handle = turn.seat.handle
         merges = handle in checked and checked[handle].merges
         if merges and item_of(turn) == item.key and may_reopen(item, handle):
-            return True
+            return True  # the node has closed the item, and new work on it reopens it
         if item.state == state == "done":
             return False
         work = [one for one in await work_of(self._host, item) if one.is_unmerged]
@@ -72,6 +72,7 @@ class Claims(StateGate):
         is_own = handle in checked and is_work_of(item, handle)
         if is_own and not self._is_elsewhere(turn, item, work):
             return True
+        # This is no claim. So it is refused if it would finish the item without a due check.
         for author in _authors(item, work, company):
             if author in checked and (item.state != "review" or checked[author].merges):
                 way = "reopen it first" if item.state in CLOSED else "comment on it instead"
@@ -98,7 +99,8 @@ class Claims(StateGate):
             key, handle, self._host.clock.now(), turn_key_of((await agent_session(turn)).log)
         )
         for row in await keeper.store.of_item(item.id) if item else []:
-            may_go_on = row.is_open or row.pull is not None  # a closed one can be reopened
+            # A closed pull request can be reopened.
+            may_go_on = row.is_open or row.pull is not None
             if row.seat == handle and may_go_on and row.is_stopped_by(key):
                 with suppress(Stale):  # a new assignee has taken the row
                     await keeper.apply(row, TakingBack(move))
@@ -147,7 +149,8 @@ def turn_key_of(log: ConversationLog) -> str:
 
 async def note_claim(host: Host, turn: Turn, key: str, state: str | None) -> None:
     """Keep a claim for the turn's next answer, or with None take it back."""
-    from crewlet.features.landing.checks.turn.reading import heard_by  # it imports the tracker
+    # Imported here, so that loading this module does not load the tracker.
+    from crewlet.features.landing.checks.turn.reading import heard_by
 
     log = (await agent_session(turn)).log
     note = CheckNote.of(log)

@@ -57,7 +57,8 @@ async def helped_item(host: Host, turn: Turn) -> WorkItem | None:
     if turn.work_item is not None or not _was_asked(turn):
         return None
     task = (await origin_of(host.store, turn)).conversation
-    for row in await LandingStore(host.store).help_for(task):  # it outlasts the question
+    # The branch's stored state is tried first, because it outlasts the question's record.
+    for row in await LandingStore(host.store).help_for(task):
         if row.helps and row.source.conversation == task:
             return WorkItem(backend=TRACKER, id=row.helps)
     return await item_behind(host, task)

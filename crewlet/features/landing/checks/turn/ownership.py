@@ -55,6 +55,7 @@ class Ownership:
         own = [row for row in rows if row.seat == self._seat]
         if not own and not former:
             return await self._new_name()
+        # Prefer a branch with unmerged work, and then one that an assignee has made.
         row = max([*own, *former], key=lambda row: (row.has_work, not row.is_aside))
         if row.seat != self._seat:
             await self._keeper.apply(row, inputs.Moved(self._seat))
@@ -77,6 +78,7 @@ class Ownership:
             return True
         if row.made_for:
             return row.made_for == self._item.id
+        # An older release stored no `made_for`. The name decides then: `crewlet/SEAT/...`.
         return row.branch in branches_of(row.branch.split("/")[1], self._conversation)
 
     def _assignees(self) -> set[str | None]:
@@ -101,7 +103,7 @@ class Ownership:
             self._turn.checkpoint()
 
     async def _pushed(self, rows: list[Landing]) -> list[Landing]:
-        """Return those whose branch exists. Ask git, because a row lags until its turn ends."""
+        """Return the rows whose branch exists. Ask git, because a row lags until its turn ends."""
         repository = await self._workspaces.repository(self._spec)
         existing = await repository.existing([row.branch for row in rows])
         return [row for row in rows if row.branch in existing]

@@ -51,12 +51,14 @@ async def note_reading(keeper: Keeper, turn: Turn, log: ConversationLog) -> None
 
     That includes a branch that was made in a chat.
     """
-    await confirm(turn)  # this records the notes that it has read
+    await confirm(turn)  # this also records which of people's notes the turn has read
     holds = Holds(keeper.host, keeper.seat, exact=False)
     for row in list(keeper.rows.values()):
         if conversation_of(turn) in row.conversations:
             with suppress(Stale):
-                await take_moves(keeper, row)  # once it is read or answered, a move is no news
+                # Apply moves of the item back to `todo` or `doing` now. Once the item counts as
+                # read, they are no longer found.
+                await take_moves(keeper, row)
         for item in (one for one in row.items if one.key == item_of(turn)):
             read = await holds.read_by(turn, item, began(log))
             if read > item.read:

@@ -101,8 +101,8 @@ class AnswerReview:
             return ""
         # A rerun is the same turn again, as after a crash. Its work may have passed before.
         has_passed = is_rerun and row.state not in ("pushed", "failed")
-        if not has_passed and (objection := await self._end_claims_after_loss()):
-            return objection
+        if not has_passed and (ask_to_claim_again := await self._end_claims_after_loss()):
+            return ask_to_claim_again
         last_shown = self._note.found or (None if is_rerun else row.check)
         if row.is_stopped:  # `automerge` may have come during the turn, and lets a claim count
             consent = await read_consent(self._host, row, exact=False)
@@ -143,7 +143,7 @@ class AnswerReview:
         if loss in ("", note.loss) or not note.claims or not self._can_mend:
             return ""
         note.loss = loss
-        note.heard = dict.fromkeys(note.claims, ())
+        note.heard = dict.fromkeys(note.claims, ())  # unequal to any real value, so `_claim` lapses
         await self._log.stage(note.row())
         return f"{sentences.NOT_POSTED} {loss} {CLAIM_AFTER_LOSS}"
 
@@ -197,9 +197,10 @@ class AnswerReview:
         note = self._note
         if not self._can_mend and not self._merger.trials.spec.merges:
             return "new"
-        if ({NO_ITEM, *row.claims} & note.taken_back) - note.claims.keys():
+        taken_back = {NO_ITEM, *row.claims} & note.taken_back
+        if taken_back - note.claims.keys():  # and not claimed again
             return "lapsed"
-        for key, heard in note.heard.items():
+        for key, heard in note.heard.items():  # has the turn had news since it made the claim?
             if heard != await heard_by(self._host, self._turn, self._log, key):
                 return "lapsed"
         if note.claims:
@@ -220,7 +221,8 @@ class AnswerReview:
         if not self._log.state.insiders:
             return sentences.OUTSIDER
         if self._can_mend and self._note.set_back - self._note.claims.keys():
-            return sentences.STOPPED  # the row has never had that claim
+            # The turn has made a claim and taken it back. The row knows of neither.
+            return sentences.STOPPED
         if self._can_mend and (channel := await missed(self._host, self._row, self._log.state)):
             return sentences.missed_reply_of(channel.target)
         repository = await self._merger.trials.repository()
@@ -292,7 +294,7 @@ class AnswerReview:
         return noted if noted is not None and noted.verdict == "passed" else self._row.check
 
     async def _without_check(self, tips: Tips, unpushed: str) -> Finding | None:
-        """Return the verdict if it needs no run of the check."""
+        """Return the verdict if it is known without running the check, or else None."""
         row = self._row
         spec = self._merger.trials.spec
         is_put_forward = bool(row.claims) or (spec.merges and row.is_offered)

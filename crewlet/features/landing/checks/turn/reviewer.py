@@ -52,7 +52,10 @@ async def prepare(host: Host, turn: Turn) -> bool:
 
 
 async def _reviewed_row(host: Host, handle: str, key: str) -> Landing | None:
-    """Return the item's work that this seat reviews or has reviewed, unless it now has the item."""
+    """Return the item's branch that the seat `handle` reviews or has reviewed, or None.
+
+    A finished review does not count if the seat has become the item's assignee.
+    """
     if not key or (item := await read_item(host.state_logs, key, stale=True)) is None:
         return None
     for row in await LandingStore(host.store).of_item(item.id):
@@ -74,7 +77,8 @@ async def told(host: Host, turn: Turn) -> Told:
     diff = await diff_of(repository, row.work.start, row.head, binary=False)
     room = DIFF_CHARS
     patches: dict[str, str] = {}
-    for file in sorted(diff.files, key=lambda one: len(one.patch)):  # so a huge one hides none
+    # The smallest patches get their share first, so that a huge one cannot crowd them out.
+    for file in sorted(diff.files, key=lambda one: len(one.patch)):
         share = room // (len(diff.files) - len(patches))
         patches[file.path] = cut(file.patch.decode(errors="replace"), share)
         room -= min(share, len(patches[file.path]))
@@ -92,7 +96,7 @@ async def told(host: Host, turn: Turn) -> Told:
 async def verdict_on(host: Host, row: Landing, asked: Opinion) -> Opinion | None:
     """Return the review with its verdict, or None while the reviewer may still give one.
 
-    An overdue review gets the verdict `none`. An exact read of the tracker is dear, so it only
+    An overdue review gets the verdict `none`. An exact read of the tracker is costly, so it only
     confirms what a cheap one has found.
     """
     known = await Holds(host, row.seat, exact=False).thread(asked.key)
@@ -113,6 +117,7 @@ def verdict_in(comments: Sequence[CommentView], asked: Opinion) -> Opinion | Non
         return None
     replies = reviews.replies_to(question, comments)
     (answer,) = [one for one in replies if one.number == question.answered_in]
+    # The node has closed the question, or another agent than the reviewer has answered it.
     if answer.by == NODE or (answer.turn and answer.by != asked.reviewer):
         return replace(asked, verdict="none")
     is_yes = answer.choice == question.options[0]

@@ -81,7 +81,7 @@ async def _blocker(keeper: Keeper, item: Detail) -> Blocker:
     unmerged = (one for one in work if one.files and one.verdict != "merged")
     names = [one.branch for one in unmerged if not one.pull_request]
     names += (row.branch for row in rows if not row.head)  # its turn may not have ended yet
-    if item.assignee and item.turns and not rows and not work:  # stored without a row
+    if item.assignee and item.turns and not rows and not work:  # from a release without rows
         names += branches_of(item.assignee, f"{TRACKER}:{item.key}")
     starts = (start for row in rows if row.branch in names for start in row.starts)
     return Blocker(item.key, item.state, tuple(names), tuple(starts))
@@ -90,8 +90,8 @@ async def _blocker(keeper: Keeper, item: Detail) -> Blocker:
 async def _help_on(keeper: Keeper, item: Detail) -> list[Blocker]:
     """Return the unmerged branches that colleagues have made for the blocking item.
 
-    One that is no longer open counts as dropped: no checkout starts with it, and one that has it is
-    held.
+    A branch that is no longer open counts as dropped. No new checkout starts from it, and work that
+    already contains it is not merged by itself.
     """
     rows = await keeper.store.help_for(item.key)
     return [
@@ -160,7 +160,8 @@ async def _with_chat(
     recorder = keeper.host.find(Recorder)
     asked_at = await recorder.task_time(turn) if recorder and not row.has_edits else None
     started = replace(started, chat=chat, asked_at=asked_at)
-    if messages == [asked_at] and len(turn.events) == 1:  # it has only its task
+    # If the turn's only event is the message that ordered the work, none can be an objection.
+    if messages == [asked_at] and len(turn.events) == 1:
         return started
     said = await chats.in_mailbox(keeper.host, replace(row, chat=chat))
     return replace(started, said=tuple(said))

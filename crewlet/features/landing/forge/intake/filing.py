@@ -1,7 +1,8 @@
 """Files, reassigns, drops and reopens the item of an issue, as people ask on the forge.
 
 A person gives an issue to an agent by a label, by assigning it, or by reopening it: a *hand-over*.
-That counts only from a *writer*, a person who may push or has a role.
+That counts only from a *writer*, a person who may push or has a role. A *thread* is an issue or a
+pull request, and an item's *link* is the stored record of its threads (links.py).
 """
 
 from __future__ import annotations
@@ -236,7 +237,9 @@ class Filing:
         quoted, omitted = await self._of_writers(await self._missed(event, item))
         link = await self._links.of_item(item.id)
         has_guest = any(self._people.author(sender_of(one)).guest for one in quoted)
+        # If the agent's replies have not gone to the forge so far, they start only after a quote.
         is_private = not (link.replies_to or quoted)
+        # Stored before the reopening, so that after a crash the node can tell what it has quoted.
         record = Quoted(
             after=item.history[-1].position if item.history else "",
             threads={

@@ -63,7 +63,7 @@ class Intake:
     async def poll(self, failures: ThreadFailures) -> None:
         """Apply all threads that have changed. A thread that fails is noted in `failures`."""
         cursor = await self._cursor()
-        was_behind = set(cursor.behind)
+        was_behind = set(cursor.behind)  # the threads that an earlier poll has left unfinished
         await self._round.poller.poll(cursor, self._take, failures, self._open_threads)
         if cursor.behind.keys() - was_behind - failures.reasons.keys():
             self._forges.news += 1  # a hand-over was put off (NotYet), so poll again soon
@@ -114,7 +114,7 @@ class Intake:
         start = min(self._round.ages.first_look(), max(filings, default=self._round.ages.now))
         if items:
             log.warning("forge_cursor_missing", repo=self._address.name, reads_from=str(start))
-        await self._forge.repository()  # which tells the forge's time
+        await self._forge.repository()  # any response tells the client the forge's time
         await self._round.poller.begin(start, self._openings(items))
 
     async def _open_threads(self) -> dict[int, float]:
@@ -180,11 +180,12 @@ class Intake:
     async def _copy_unread(self, thread: Thread, written: Sequence[Delivery], item: Detail) -> str:
         """Copy each post that is new or edited to the item. Return why one was refused, or ''.
 
-        The thread's *wordings* record which text of each post was copied. `taken` has those that
-        are not saved yet.
+        The thread's *wordings* are digests that record which text of each post was copied. `taken`
+        has the new ones that are not saved yet.
         """
         link = await self._links.of_item(item.id)
-        quoted = link.quoted  # it is left only if a crash came before or after the reopening
+        # This is set only if a crash has interrupted a reopening that quotes posts (filing.py).
+        quoted = link.quoted
         if quoted and has_quoted(await self._round.board.changes_after(item, quoted.after)):
             await self._links.settle_quoted(self._address, item.id, quoted)
         taken: Wordings = {}
@@ -204,6 +205,7 @@ class Intake:
                     taken |= one.wordings
                 except (Rejected, ValueError) as error:  # it would hold up all later events
                     refusal = f"the tracker refuses a post of `{sender_of(one.post)}`: {error}"
+                # Each save rewrites all wordings, so a long thread saves less often.
                 if taken and len(taken) * ENTRIES_PER_SAVE >= len(written):
                     await self._links.add_wordings(self._address, thread.number, taken)
                     taken = {}
@@ -274,7 +276,7 @@ class Intake:
         if await round.people.standing(author_of(issue)) != "writer":
             return
         wording = issues.wording_of(issue)
-        if link.wording not in ("", wording):
+        if link.wording not in ("", wording):  # with '', no earlier text is known to compare
             await self._links.change(
                 item.id, lambda link: replace(link, replies_to=number, has_guest=True)
             )
