@@ -45,6 +45,13 @@ class Eraser:
         """Return what the conversation has left in the broker that an erasure does not remove."""
         return ()
 
+    def stop_here(self, scope: Scope) -> bool:
+        """Hand no more of it to other turns. Return whether all that have got some have ended.
+
+        Each node calls this until it is true, before `erase`.
+        """
+        return True
+
     async def erase(self, scope: Scope) -> None:
         """Remove the conversation's rows from the broker.
 

@@ -9,6 +9,7 @@ any node. Read the files in this order:
 4. `compaction`: shortens a log that approaches the model's context size.
 5. `transcripts/`: packs the rows of finished turns.
 6. `logged_turn` and `turn_entries`: one turn's rows, as a person reads them.
+7. `handed`: the one exception to appending, by which an erasure edits what a model was handed.
 
 `agents/calls/session.py` uses these in a turn.
 """

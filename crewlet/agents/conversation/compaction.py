@@ -261,7 +261,9 @@ class Compactor:
                 await self._replace(cut, short, self._requested(), summarised=False)
             return None
         before = self._requested()
-        summary = await self._summary(old, int(context / 2))
+        # The briefing stays beside the summary. Inside it, no erasure would find a lesson's words.
+        work = [one for one in old if mark_of(one).topic != NOTES]
+        summary = await self._summary(work, int(context / 2))
         if isinstance(summary, ModelError):
             return summary
         text = "\n\n".join(filter(None, [summary, self._log.writes_text()]))

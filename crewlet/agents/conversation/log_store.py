@@ -76,7 +76,7 @@ class StoredLog(Protocol):
 
 
 class FencedValues:
-    """Values of any size in a bucket, each created once, under a fence if there is one."""
+    """Values of any size in a bucket, created under a fence if there is one."""
 
     def __init__(self, store: Store, bucket: Bucket, fence: Fence | None = None) -> None:
         self._store = store
@@ -120,6 +120,18 @@ class FencedValues:
         await retry_until_answered(
             lambda: self._try_create(rows), StoreUnavailable, tries=TRIES, pause_s=AGAIN_S
         )
+
+    async def update(self, key: str, value: bytes, revision: int) -> None:
+        """Replace the value of that revision, without the fence. All its parts are written anew.
+
+        Raises Conflict if another write came first.
+        """
+        if len(value) > PART_BYTES:
+            parts = parts_of(value)
+            for part in parts:
+                await self._store.put(self._bucket, f"{key}-{digest_of(part)}", part)
+            value = msgspec.json.encode(Parts(tuple(map(digest_of, parts))))
+        await self._store.update(self._bucket, key, value, revision)
 
     async def _try_create(self, rows: Mapping[str, bytes]) -> None:
         ((key, value),) = rows.items()

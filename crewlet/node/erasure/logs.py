@@ -5,14 +5,21 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from crewlet.agents.conversation.transcripts import interrupted, segments, span
+from crewlet.agents.conversation.transcripts.search import logs_with_parts
 from crewlet.agents.conversation.transcripts.service import Transcripts
 from crewlet.agents.conversation.transcripts.transcript import key_of
-from crewlet.common.task_status import Kept
 from crewlet.framework.erasure import Eraser
-from crewlet.storage.event_store.scope import Scope
+from crewlet.storage.event_store.scope import Part, Scope
 
 
 class LogEraser(Eraser):
+    """It must erase after the erasers that edit other logs, because it deletes their old pieces.
+
+    A very long turn is stored in *pieces* (`segments` calls them parts), under a key that all the
+    seat's conversations share. The broker can only remove the oldest values of a key. So a log
+    with a piece ahead of an erased one is *moved*: it is written again, unchanged.
+    """
+
     tables = (
         *(span.OPEN, span.OPEN_PARTS),
         *(interrupted.COPIES, interrupted.COPY_PARTS),
@@ -23,14 +30,27 @@ class LogEraser(Eraser):
         self._transcripts = transcripts
         self._store = transcripts.keeping.store
 
-    async def kept(self, scope: Scope) -> Iterable[Kept]:
-        kept = []
-        for handle, name in scope.of("log"):
-            if until := await segments.Segments(self._store, key_of(handle, name)).parts_stay():
-                what = f"compressed pieces of a very long turn of {handle}, which no read gives"
-                kept.append(Kept(f"{what}; they expire on {until:%Y-%m-%d}"))
-        return kept
+    async def find(self, scope: Scope) -> Iterable[Part]:
+        """Return the last piece of each log that is erased or edited, and the logs to move."""
+        changed = scope.of("log", "reader")
+        parts = []
+        for handle, name in changed:
+            if place := await segments.Segments(self._store, key_of(handle, name)).last_part():
+                parts.append(Part("piece", handle, str(place)))
+        for handle, through in _last_pieces([*scope.parts, *parts]).items():
+            names = await logs_with_parts(self._store, handle, through)
+            parts += [Part("moved", handle, one) for one in names if (handle, one) not in changed]
+        return parts
 
     async def erase(self, scope: Scope) -> None:
         for handle, name in scope.of("log"):
             await (await self._transcripts.reader(handle, name)).erase()
+        for handle, name in scope.of("moved"):
+            await (await self._transcripts.reader(handle, name)).rewrite(lambda rows: rows)
+        for handle, through in _last_pieces(scope.parts).items():
+            await segments.erase_parts(self._store, handle, through)
+
+
+def _last_pieces(parts: Iterable[Part]) -> dict[str, int]:
+    """Return the place of the last piece that must go, by seat."""
+    return dict(sorted((one.handle, int(one.id)) for one in parts if one.kind == "piece"))

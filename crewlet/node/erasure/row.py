@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection
 from datetime import datetime
+from functools import partial
 from itertools import batched
 from typing import Final, Literal
 
@@ -32,6 +33,8 @@ class Progress(Struct, frozen=True, kw_only=True, omit_defaults=True):
     - `earlier` are the pages of an earlier call, whose parts the broker no longer has. Only the
       nodes' files still need them: in the broker, their ids may belong to other tasks by now.
     - `quiet` are the nodes that have read all those pages, and have stopped all work on them.
+    - `held` are the seats that run no turn meanwhile; see `Scope.held`.
+    - `erasing` says that the leader deletes from the broker, or is about to.
     - `pending` are the nodes that have yet to erase their own files.
     - `searched` counts the broker's events that were read.
     - `events` counts the events in the nodes' files whose text was removed.
@@ -48,6 +51,8 @@ class Progress(Struct, frozen=True, kw_only=True, omit_defaults=True):
     pages: tuple[str, ...] = ()
     earlier: tuple[str, ...] = ()
     quiet: tuple[str, ...] = ()
+    held: tuple[str, ...] = ()
+    erasing: bool = False
     pending: tuple[str, ...] = ()
     searched: int = 0
     tasks: int = 0
@@ -81,7 +86,9 @@ class Progress(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     def waiting_for(self, nodes: tuple[str, ...]) -> Progress:
         pages = self.earlier + self.pages
-        return structs.replace(self, stage="waiting", pending=nodes, pages=pages, earlier=())
+        return structs.replace(
+            self, stage="waiting", pending=nodes, pages=pages, earlier=(), erasing=False
+        )
 
     def applied_by(self, node: str) -> Progress:
         """Return the row after this node has erased its files. After the last node, it is done."""
@@ -163,9 +170,27 @@ class ErasureStore:
 
         return (await ROWS.change(self._store, seen.key, checked, None)).written
 
-    async def is_current(self, seen: Progress) -> bool:
-        row = await ROWS.get(self._store, seen.key)
-        return row is not None and _version(row) == _version(seen)
+    async def take_turn(self, seen: Progress) -> bool:
+        """Mark the erasure as `erasing`, and return whether its leader may go ahead.
+
+        One that writes other logs again must erase alone, or it could bring back a log that a
+        second one has just deleted. Each marks itself before it looks for the other, so at least
+        one sees the other. If both do, the one with the higher key gives way.
+        """
+
+        async def rivals() -> list[str]:
+            rows = [row.value for row in await ROWS.readable(self._store)]
+            others = (one for one in rows if one.erasing and one.key != seen.key)
+            return [one.key for one in others if one.held or seen.held]
+
+        if not seen.erasing and not await rivals():
+            await self.change(seen, partial(structs.replace, erasing=True))
+        if not (found := await rivals()):
+            row = await ROWS.get(self._store, seen.key)
+            return row is not None and row.erasing and _version(row) == _version(seen)
+        if min(found) < seen.key:
+            await self.change(seen, partial(structs.replace, erasing=False))
+        return False
 
     async def tidy(self, seen: Progress) -> None:
         """Delete the parts of an erasure that is done, and let its row expire."""

@@ -5,7 +5,8 @@ An erasure is a stored row (`Progress`) that all nodes watch. It goes through th
 1. `running`: each node stops the conversation's turns, and then adds itself to the row's `quiet`.
    One node, the *leader*, searches for more of the conversation (a `Survey`). Each find makes all
    nodes stop their work on that too. When a search that started after they all stopped has found
-   nothing new, the leader deletes the conversation from the broker.
+   nothing new, the leader deletes the conversation from the broker. If other logs of a seat have
+   copies of its lessons or episodes, that seat is *held*: its turns end as usual, and none starts.
 2. `waiting`: each node in the row's `pending` erases the conversation from its own files.
 3. `done`: the stored ids are deleted, and the row expires a day later.
 
@@ -35,7 +36,7 @@ from crewlet.events import Event, encode
 from crewlet.events.redaction import ERASED
 from crewlet.node.erasure.host import ErasureHost
 from crewlet.node.erasure.row import ERASURES, ROWS, ErasureStore, Progress
-from crewlet.node.erasure.survey import Survey, serves
+from crewlet.node.erasure.survey import Survey, has_run, serves
 from crewlet.node.tasks.ending import HOST
 from crewlet.storage.event_store.scope import Scope, mentions_in
 from crewlet.turns.pending import PendingTurn, StopRequest
@@ -108,7 +109,26 @@ class Erasures:
 
     def holds(self, work: PendingTurn) -> bool:
         """Whether the messages must wait until this node has applied an erasure."""
-        return any(_is_for(scope, work) for scope in self._open_scopes()) if self._rows else False
+        if not self._rows:
+            return False
+        scopes = self._open_scopes()
+        if any(_is_for(scope, work) for scope in scopes):
+            return True
+        handle = work.seat.handle
+        is_held = any(handle in row.held for row in self._rows.values() if row.stage != "done")
+        return is_held and not self._awaits_adoption(handle, scopes)
+
+    def _awaits_adoption(self, handle: str, scopes: Sequence[Scope]) -> bool:
+        """Whether a program of another conversation has outlasted a restart, and has no turn yet.
+
+        It goes on with what it has read, so its turn must be let in and end before the erasing.
+        """
+        tasks = self.host.tasks
+        return any(
+            run.process and not run.over and not tasks.turns.is_running(run.origin.turn_id)
+            for run in tasks.runs.of(handle)
+            if not any(has_run(scope, run) for scope in scopes)
+        )
 
     def has_erased(self, turn_completed: Event) -> bool:
         """Whether this finished turn is or is being erased, so that no lesson may be drawn."""
@@ -164,14 +184,22 @@ class Erasures:
         return scope
 
     async def _stop_work(self, row: Progress, scope: Scope) -> bool:
-        """Stop this node's turns in the scope. Return whether nothing here can write any more."""
+        """Stop this node's turns in the scope. Return whether nothing here can write any more.
+
+        The turns of other conversations are not stopped. Those that may have a copy are waited for.
+        """
         tasks = self.host.tasks
         for handle, message in scope.of("open"):
             tasks.ledger.expect(handle, [message])
         turns = [work for work in self.turns if _is_for(scope, work)]
         for work in turns:
             work.stop(StopRequest(row.by or HOST, ERASED, voids_answer=True), tasks.turns)
-        if turns or not scope.turns.isdisjoint(self.host.reflecting()):
+        are_done = [eraser.stop_here(scope) for eraser in self.host.erasers()]
+        if turns or not all(are_done) or not scope.turns.isdisjoint(self.host.reflecting()):
+            return False
+        if any(work.seat.handle in row.held for work in self.turns):
+            return False
+        if any(self._awaits_adoption(handle, self._open_scopes()) for handle in row.held):
             return False
         return self._transcripts.freeze(_logs_of(scope))
 
@@ -190,9 +218,15 @@ class Erasures:
         survey.pages = row.pages
         if new := survey.scope.parts - scope.parts:
             pages = row.pages + await self._store.store_parts(row.id, new)
-            found = partial(structs.replace, pages=pages, quiet=(), searched=survey.searched)
+            found = partial(
+                structs.replace,
+                pages=pages,
+                quiet=(),
+                held=survey.scope.held,
+                searched=survey.searched,
+            )
             await self._store.change(row, lambda now: found(now).counting(survey.scope))
-        elif is_quiet and await self._store.is_current(row):
+        elif is_quiet and await self._store.take_turn(row):
             await self._erase_shared(row, survey)
 
     def _survey_of(self, row: Progress, scope: Scope) -> Survey:
@@ -254,7 +288,7 @@ class Erasures:
 
 def _logs_of(scope: Scope) -> set[str]:
     """Return the transcript keys of the conversation logs in the scope."""
-    return {key_of(handle, name) for handle, name in scope.of("log")}
+    return {key_of(handle, name) for handle, name in scope.of("log", "reader", "moved")}
 
 
 def _quiet_on(node: str, row: Progress) -> Progress:

@@ -19,6 +19,7 @@ from crewlet.broker.letter_reads import letters_after
 from crewlet.broker.port import DeadLetter
 from crewlet.common.task_status import Kept
 from crewlet.events import encode, types
+from crewlet.events.bodies import LessonChanged
 from crewlet.events.ids import is_named
 from crewlet.framework.domains.written_by import published_by
 from crewlet.framework.erasure import parts_of_question
@@ -26,7 +27,7 @@ from crewlet.node import timer_rows
 from crewlet.node.erasure.host import ErasureHost
 from crewlet.node.tasks.ids import KEPT
 from crewlet.node.tasks.open_work import messages_in
-from crewlet.storage.event_store.scope import Mentions, Part, Scope, mentions_in
+from crewlet.storage.event_store.scope import Mentions, Part, Scope, lesson_part, mentions_in
 from crewlet.turns.context import log_of_event
 from crewlet.turns.runs.state_machine import Run
 from crewlet.turns.runs.store import ROWS as RUNS
@@ -102,7 +103,12 @@ class Survey:
                     run.handle, origin.conversation_identity, origin.triggers, is_open=not run.told
                 )
         for eraser in self._host.erasers():
+            lessons = len(self.scope.lessons)
             self.scope.add(*await eraser.find(self.scope))
+            if len(self.scope.lessons) > lessons:
+                # The lesson's own event has expired, so later ones that name it were passed over.
+                self._position = 0
+                self.events.clear()
         for handle in self.scope.seats:
             async for message in self._waiting(topics.inbox_of(handle)):
                 if self._is_erased(handle, message):
@@ -131,6 +137,8 @@ class Survey:
             return False
         if event.type == types.A2A_CHANNEL_OPENED:
             scope.add(*parts_of_question(event.channel_id, event.seat, event.target))
+        if event.type == LessonChanged.TYPE and event.state == "active":
+            scope.add(*map(lesson_part, event.lesson_ids))
         if event.reply_id:  # a task that has answered a run's question, and so had no turn
             scope.add(Part("message", event.seat, event.reply_id))
         if event.url:

@@ -10,7 +10,7 @@ from typing import Final
 import apsw
 import msgspec
 
-from crewlet.events import types
+from crewlet.events import bodies, types
 from crewlet.events.redaction import ERASED, without_text
 from crewlet.sources.native import TRACKER
 from crewlet.storage.event_store.schema import uncompressed
@@ -20,11 +20,21 @@ _CANDIDATES: Final = """
 SELECT no FROM event WHERE conversation = :conversation
 UNION SELECT no FROM event WHERE turn IN (SELECT value FROM json_each(:turns))
 UNION SELECT no FROM event WHERE type IN (SELECT value FROM json_each(:types)) AND turn IS NULL
+UNION SELECT no FROM event WHERE type IN (SELECT value FROM json_each(:of_lessons))
 UNION SELECT no FROM event WHERE source = :source AND type = :delivery
 """
 
 _OUTSIDE_TURNS: Final = (types.DEAD_LETTER_STORED, types.TASK_ENDED, types.A2A_CHANNEL_CLOSED)
 """Event types that name no conversation or turn, so all of them are read. They are rare."""
+
+_OF_LESSONS: Final = [
+    body.TYPE
+    for body in (
+        *(bodies.LessonChanged, bodies.CounterpartyProfileUpdated, bodies.SkillRefined),
+        *(bodies.PersistDeciderCompleted, bodies.PrefetchSummary, bodies.ToolSkillBlocked),
+    )
+]
+"""Event types that name a lesson, also in the turns of other conversations."""
 
 
 def erased_if_covered(body: bytes, scope: Scope) -> bytes:
@@ -39,6 +49,7 @@ def erase_day(db: apsw.Connection, scope: Scope) -> int:
         "conversation": scope.conversation,
         "turns": msgspec.json.encode(scope.turns).decode(),
         "types": msgspec.json.encode(_OUTSIDE_TURNS).decode(),
+        "of_lessons": msgspec.json.encode(_OF_LESSONS if scope.lessons else []).decode(),
         "source": TRACKER if scope.conversation.startswith(f"{TRACKER}:") else None,
         "delivery": types.INBOUND_DELIVERY,
     }

@@ -6,10 +6,11 @@ collects those ids, also of the colleagues' turns on the conversation's question
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Iterable
 from contextlib import suppress
 from datetime import datetime
-from typing import Literal, TypeAlias
+from typing import Any, Literal, TypeAlias
 
 import msgspec
 from msgspec import Raw, Struct
@@ -17,7 +18,19 @@ from msgspec import Raw, Struct
 from crewlet.events import types
 from crewlet.sources.native import TRACKER
 
-Kind: TypeAlias = Literal["message", "open", "turn", "trace", "question", "log", "session"]
+Kind: TypeAlias = Literal[
+    "message",
+    "open",
+    "turn",
+    "trace",
+    "question",
+    "log",
+    "session",
+    "lesson",
+    "reader",
+    "piece",
+    "moved",
+]
 """The kinds of `Part`.
 
 - `message` and `open` have an event's id. `open` is a message that was unfinished when found.
@@ -25,6 +38,10 @@ Kind: TypeAlias = Literal["message", "open", "turn", "trace", "question", "log",
 - `question` has the id of the channel of a question to a colleague.
 - `log` has the name of a conversation's log.
 - `session` has the id of an agent program's session.
+- `lesson` has the digest of the id of a lesson that the conversation has taught.
+- `reader` has the name of another log, which has a copy of such a lesson or of an episode.
+- `piece` has the place of a piece of a very long turn, and `moved` the name of another log whose
+  pieces lie ahead of that.
 """
 
 
@@ -84,6 +101,9 @@ class Mentions(Struct, frozen=True, gc=False):
     reply_id: str = ""
     url: str = ""
     vendor: str = ""
+    lesson: Any = None
+    lessons: Any = None
+    state: Any = None
     text: Raw = Raw(b'""')
     erased: bool = False
 
@@ -109,6 +129,12 @@ class Mentions(Struct, frozen=True, gc=False):
         return [*self.triggers, *filter(None, (self.event_id, self.trigger_id, self.reply_id))]
 
     @property
+    def lesson_ids(self) -> list[str]:
+        """The lessons that it names. A lesson's key may be made of a conversation's text."""
+        ids = self.lessons if isinstance(self.lessons, list) else [self.lesson]
+        return [id for id in ids if isinstance(id, str) and id]
+
+    @property
     def changed(self) -> list[str]:
         """For a recorded notification of the tracker, the conversations of the changed items."""
         if self.type != types.INBOUND_DELIVERY or self.vendor != TRACKER:
@@ -130,11 +156,18 @@ def mentions_in(body: bytes) -> Mentions | None:
         return None
 
 
+def lesson_part(id: str) -> Part:
+    """Return the part for a lesson whose id is `HANDLE/KEY`."""
+    digest = hashlib.sha256(id.encode(errors="replace")).hexdigest()[:32]
+    return Part("lesson", id.partition("/")[0], digest)
+
+
 class Scope:
     """What is known to belong to the `conversation` of the seat `handle`, up to the time `at`.
 
-    `parts` grows as more is found; `messages`, `turns` and `questions` have its ids by kind. With
-    an empty `handle`, it covers that conversation at every seat, as for an item of the tracker.
+    `parts` grows as more is found; `messages`, `turns`, `questions` and `lessons` have its ids by
+    kind. With an empty `handle`, it covers that conversation at every seat, as for an item of the
+    tracker.
     """
 
     def __init__(
@@ -147,6 +180,7 @@ class Scope:
         self.messages: set[str] = set()
         self.turns: set[str] = set()
         self.questions: set[str] = set()
+        self.lessons: set[str] = set()
         self.add(*parts)
 
     def add(self, *parts: Part) -> None:
@@ -155,6 +189,7 @@ class Scope:
         self.messages.update(one.id for one in parts if one.kind in ("message", "open"))
         self.turns.update(one.id for one in parts if one.kind == "turn")
         self.questions.update(one.id for one in parts if one.kind == "question")
+        self.lessons.update(one.id for one in parts if one.kind == "lesson")
 
     def forget_message(self, handle: str, id: str) -> None:
         """Drop an ended message whose id another conversation has reused. An open one stays."""
@@ -169,6 +204,11 @@ class Scope:
     @property
     def seats(self) -> list[str]:
         return sorted({one.handle for one in self.parts})
+
+    @property
+    def held(self) -> tuple[str, ...]:
+        """The seats that may run no turn at all, because their other logs must be written again."""
+        return tuple(sorted({handle for handle, _ in self.of("lesson", "reader", "moved")}))
 
     def is_own(self, handle: str, conversation: str) -> bool:
         """Whether this seat's conversation is the erased one itself."""
@@ -186,6 +226,8 @@ class Scope:
         is a known message, or is about a known turn or question.
         """
         if event.of_turn in self.turns or event.channel_id in self.questions:
+            return True
+        if self.lessons and any(lesson_part(id) in self.parts for id in event.lesson_ids):
             return True
         if self.is_own(event.seat, event.conversation) or self.conversation in event.changed:
             return event.timestamp <= self.at or event.id in self.messages

@@ -50,8 +50,7 @@ def test_nothing_is_left_of_a_handlers_conversation(broker, tmp_path):
         result = await node.erase("code", "ada")
         assert (result.state, result.found, result.pending) == ("done", True, ())
         assert (result.tasks, result.questions) == (8, 1)
-        (copies,) = result.kept
-        assert "copies of its lessons, in each other conversation of dev" in copies.what
+        assert result.kept == ()
         assert await desk.traces(arguments) == ([], set())
         assert (await node.history("code", "ada")).exchanges == ()
         assert await node.history("code", "bob") == bobs
@@ -267,7 +266,7 @@ def test_a_draft_of_a_skill_goes_with_any_of_its_sources(source, is_accepted, mo
             await desk.verb("lesson.accept", id=f"lead/skill:{name}")
         result = await node.erase("lead", "ada")
         assert MARK not in str(await desk.verb("lesson.ls", state="all"))
-        assert [one.what for one in result.kept[:-1]] == [f"the skill {name}"] * is_accepted
+        assert [one.what for one in result.kept] == [f"the skill {name}"] * is_accepted
         assert is_accepted or await stored(desk) == []
 
     play(test)

@@ -10,6 +10,7 @@ from contextlib import suppress
 import msgspec
 
 from actors.admin import Refused
+from crewlet.broker.coordination.archive import TRANSCRIPTS
 from crewlet.broker.coordination.store import Entry
 from crewlet.broker.jetstream.backups.snapshots import our_streams
 from crewlet.broker.memory.client import MemoryClient
@@ -65,6 +66,16 @@ def _has_expired(one):
     """The memory store drops an expired write only when its key is used."""
     is_write = isinstance(one, tuple) and len(one) == 2 and isinstance(one[0], Entry)
     return is_write and one[1] <= asyncio.get_running_loop().time()
+
+
+async def pieces(store, handle):
+    """Return the compressed pieces of the seat's very long turns, which no search can read."""
+    found = []
+    place = 1
+    while entry := await store.following(TRANSCRIPTS, f"{handle}.parts", place):
+        found.append(entry.value)
+        place = store.place_of(entry.revision) + 1
+    return found
 
 
 def in_files(data):

@@ -7,7 +7,7 @@ have all expired goes on from its latest copy.
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from datetime import datetime, timedelta
 from typing import Final
 
@@ -63,6 +63,19 @@ class Copies:
         for copy in earlier:
             if _order(copy) < _order(turn) and _goes_on_in(copy, turn):
                 await self.erase(copy)
+
+    async def rewrite(self, edit: Callable[[Span], Span]) -> None:
+        """Store each copy again with its rows edited, and then delete all earlier values.
+
+        Raises Conflict if another write comes first.
+        """
+        prefix = f"{self._key}."
+        revisions = {one.key: one.revision for one in await self._store.list(INTERRUPTED, prefix)}
+        for key in (key for key in revisions if key.endswith(_ROWS)):
+            if isinstance(copy := await self._values.read(key, span_decoder.decode), Span):
+                await self._values.update(key, encoded(edit(copy)), revisions[key])
+        if revisions:
+            await self._store.erase(INTERRUPTED, prefix, max(revisions.values()))
 
     async def erase(self, copy: Span) -> None:
         name = self._name(copy)

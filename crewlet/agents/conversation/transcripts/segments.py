@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import zlib
-from collections.abc import AsyncIterator, Collection
+from collections.abc import AsyncIterator, Callable
 from datetime import datetime, timedelta
 from typing import Final
 
@@ -157,44 +157,55 @@ class Segments:
         return Segment(label, await table.write(store, self._key, value, revision))
 
     async def erase(self) -> None:
-        """Delete the segments, and as many of their parts as possible.
-
-        The broker can only remove the oldest values of a key. So parts are deleted only up to the
-        first one that belongs to another conversation.
-        """
-        if erasable := await self._erasable_parts(await self._parts()):
-            await self._store.erase(TRANSCRIPTS, self._parts_key, erasable[-1].revision)
+        """Delete the segments. Their parts stay until `erase_parts`."""
         if (last := await self._store.get(TRANSCRIPTS, self._key)) is not None:
             await self._store.erase(TRANSCRIPTS, self._key, last.revision)
 
-    async def parts_stay(self) -> datetime | None:
-        """Return when the last part expires that `erase` cannot delete; None if there is none."""
-        parts = await self._parts()
-        erasable = {self._store.place_of(one.revision) for one in await self._erasable_parts(parts)}
-        return max((parts[place] for place in parts.keys() - erasable), default=None)
+    async def rewrite(self, edit: Callable[[Span], Span], now: datetime) -> None:
+        """Store each segment again with its rows edited, and then delete the old ones.
 
-    async def _parts(self) -> dict[int, datetime]:
-        """The place and the expiry of each part of this log."""
-        segments = [segment_of(self._store, one) async for one in self._values(self._key)]
-        return {place: one.label.until for one in segments for place in one.label.parts}
+        The broker can only remove the oldest values of a key, so all are written again. Until the
+        last is, the log seems to end early: no turn may read it, and an interrupted call must be
+        repeated. Raises Conflict if another segment is appended meanwhile.
+        """
+        if not (stored := await self._all()):
+            return
+        latest = {one.label.last: one for one in stored}  # an interrupted call has left some twice
+        old = stored[-1]
+        # The first new segment neither continues the old ones, nor needs to outlast them.
+        after = replace(old, label=replace(old.label, log_id="", until=now))
+        for _, segment in sorted(latest.items()):
+            if (turn := await self.rows_of(segment)) is not None:
+                after = await self.append(edit(turn), after, segment.label.until, now)
+        await self._store.erase(TRANSCRIPTS, self._key, old.revision)
 
-    async def _erasable_parts(self, own: Collection[int]) -> list[Entry]:
-        """Return the seat's oldest parts, up to the first one whose place is not in `own`."""
-        erasable: list[Entry] = []
-        if own:
-            async for entry in self._values(self._parts_key):
-                if self._store.place_of(entry.revision) not in own:
-                    break
-                erasable.append(replace(entry, value=b""))
-        return erasable
+    async def last_part(self) -> int:
+        """Return the place of this log's last part, or 0 if it has none."""
+        return max((place for one in await self._all() for place in one.label.parts), default=0)
 
-    async def _values(self, key: str) -> AsyncIterator[Entry]:
-        place = 1
-        while entry := await self._store.following(TRANSCRIPTS, key, place):
-            yield entry
-            place = self._store.place_of(entry.revision) + 1
+    async def _all(self) -> list[Segment]:
+        return [segment_of(self._store, one) async for one in _values(self._store, self._key)]
 
     async def _at(self, key: str, place: int) -> Entry | None:
         """Return the key's value at exactly this place, or None if it has expired."""
         entry = await self._store.following(TRANSCRIPTS, key, place) if place else None
         return entry if entry and self._store.place_of(entry.revision) == place else None
+
+
+async def erase_parts(store: Archive, handle: str, through: int) -> None:
+    """Delete the parts of all the seat's logs, up to this place. Raises StoreUnavailable."""
+    key = f"{handle}.{PARTS}"
+    revision = 0
+    async for entry in _values(store, key):
+        if store.place_of(entry.revision) > through:
+            break
+        revision = entry.revision
+    if revision:
+        await store.erase(TRANSCRIPTS, key, revision)
+
+
+async def _values(store: Archive, key: str) -> AsyncIterator[Entry]:
+    place = 1
+    while entry := await store.following(TRANSCRIPTS, key, place):
+        yield entry
+        place = store.place_of(entry.revision) + 1

@@ -29,7 +29,7 @@ from crewlet.agents.conversation.transcripts.interrupted import INTERRUPTED, Cop
 from crewlet.agents.conversation.transcripts.segments import LEAST_AGE, Segment, Segments
 from crewlet.agents.conversation.transcripts.span import Span, joined, raw, span_decoder, turns_of
 from crewlet.broker.coordination.archive import OPEN_TURNS, Archive
-from crewlet.broker.coordination.store import Bucket
+from crewlet.broker.coordination.store import Bucket, Conflict
 from crewlet.errors import StoreUnavailable
 from crewlet.events.redaction import ERASED
 
@@ -241,6 +241,24 @@ class Transcript:
         if copies := await store.list(INTERRUPTED, f"{self.key}."):
             await store.erase(INTERRUPTED, f"{self.key}.", max(one.revision for one in copies))
         await self._segments.erase()
+
+    async def rewrite(self, edit: Callable[[Span], Span]) -> None:
+        """Store the log again with its rows edited, and delete all that it was stored in before.
+
+        No turn may use the log, and no node may fold it, until a call has succeeded. The old parts
+        of segments stay until `erase_parts`. Raises StoreUnavailable.
+        """
+        store = self._store
+        try:
+            await self._copies.rewrite(edit)
+            if open_rows := await store.list(OPEN_TURNS, f"{self.key}."):
+                await self._load()
+                await self._fold_rows(self._known and edit(self._known))
+                through = max(one.revision for one in open_rows)
+                await store.erase(OPEN_TURNS, f"{self.key}.", through)
+            await self._segments.rewrite(edit, self._keeping.clock.now())
+        except Conflict as error:
+            raise StoreUnavailable("the log changed while it was rewritten; try again") from error
 
     async def fold(self) -> list[Erasure]:
         """Fold the rows that this object has read or written, and return what to erase later.

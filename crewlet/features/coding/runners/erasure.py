@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import Awaitable, Callable, Iterable
 from pathlib import Path
 
@@ -31,11 +32,14 @@ class CheckoutEraser(Eraser):
         self._end_runs = end_runs
 
     async def find(self, scope: Scope) -> Iterable[Part]:
-        """Return the agent programs' sessions. Their ids are only in the conversation's logs."""
+        """Return the agent programs' sessions. Their ids are only in the conversation's logs.
+
+        The session of a log that has read one of its lessons or episodes goes too.
+        """
         agents = self._host.agents()
         assert agents is not None
         parts = set()
-        for handle, name in scope.of("log"):
+        for handle, name in scope.of("log", "reader"):
             async for turn in (await logs_of(agents).reader(handle, name)).turns():
                 for _, row in turn.decoded():
                     if session := noted(_session_in(row)):
@@ -86,9 +90,10 @@ class CheckoutEraser(Eraser):
     def _delete_sessions(self, places: list[str], sessions: list[tuple[str, str]]) -> None:
         for place in places:
             remove_tree(self._homes / place)
-        for handle, id in sessions:
+        for handle in {handle for handle, _ in sessions}:
+            ids = re.compile("|".join(re.escape(id) for one, id in sessions if one == handle))
             for home in (*self._homes.glob(f"{handle}/*"), *self._homes.glob(f"{handle}~*/*")):
-                _delete_mentions(home, id)
+                _delete_mentions(home, ids)
 
 
 def _session_in(row: object) -> str:
@@ -97,8 +102,8 @@ def _session_in(row: object) -> str:
     return row.text if isinstance(row, Note) and row.key == PROGRAM_SESSION else ""
 
 
-def _delete_mentions(home: Path, session: str) -> None:
-    """Delete each file in a program's home that has the session's id in its path or content.
+def _delete_mentions(home: Path, ids: re.Pattern[str]) -> None:
+    """Delete each file in a program's home that has a session's id in its path or content.
 
     Besides its transcript, a program keeps histories and indexes wherever it likes, so no fixed
     list of files would do. SQLite's journal files go with their database. The folder `work` stays.
@@ -108,7 +113,8 @@ def _delete_mentions(home: Path, session: str) -> None:
             folders.remove("work")
         for path in (folder / name for name in names):
             is_file = path.is_file(follow_symlinks=False)
-            if session in str(path) or (is_file and session.encode() in path.read_bytes()):
+            text = path.read_bytes().decode(errors="replace") if is_file else ""
+            if ids.search(str(path)) or ids.search(text):
                 database = path.name.removesuffix("-wal").removesuffix("-shm")
                 for suffix in ("", "-wal", "-shm"):
                     (folder / (database + suffix)).unlink(missing_ok=True)

@@ -5,20 +5,23 @@ An episode may hold a stranger's text, so the node never adds one to a prompt by
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
 from typing import Any, Final
+from weakref import WeakKeyDictionary
 
 from msgspec import Struct
 
+from crewlet.agents.conversation.memory.handover import PROGRAM_SESSION
 from crewlet.broker.coordination.store import MEMORY
 from crewlet.broker.coordination.table import Row, StoreTable
 from crewlet.events.bodies import Signal
 from crewlet.features.knowledge.learning.lesson import digest
 from crewlet.framework.feature import Host
 from crewlet.storage.statelog.search.one_off import ranked
+from crewlet.turns.context import NodeTurnContext, node_context
 from crewlet.turns.contract.tool import Tool, ToolResult
-from crewlet.turns.contract.turn import Turn
+from crewlet.turns.contract.turn import Turn, state_of
 
 MAX_EPISODES: Final = 200
 MAX_CHARS: Final = 500
@@ -71,6 +74,9 @@ class Episodes:
     def __init__(self, host: Host) -> None:
         self._host = host
         self._store = host.store
+        self._withheld: dict[tuple[str, str], Callable[[str, Episode], bool]] = {}
+        self._recalled: WeakKeyDictionary[NodeTurnContext, list[tuple[str, Episode]]]
+        self._recalled = WeakKeyDictionary()
 
     async def add(self, handle: str, episode: Episode) -> bool:
         """Store the episode, and return False if its turn has one already.
@@ -92,19 +98,54 @@ class Episodes:
         rows = await EPISODES.readable(self._store, f"{handle}.")
         return sorted(rows, key=lambda row: -row.revision)
 
+    def withhold(self, name: tuple[str, str], is_meant: Callable[[str, Episode], bool]) -> bool:
+        """Recall no such episode until `release`. Return whether no running turn has got one.
+
+        `is_meant` takes the seat's handle and the episode.
+        """
+        self._withheld[name] = is_meant
+        running = (found for context, found in self._recalled.items() if not context.over)
+        return not any(is_meant(*one) for found in running for one in found)
+
+    def release(self, name: tuple[str, str]) -> None:
+        self._withheld.pop(name, None)
+
     async def tools(self, turn: Turn) -> Sequence[Tool]:
         return (RECALL,) if learns(self._host, turn.seat.handle) else ()
 
     async def call(self, turn: Turn, name: str, arguments: Mapping[str, Any]) -> ToolResult:
         if not isinstance(query := arguments.get("query"), str) or not query.strip():
             return ToolResult("`query` must be a text with the words to look for.", failed=True)
-        episodes = await self.of_seat(turn.seat.handle)
+        handle = turn.seat.handle
+        episodes = [
+            one
+            for one in await self.of_seat(handle)
+            if not any(is_meant(handle, one) for is_meant in self._withheld.values())
+        ]
         texts = (" ".join([e.conversation, e.input, e.answer, *e.calls]) for e in episodes)
         found = [episodes[number] for number in ranked(texts, query)[:RECALLED]]
-        return ToolResult("\n\n".join(map(_described, found)) or "No earlier turn has these words.")
+        if (context := node_context(turn)) is not None:
+            self._recalled.setdefault(context, []).extend((handle, one) for one in found)
+        await _note_for_program(turn, found)
+        # It is not cut into pages, because an erasure knows a copy by the result's first line.
+        text = "\n\n".join(map(described, found)) or "No earlier turn has these words."
+        return ToolResult(text, whole=True)
 
 
-def _described(one: Episode) -> str:
+def recalled_note(conversation: str) -> str:
+    """Return the key of the note that a program's session has an episode of this conversation."""
+    return f"recalled:{digest(conversation)[:12]}"
+
+
+async def _note_for_program(turn: Turn, episodes: Sequence[Episode]) -> None:
+    """Note whose episodes an agent program gets, because its session may outlast the log's copy."""
+    if (session := state_of(turn).session) is not None and session.log.note(PROGRAM_SESSION):
+        for one in episodes:
+            name = one.root.partition("/")[2] or one.conversation
+            await session.log.set_note(recalled_note(name), "1")
+
+
+def described(one: Episode) -> str:
     lines = [
         f"# Turn of {one.at:%Y-%m-%d %H:%M} UTC {one.conversation}".rstrip(),
         one.input,

@@ -1,65 +1,145 @@
-"""Deletes the lessons and episodes that have come from an erased conversation, for any seat."""
+"""Deletes the lessons and episodes that have come from an erased conversation, for any seat.
+
+A turn logs the lessons and episodes that it is handed. Such a *copy* in another conversation's log
+goes too, and so does the session of an agent program that may have one.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from typing import Final
+import re
+from collections.abc import Callable, Iterable
+from functools import partial
+from weakref import WeakKeyDictionary
 
 from msgspec.structs import replace
 
+from crewlet.agents.conversation.handed import edited
+from crewlet.agents.conversation.memory.handover import PROGRAM_SESSION
+from crewlet.agents.conversation.transcripts.search import LogSearch
+from crewlet.agents.conversation.transcripts.service import Transcripts, logs_of
+from crewlet.agents.conversation.transcripts.span import Span, raw
 from crewlet.common.task_status import Kept
-from crewlet.features.knowledge.learning.episodes import EPISODES, Episode
+from crewlet.features.knowledge.learning.episodes import EPISODES, Episode, Episodes, recalled_note
 from crewlet.features.knowledge.learning.lesson import DRAFT, Lesson, Version
 from crewlet.features.knowledge.learning.lessons import LESSONS
 from crewlet.framework.erasure import Eraser
 from crewlet.framework.feature import Host
-from crewlet.storage.event_store.scope import Scope
-
-# It names no lesson, because a lesson's key may be made of the erased text.
-_COPIES: Final = "copies of its lessons, in each other conversation of {} that has read them"
+from crewlet.storage.event_store.scope import Part, Scope, lesson_part
 
 
 class MemoryEraser(Eraser):
     tables = (LESSONS, EPISODES)
 
-    def __init__(self, host: Host) -> None:
+    def __init__(self, host: Host, episodes: Episodes) -> None:
         self._host = host
+        self._episodes = episodes
+        self._searches: WeakKeyDictionary[Scope, dict[tuple[str, int], LogSearch]]
+        self._searches = WeakKeyDictionary()
 
-    async def kept(self, scope: Scope) -> Iterable[Kept]:
-        """List the skills that came from the conversation, and the copies of its lessons.
-
-        A draft of a skill becomes a page when a person accepts it, and pages stay. A turn
-        logs the lessons that it reads, and an erasure does not change another conversation's log.
-        """
-        own = [
-            (lesson, one)
-            for handle in self._seats(scope)
-            for lesson in await LESSONS.values(self._host.store, f"{handle}.")
-            for one in lesson.versions
-            if _is_own(scope, lesson, one)
-        ]
-        drafts = [lesson.key for lesson, one in own if one.draft and one.accepted_by]
-        taught = {lesson.handle for lesson, one in own if one.state == "active" and not one.draft}
-        return [
-            *(Kept(f"the skill {key.removeprefix(DRAFT)}") for key in drafts),
-            *(Kept(_COPIES.format(handle)) for handle in sorted(taught)),
-        ]
+    @property
+    def _logs(self) -> Transcripts:
+        agents = self._host.agents()
+        assert agents is not None
+        return logs_of(agents)
 
     def _seats(self, scope: Scope) -> list[str]:
         return sorted({*scope.seats, *self._host.company().remembering})
 
-    async def erase(self, scope: Scope) -> None:
+    async def _memory(self, handle: str) -> tuple[list[Lesson], list[Episode]]:
         store = self._host.store
+        return await LESSONS.values(store, f"{handle}."), await EPISODES.values(store, f"{handle}.")
+
+    async def find(self, scope: Scope) -> Iterable[Part]:
+        """Return the lessons that the conversation has taught, and the other logs with a copy."""
+        return [part for handle in self._seats(scope) for part in await self._find(scope, handle)]
+
+    async def _find(self, scope: Scope, handle: str) -> list[Part]:
+        lessons, episodes = await self._memory(handle)
+        taught = {part for part in scope.parts if (part.kind, part.handle) == ("lesson", handle)}
+        taught |= {
+            lesson_part(row.id)
+            for row in lessons
+            if any(one.state == "active" and _is_own(scope, row, one) for one in row.versions)
+        }
+        is_retired = self._host.company().seat(handle) is None  # its memory may have been deleted
+        if not (lessons or episodes or taught or is_retired):
+            return []
+        # No row shows which lessons a program was told, so any of its sessions may have one.
+        edit = _editor(scope, handle, lessons, episodes, drops_session=bool(taught))
+        # What an earlier search has passed over counts as a copy if more sources were found since.
+        sources = len(taught) + sum(_is_from(scope, handle, one) for one in episodes)
+        search = self._searches.setdefault(scope, {}).setdefault(
+            (handle, sources), LogSearch(self._logs.keeping.store, handle)
+        )
+        names = await search.having(lambda rows: edit(rows) != rows)
+        others = (name for name in names if Part("log", handle, name) not in scope.parts)
+        return [*taught, *(Part("reader", handle, name) for name in others)]
+
+    async def kept(self, scope: Scope) -> Iterable[Kept]:
+        """List the drafts of skills that a person has accepted. They are pages, and pages stay."""
+        return [
+            Kept(f"the skill {lesson.key.removeprefix(DRAFT)}")
+            for handle in self._seats(scope)
+            for lesson in await LESSONS.values(self._host.store, f"{handle}.")
+            for one in lesson.versions
+            if one.draft and one.accepted_by and _is_own(scope, lesson, one)
+        ]
+
+    def stop_here(self, scope: Scope) -> bool:
+        return self._episodes.withhold((scope.handle, scope.conversation), partial(_is_from, scope))
+
+    async def erase(self, scope: Scope) -> None:
         for handle in self._seats(scope):
-            for episode in await EPISODES.rows(store, f"{handle}."):
-                if _is_from(scope, handle, episode.value):
-                    await EPISODES.discard(store, episode.key, episode.revision)
-            for row in await LESSONS.rows(store, f"{handle}."):
-                lesson = without(scope, row.value)
-                if not (lesson.versions or lesson.proposal):
-                    await LESSONS.delete(store, row.key)
-                elif lesson != row.value:
-                    await LESSONS.write(store, row.key, lesson, row.revision)
+            await self._erase_sources(scope, handle)
+            if readers := [name for one, name in scope.of("reader") if one == handle]:
+                edit = _editor(scope, handle, *await self._memory(handle), drops_session=True)
+                for name in readers:
+                    await (await self._logs.reader(handle, name)).rewrite(edit)
+
+    async def _erase_sources(self, scope: Scope, handle: str) -> None:
+        store = self._host.store
+        for episode in await EPISODES.rows(store, f"{handle}."):
+            if _is_from(scope, handle, episode.value):
+                await EPISODES.discard(store, episode.key, episode.revision)
+        for row in await LESSONS.rows(store, f"{handle}."):
+            lesson = without(scope, row.value)
+            if not (lesson.versions or lesson.proposal):
+                await LESSONS.delete(store, row.key)
+            elif lesson != row.value:
+                await LESSONS.write(store, row.key, lesson, row.revision)
+
+    async def erase_here(self, scope: Scope) -> None:
+        self._episodes.release((scope.handle, scope.conversation))
+
+
+def _editor(
+    scope: Scope,
+    handle: str,
+    lessons: list[Lesson],
+    episodes: list[Episode],
+    *,
+    drops_session: bool,
+) -> Callable[[Span], Span]:
+    """Return the function that takes the conversation's copies out of rows of the seat's logs.
+
+    With `drops_session`, the rows also stop naming an agent program's session.
+    """
+    from crewlet.features.knowledge.learning import copies  # most nodes never erase
+
+    survivors = copies.Survivors(
+        [one for one in (without(scope, row) for row in lessons) if one.versions],
+        [one for one in episodes if not _is_from(scope, handle, one)],
+        partial(scope.is_own, handle),
+    )
+    notes = [recalled_note(scope.conversation), *([PROGRAM_SESSION] if drops_session else [])]
+    signs = re.compile(b"|".join([copies.SIGNS, *map(str.encode, notes)]))
+
+    def edit(span: Span) -> Span:
+        rows = map(bytes, span.rows)
+        new = (edited(one, survivors.only, notes) if signs.search(one) else one for one in rows)
+        return replace(span, rows=raw(new))
+
+    return edit
 
 
 def without(scope: Scope, lesson: Lesson) -> Lesson:

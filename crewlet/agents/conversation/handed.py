@@ -1,0 +1,56 @@
+"""Edits the texts that the node has handed to a model, in the stored rows of a log. No I/O.
+
+Those are the briefing and the results of tools, and the summaries that may quote them. What a
+person or the model has said is never touched. Rows are edited as plain JSON, so that the fields of
+a later version stay.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator
+from typing import Any
+
+import msgspec
+
+from crewlet.agents.conversation.memory.situation import NOTES
+from crewlet.agents.conversation.rows import MARK
+
+type _Json = dict[str, Any]
+
+
+def edited(value: bytes, edit: Callable[[str], str], emptied: Collection[str] = ()) -> bytes:
+    """Return the row with `edit` applied to each handed text, and the notes `emptied` made empty.
+
+    If that changes nothing, the result is `value` itself.
+    """
+    row = msgspec.json.decode(value)
+    if not isinstance(row, dict):
+        return value
+    changes = [(holder, key, edit(holder[key])) for holder, key in _handed(row)]
+    changes += [(holder, key, "") for holder, key in _notes(row, emptied)]
+    if all(holder[key] == text for holder, key, text in changes):
+        return value
+    for holder, key, text in changes:
+        holder[key] = text
+    return msgspec.json.encode(row)
+
+
+def _handed(row: _Json) -> Iterator[tuple[_Json, str]]:
+    """Yield each handed text of the row, as the object that has it and its key there."""
+    messages = [row.get("message", {}), *row.get("previous", ()), *row.get("messages", ())]
+    for message in messages:
+        mark = message.get(MARK, {})
+        is_the_nodes = mark.get("topic") == NOTES or mark.get("kind") == "summary"
+        if is_the_nodes or message.get("role") == "tool":
+            yield message, "content"
+    for turn in (row, *row.get("earlier", ())):
+        yield from ((write, "result") for write in turn.get("writes", ()) if "result" in write)
+    if "result" in (row.get("row"), row.get("kind")):  # of a writing call, or of a program's call
+        yield row, "text"
+
+
+def _notes(row: _Json, keys: Collection[str]) -> Iterator[tuple[_Json, str]]:
+    """Like `_handed`, for the notes with these keys."""
+    if row.get("row") == "note" and row["key"] in keys:
+        yield row, "text"
+    yield from ((row["notes"], key) for key in row.get("notes", ()) if key in keys)

@@ -1,0 +1,41 @@
+"""An agent program's session goes if it has read a lesson or an episode of an erased chat."""
+
+# ruff: noqa: F811 - fixtures of other modules
+import asyncio
+
+import pytest
+
+from crewlet.features.knowledge.learning.episodes import EPISODES
+from tests.agents.programs.company import until
+from tests.agents.programs.test_program_turns import after, company  # noqa: F401
+from tests.node.erasure import traces
+from tests.node.erasure.traces import MARK
+
+pytestmark = [pytest.mark.real, pytest.mark.certifies(3375)]
+
+TOP = {"learning": {"review": False}}
+PLANS = {
+    "lesson": [{"calls": [["remember", {"key": "diet", "text": MARK}]]}, {}],
+    "episode": [{}, {"calls": [["recall", {"query": "allergy"}]]}],
+}
+
+
+@pytest.mark.parametrize("source", PLANS)
+def test_the_next_turn_begins_a_session_without_the_copy(company, source, tmp_path):
+    async def main():
+        async with company(*PLANS[source], {}, top=TOP, memory=True) as acme:
+            node = acme.node
+            await node.request("dev", f"My allergy is {MARK}.", conversation="ada")
+            await until(lambda: EPISODES.rows(node.broker.store, "dev."))
+            await node.request("dev", "I am Bob.", conversation="bob")
+            assert MARK in str(acme.runs[-1])
+
+            assert (await node.erase("dev", "ada", within_s=120)).state == "done"
+            assert await traces.in_broker(node.broker) == []
+            assert traces.in_files(node.parts.data) == []
+            await node.request("dev", "Who am I?", conversation="bob")
+            last = acme.runs[-1]
+            assert after(last, "--resume") is None
+            assert "I am Bob." in last["stdin"] and MARK not in str(last)
+
+    asyncio.run(main())

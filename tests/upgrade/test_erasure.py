@@ -1,0 +1,65 @@
+"""An erasure takes the copies out of a log that the last release has written."""
+
+import asyncio
+import subprocess
+import sys
+
+import pytest
+
+from crewlet import Node
+from crewlet.agents.models.scripted import ScriptedModel, standing_in
+from tests.node.erasure import traces
+from tests.node.erasure.traces import MARK
+from tests.released.checkout import LAST_RELEASE, checkout, environment
+
+pytestmark = [pytest.mark.real, pytest.mark.certifies(3375)]
+
+COMPANY = """
+name: Desk
+learning: {review: false}
+models: {m: {openai: m, base_url: "http://scripted.invalid/v1", context_tokens: 99000}}
+roles: [{name: lead, handler: {agent: {models: [m]}}}]
+"""
+OLD = f"""
+import asyncio
+from crewlet import Node
+from crewlet.agents.models.scripted import ScriptedModel, Step, standing_in
+from crewlet.broker.coordination.store import MEMORY
+
+model = ScriptedModel(
+    Step("remember", dict(key="diet", text="No {MARK}.")), "Noted.",
+    Step("recall", dict(query="allergy")), "Hi.",
+)
+
+async def main():
+    async with Node("company.yaml", data="data", web=False) as node:
+        await node.request("lead", "My allergy is {MARK}.", conversation="ada")
+        while not await node.broker.store.list(MEMORY, "lead.episodes."):
+            await asyncio.sleep(0.05)
+        await node.request("lead", "I am Bob.", conversation="bob")
+    assert str(model.requests[-1].messages).count("{MARK}") == 2
+
+async def with_model():
+    with standing_in(model):
+        await main()
+
+asyncio.run(with_model())
+"""
+
+
+def test_a_log_of_the_last_release_loses_its_copies_and_goes_on(tmp_path):
+    (tmp_path / "company.yaml").write_text(COMPANY)
+    env = environment(checkout(tmp_path / "old", LAST_RELEASE))
+    subprocess.run([sys.executable, "-c", OLD], cwd=tmp_path, env=env, check=True, timeout=200)
+    model = ScriptedModel("Bob.")
+
+    async def main():
+        with standing_in(model):
+            async with Node(tmp_path / "company.yaml", data=tmp_path / "data", web=False) as node:
+                assert (await node.erase("lead", "ada", within_s=120)).state == "done"
+                assert await traces.in_broker(node.broker) == []
+                assert await node.request("lead", "Who am I?", conversation="bob") == "Bob."
+
+    asyncio.run(main())
+    asked = str(model.requests[-1].messages)
+    assert "I am Bob." in asked and MARK not in asked
