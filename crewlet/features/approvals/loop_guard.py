@@ -231,6 +231,8 @@ class LoopGuard:
             run = await self._runs.find(asker.handle, run_id_of("loop", asker.handle, conversation))
             if run is not None and not run.over:
                 return run
+            # Wait for another seat that has yet to ask, but not for ever. Otherwise its entry is
+            # outdated, and the next round replaces it. `own.since` is the present time.
             has_asked = run is not None and run.opened_at >= asker.since
             if (
                 not has_asked
@@ -293,6 +295,7 @@ class LoopGuard:
         # Read the run again, because other seats add messages to it too.
         run = await self._runs.get(run.handle, run.run_id)
         assert run.request is not None
+        # An outsider's act counts only if the run asks no particular people (`of`).
         acted = [one for one in wakes.values() if one.person or (one.outsider and not run.of)]
         fits = sum(len(one.encode()) for one in (*run.request.held, *held)) <= MOST_HELD
         if fits:

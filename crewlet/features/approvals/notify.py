@@ -31,6 +31,7 @@ from crewlet.turns.runs.request import Request
 from crewlet.turns.runs.state_machine import Run
 
 COMMAND_S: Final = 30.0
+"""The time limit of the `notify` command."""
 
 log = structlog.get_logger(__name__)
 

@@ -141,6 +141,8 @@ class Reminders:
         """Send a notice, and record it afterwards. So a crash may repeat one, but loses none."""
         results = await self._notifier.send(run, request)
         error = "; ".join(filter(None, results))[:500]
+        # `results` has an error or '' for each way that was tried. A first notice that has failed
+        # in all of them is not counted, so that it is tried again.
         unsent = bool(results) and all(results) and not request.notices
         if not results:
             error = "the seat cannot post in this conversation, and there is no `notify:` command"

@@ -202,7 +202,7 @@ class TurnLessons:
     async def tools(self, turn: Turn) -> Sequence[Tool]:
         """Return `forget` and `remember`, if the seat has a memory.
 
-        For `needed`, see `_cached_since`.
+        `forget` is marked as `needed` only if the seat has had a lesson; `_cached_since` says when.
         """
         company = self._host.company()
         if turn.seat.handle not in company.remembering:
@@ -249,8 +249,8 @@ class TurnLessons:
         is_exposed = session.exposed or _reads_unseen(company, handle)
         # The turn also reads the conversation's earlier messages, which may be an outsider's.
         is_inside = session.insiders and not session.log.note(OUTSIDER)
-        waits = is_exposed and (company.reviews_lessons(handle) or not is_inside)
-        change = new.proposed_to if waits else new.written_to
+        needs_person = is_exposed and (company.reviews_lessons(handle) or not is_inside)
+        change = new.proposed_to if needs_person else new.written_to
         return await self._lessons.change(handle, key, change, handle, turn)
 
     def _version(self, turn: Turn, text: str) -> Version:

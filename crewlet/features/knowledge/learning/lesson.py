@@ -20,12 +20,15 @@ from msgspec.structs import replace
 from actors.admin import Refused
 from crewlet.common.redaction import redacted_for_storage
 
+# The most characters of a key, a text, a skill's draft, a quote, and a tool, skill or account.
 MAX_KEY: Final = 80
 MAX_TEXT: Final = 500
 MAX_DRAFT: Final = 8000
 MAX_QUOTE: Final = 300
 MAX_SCOPE: Final = 128
 MAX_VERSIONS: Final = 10
+"""How many versions of one lesson are kept."""
+# The most lessons of each kind that one seat may have. LIMITS names the first three kinds.
 MAX_LESSONS: Final = 50
 MAX_SCOPED: Final = 150
 MAX_PROPOSALS: Final = 10
@@ -99,7 +102,7 @@ class Version(Struct, frozen=True, kw_only=True, omit_defaults=True):
         return self.tool, self.skill, self.about
 
     def root_at(self, handle: str) -> str:
-        """`root`, also for a version of the seat `handle` that was stored without one."""
+        """Return `root`, or if none was stored, `HANDLE/CONVERSATION` for the seat `handle`."""
         return self.root or (self.conversation and f"{handle}/{self.conversation}")
 
     def says_the_same(self, other: Version | None) -> bool:
@@ -216,7 +219,7 @@ class Lesson(Struct, frozen=True, kw_only=True, omit_defaults=True):
     def open_proposal(self, version: int = 0) -> Version:
         """Return the open proposal.
 
-        Raises Refused if there is none, or it is not that `version`.
+        Raises Refused if there is none, or if `version` is not 0 and names another version.
         """
         if self.proposal is None:
             raise Refused("not_so", f"{self.id} has no open proposal; see `crewlet lesson ls`")
@@ -274,6 +277,8 @@ def check_limits(others: Collection[Lesson], old: Lesson, new: Lesson) -> None:
     for kind in _kinds(new) - _kinds(old):
         if used[kind] >= LIMITS[kind]:
             raise Refused("full", f"{new.handle} has {LIMITS[kind]} {kind}, which is the limit")
+    # Rows that people have refused are kept for long. Once there are too many, an agent may begin
+    # no further lesson.
     added = None if old.versions or old.proposal else new.active or new.proposal
     if added and added.source != "person" and sum(one.is_refused for one in others) >= MAX_REFUSED:
         what = f"{MAX_REFUSED} lessons that people rejected or removed in the last 90 days"

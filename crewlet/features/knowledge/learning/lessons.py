@@ -89,7 +89,7 @@ class Lessons:
         """
         if turn.seat.handle not in self._host.company().remembering:
             return []
-        if turn.desk is None:
+        if turn.desk is None:  # `desk` is the node's context, a new object for each attempt
             return await self.of_seat(turn.seat.handle)
         if turn.desk not in self._of_attempt:
             self._of_attempt[turn.desk] = await self.of_seat(turn.seat.handle)
@@ -136,6 +136,7 @@ class Lessons:
         raise StoreUnavailable(f"could not update {handle}/{key}: too many concurrent changes")
 
     async def _read(self, handle: str) -> list[tuple[Lesson, int]]:
+        """Return the seat's rows without what has expired, each with its revision in the store."""
         now = self._host.clock.now()
         rows = await LESSONS.readable(self._store, f"{handle}.")
         found = [(row.value.as_of(now), row.revision) for row in rows]
@@ -152,11 +153,11 @@ class Lessons:
 
         Refused ones are kept.
         """
-        closed = [(row, at) for row, at in rows if row.is_closed and not row.is_refused]
-        expired = [(row, at) for row, at in closed if not row.versions]
-        own = [(row, at) for row, at in closed if row.versions]
-        own.sort(key=lambda one: one[0].decided_at or datetime.min)
-        for row, revision in (*expired, *own[:-MAX_CLOSED]):
+        closed = [(row, revision) for row, revision in rows if row.is_closed and not row.is_refused]
+        expired = [(row, revision) for row, revision in closed if not row.versions]
+        removed_by_seat = [(row, revision) for row, revision in closed if row.versions]
+        removed_by_seat.sort(key=lambda one: one[0].decided_at or datetime.min)
+        for row, revision in (*expired, *removed_by_seat[:-MAX_CLOSED]):
             await delete_unchanged(self._store, MEMORY, LESSONS.stored_key(key_of(row)), revision)
 
     def _announce(self, old: Lesson, new: Lesson, by: str, turn: Turn | None) -> None:

@@ -167,7 +167,7 @@ class Reflection:
         and the seat's lessons need no review. A change to an active lesson is always only proposed.
         """
         handle = turn.seat.handle
-        unreviewed = record.insiders and not self._host.company().reviews_lessons(handle)
+        needs_no_review = record.insiders and not self._host.company().reviews_lessons(handle)
         new = Version(
             state="active",
             text=found.text,
@@ -183,7 +183,7 @@ class Reflection:
 
         def kept(row: Lesson) -> Lesson:
             proposed = row.proposed(new)  # raises for a key that a person has refused
-            at_once = row.active is None and (evidence.signal == "correction" or unreviewed)
+            at_once = row.active is None and (evidence.signal == "correction" or needs_no_review)
             return row.written(new) if at_once else proposed
 
         row, _ = await self._lessons.change(handle, found.key, kept, handle, turn)

@@ -40,7 +40,7 @@ class Record(Struct, frozen=True, kw_only=True):
     """What is known of a turn.
 
     `corrections` are the words of people who answered something that the seat did. `guard` names
-    the limit that stopped the turn, if one did.
+    the limit that stopped the turn, if one did. `insiders` says that no outsider had written to it.
     """
 
     input: str
@@ -90,6 +90,7 @@ def _recovery(calls: Sequence[MadeCall]) -> tuple[MadeCall, ...]:
     for call in (one for one in calls if one.tool not in TRUSTED_TOOLS):
         if call.failed:
             failed[call.tool] = call
+        # Without an earlier failure, the call is compared with itself, and so is no recovery.
         elif (before := failed.pop(call.tool, call)).arguments != call.arguments:
             return before, call
     return ()

@@ -326,7 +326,7 @@ async def undo(subject: Subject, args: Undo, caller: Caller) -> Rows:
     if not (rows := [row for row in rows if undone(row) != row]):
         remedy = "see `crewlet lesson ls --state all`; `lesson reject` ends a proposal"
         raise Refused("not_so", f"there is nothing to undo; {remedy}")
-    for row in rows:
+    for row in rows:  # check the right for each seat before anything is changed
         teacher(host, row.handle, caller)
     for row in rows:
         yield await _changed(subject, row.handle, row.key, undone, by)

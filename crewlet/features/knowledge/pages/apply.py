@@ -68,7 +68,7 @@ def _page(tables: Tables, record: PageRecord, stored: Stored) -> Applied:
 
 
 def _changes(old: Page, new: Page, record: PageRecord) -> list[str]:
-    """Name what the record changes, the most important first. Followers make no revision."""
+    """Name what the record changes, the most important first. A change of followers is left out."""
     if not old.version:
         return ["created"]
     happened = {

@@ -157,6 +157,7 @@ def _new_text(tables: Tables, page: Page, args: ChangePage) -> Text | None:
 
 def _texts(tables: Tables, page: Page, args: ChangePage) -> tuple[str, str] | None:
     """The text before and after the change; None if the change names no text."""
+    # A change may give the text in one of three ways: whole, as an earlier version, or as edits.
     ways = [args.body is not UNSET, args.revert_to is not None, bool(args.edits or args.append)]
     if not any(ways):
         return None

@@ -23,9 +23,10 @@ def delta(text: str, other: str) -> list[Piece]:
     example, `delta("a cat", "a hat")` is `[(0, 2), "c", (3, 5)]`.
     """
     lengths = range(1, min(len(text), len(other)) + 1)
+    # `head` and `tail` are the lengths of the common start and of the common end.
     head = bisect_left(lengths, True, key=lambda n: not other.startswith(text[:n]))
     tail = bisect_left(lengths[: len(lengths) - head], True, key=lambda n: text[-n:] != other[-n:])
-    places: dict[str, int] = {}
+    places: dict[str, int] = {}  # where each line of the middle of `other` first begins
     at = head
     for line in _lines(other[head : len(other) - tail]):
         places.setdefault(line, at)

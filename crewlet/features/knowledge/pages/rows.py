@@ -26,7 +26,14 @@ UNREVIEWED: Final = f"""coalesce((SELECT role = '{SEAT}' FROM revision WHERE rev
 class Page(Struct, frozen=True):
     """A row of the table `page`, in the order of its columns.
 
-    `outsiders_seat` is the seat that last set the review, if an outsider had woken it."""
+    - `canonical` is the title in the form in which titles are compared.
+    - `text_version` is the last version that has changed the text, and `chars` its length.
+    - `review_sent` is 1 once the owner was woken for the date `review_by`.
+    - `created` and `edited` are in microseconds since 1970. `stamp` is the position of the last
+      change in the log, as one integer.
+    - `outsiders_seat` is the seat that last set `owner` or `review_by`, if it did so in a turn for
+      an outsider. Otherwise it is ''.
+    """
 
     id: str
     space: str = ""

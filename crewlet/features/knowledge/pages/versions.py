@@ -70,16 +70,17 @@ def has_deltas(tables: Tables) -> bool:
 def shrink_oldest(tables: Tables, page: str) -> bool:
     """Replace the oldest text that is not yet decided by a delta, or mark it to stay whole.
 
-    Return False if there is none but the latest, which always stays whole.
+    Return False if there is none but the latest, which always stays whole. A row of `body_delta`
+    without `pieces` is that mark. Its column `counted` sums the costs since the last whole text.
     """
-    done, cost = tables.one(
+    last_decided, cost = tables.one(
         "SELECT version, counted FROM body_delta WHERE page = ? ORDER BY version DESC LIMIT 1",
         (page,),
     ) or (0, 0)
     rows = tables.all(
         "SELECT version, origins, text FROM body WHERE page = ? AND version > ? "
         "ORDER BY version LIMIT 2",
-        (page, done),
+        (page, last_decided),
     )
     if len(rows) < 2:
         return False

@@ -74,7 +74,8 @@ def refusals() -> Iterator[None]:
 class Library:
     """The cache of the skills.
 
-    `_state` is the space and the state of its pages at the last read.
+    `_state` has the space's key at the last read, and a text that changes whenever one of its pages
+    does. `_of_attempt` caches a seat's skills by `Turn.desk`, which is new for each attempt.
     """
 
     def __init__(self, host: Host) -> None:
@@ -149,7 +150,7 @@ class Library:
         # titles.
         unreviewed = await self._listed(space, unreviewed=True)
         for one in listed.values():
-            top = one
+            top = one  # climb to the top-level page above it, which is its skill
             for _ in range(MAX_DEPTH):
                 top = listed.get(top.parent or "", top)
             if top is not one and top.id in below and one.id not in unreviewed:

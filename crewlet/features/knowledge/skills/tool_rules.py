@@ -32,6 +32,7 @@ ELSEWHERE: Final = "The rules for this tool are in the result of another of thes
 
 EXEMPT: Final = frozenset({"skill_load", "reply", "a2a_ask", "ask_person"})
 MAX_NOTED: Final = 200
+"""How many digests of rules that an agent program has read are kept for one conversation."""
 DIGEST_CHARS: Final = 10
 
 _SPLIT_FROM: Final = {"workspace_create": "workspace_edit"}
@@ -127,15 +128,15 @@ class ToolRules:
         sent = self._sent.setdefault(turn.desk, _Sent())
         assert state.session is not None
         noted = state.session.log.note(PROGRAM_HAS_READ).split()
-        asked = state.program_requests
-        if not asked and (call.name, call.arguments) in sent.calls:
+        requests_so_far = state.program_requests  # 0 if they do not pass the gateway
+        if not requests_so_far and (call.name, call.arguments) in sent.calls:
             sent.requests.clear()
-        on_the_way = [one for one in rules if sent.requests.get(one.digest) == asked]
+        on_the_way = [one for one in rules if sent.requests.get(one.digest) == requests_so_far]
         unsent = [one for one in rules if one.digest not in noted and one not in on_the_way]
         unread = [*on_the_way, *unsent]
         if unread:
             sent.calls.add((call.name, call.arguments))
-        sent.requests |= {one.digest: asked for one in unsent}
+        sent.requests |= {one.digest: requests_so_far for one in unsent}
         await _note(turn, sent, unsent)
         return unread, unsent
 
@@ -144,8 +145,8 @@ class ToolRules:
         if turn.turn_id and self._runs_program(turn):
             rule = Rule(text=text)
             sent = self._sent.setdefault(turn.desk, _Sent())
-            asked = state_of(turn).program_requests
-            sent.requests |= {rule.digest: asked} if asked else {}
+            requests_so_far = state_of(turn).program_requests
+            sent.requests |= {rule.digest: requests_so_far} if requests_so_far else {}
             await _note(turn, sent, [rule])
 
     def _publish(self, turn: Turn, tool: str, unread: list[Rule], unsent: list[Rule]) -> None:

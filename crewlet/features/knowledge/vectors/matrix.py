@@ -36,7 +36,9 @@ class Vector(NamedTuple):
 
 
 class Record(Struct, kw_only=True, gc=False):
-    """The message of one document. The lists have an entry for each window.
+    """One document's record in the log of vectors.
+
+    The document is embedded in pieces, called *windows*. The lists have an entry for each.
 
     `digest` is that of the document's text, and `numbers` has the windows' bytes in order."""
 
@@ -51,7 +53,7 @@ class Record(Struct, kw_only=True, gc=False):
 
     @property
     def size(self) -> int:
-        """The numbers of one vector; 0 if the model refused all windows."""
+        """How many numbers one vector has; 0 if the model refused all windows."""
         return len(self.numbers) // max(1, len(self.offsets))
 
     def __post_init__(self) -> None:
@@ -204,7 +206,10 @@ class Scan:
 
 
 class VectorTable:
-    """The copy of the vectors log: a matrix for each domain. `changed` hears of each removal."""
+    """This node's copy of the log of vectors, with a matrix for each domain.
+
+    `changed` is called whenever a document loses its vectors.
+    """
 
     def __init__(self, model: str, changed: Callable[[], None] = lambda: None) -> None:
         self.model = model

@@ -49,7 +49,7 @@ async def post_replies(forges: Forges, forge: Forge, failures: ThreadFailures) -
     logs = forges.host.state_logs
     links = forges.links
     since = await links.posted(forge.address)
-    stored = waiting = await links.unposted(forge.address)
+    stored = waiting = await links.unposted(forge.address)  # the comments that have failed before
     failed: list[Entry] = []
     while True:
         known = Freshness(level="stale")
@@ -88,7 +88,8 @@ async def _post(
     comment = replace(item.comments[-1], text=without_hint(item.comments[-1].text))
     rows = await LandingStore(forges.host.store).of_item(item.id)
     verdict, words = _verdict_and_words(comment, rows)
-    is_private = not (link.replies_to or verdict)  # the item's talk has been only in the tracker
+    # Until a person writes on the forge, only answers with a check's result are posted there.
+    is_private = not (link.replies_to or verdict)
     if is_private or any(_is_description(comment, row) for row in rows):
         return True
     is_reached = comment.ask and comment.ask not in forges.host.disabled.known
@@ -154,6 +155,7 @@ def _verdict_and_words(comment: CommentView, rows: Sequence[Landing]) -> tuple[s
     """
     for row in rows:
         if row.check is not None and row.answer and row.source.origin.turn_id == comment.turn:
+            # The node's lines end with a backtick and an empty line, just before the answer.
             _, start, rest = comment.text.partition(f"`\n\n{row.answer[:_ANSWERS_START]}")
             if start:
                 return row.source.verdict or row.check.text, (start + rest).removeprefix("`\n\n")

@@ -78,7 +78,8 @@ class Statuses:
         if state in OPEN_STATES:
             return
         is_shown = await self._show(id, key, status_text.of_closed(state, row), row)
-        if is_shown and (row is None or not row.has_pull):  # else it may still learn of a merge
+        # While its pull request is open, the item may still turn out to be merged.
+        if is_shown and (row is None or not row.has_pull):
             del self._shown[id]
             await self._save()
 
@@ -88,14 +89,15 @@ class Statuses:
         return next((row for row in rows if not row.is_aside), None)
 
     async def _show(self, id: str, key: str, state: str, row: Landing | None) -> bool:
-        """Post or edit the item's status comment. Return False if that must be tried again."""
+        """Make the item's status comment say `state`. Return False if that must be tried again."""
         link = await self._links.of_item(id)
         if link.issue and row is not None and row.pull is not None and row.pull.number:
             state += f" Pull request: #{row.pull.number}"
         new = Shown(key, link.issue or link.pull, state)
         if link.place != self._place or self._shown.get(id) == new:
             return True
-        self._shown[id] = Shown(key)  # after a crash, the comment may have either text
+        # Store the text as unknown first. After a crash, the comment may have either text.
+        self._shown[id] = Shown(key)
         await self._save()
         text = status_text.comment_of(state, key, len(link.omitted))
         async with self._failures.apart(new.number, NO_POSTS):

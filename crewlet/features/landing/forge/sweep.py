@@ -1,4 +1,7 @@
-"""Erases the links of items that were purged, or have been closed for a year."""
+"""Erases the stored links between items and their issues or pull requests (their *threads*).
+
+It does so for items that were purged, or have been closed for a year.
+"""
 
 from __future__ import annotations
 
@@ -17,11 +20,11 @@ async def sweep(forges: Forges) -> None:
     a crash has interrupted.
     """
     host, links = forges.host, forges.links
-    ages = Ages(host.clock.now(), timedelta(), "")
+    ages = Ages(host.clock.now(), timedelta(), "")  # `has_expired` needs no forge's clock or name
     board = Board(host)
 
     async def has_ended(key: str) -> bool:
-        for stale in (True, False):  # an exact read appends to the tracker's log
+        for stale in (True, False):  # an exact read costs a write, so it only confirms a cheap one
             item = await board.item(key, stale=stale)
             if item is not None and not ages.has_expired(item):
                 return False

@@ -16,7 +16,7 @@ from crewlet.sources import fields
 from crewlet.sources.fields import Payload
 
 AT_ONCE_S: Final = 2.0
-"""A change within this time of a creation is a part of it."""
+"""A change this soon after an issue or a comment was created counts as part of its creation."""
 
 EDITED_AT: Final = "@"
 """In the id of an edit, it stands between the comment's id and the time."""

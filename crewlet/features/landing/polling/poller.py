@@ -96,7 +96,7 @@ class RepositoryPoller:
 
         `behind` gives single threads a start of their own, by number.
         """
-        await self._read_repository()  # which tells the vendor's time
+        await self._read_repository()  # any response tells the client the vendor's time
         cursor = Cursor(int((start + self._api.skew).timestamp()) - 1)
         cursor.behind = {number: Cursor(since) for number, since in (behind or {}).items()}
         await self._cursors.try_write(self._store, self._key, cursor)
@@ -118,6 +118,7 @@ class RepositoryPoller:
         if is_cut and followed:
             for number in set(await followed()) - changed.keys():
                 cursor.behind.setdefault(number, _own_cursor(cursor, None))
+        # Threads that have fallen behind are read even if unchanged. `_read` fetches their issue.
         unlisted: dict[int, Payload] = {one: {} for one in cursor.behind if one not in changed}
         unsaved = 0
         try:
@@ -232,7 +233,8 @@ def _finish(thread: Thread, cursor: Cursor, began: float) -> None:
 def _own_cursor(cursor: Cursor, thread: Thread | None) -> Cursor:
     """Return a cursor for a thread that falls behind, with its events that are already done.
 
-    If its history could not be read, all events of the last poll are copied, since any may be its.
+    If its history could not be read, it is unknown which events belong to it. So all events of the
+    last poll are copied.
     """
     if thread is None:
         done = {id: at for id, at in cursor.done.items() if at <= cursor.since + 2 * OVERLAP_S}

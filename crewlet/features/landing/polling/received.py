@@ -52,7 +52,7 @@ RECORDED_S: Final = KEEP_DAYS * 86_400.0
 class Act(NamedTuple):
     """What a webhook and a polled change are matched by.
 
-    `what` is the kind with its id or sender.
+    `what` is the kind of event, followed by the comment's id or else by the sender's login.
     """
 
     conversations: tuple[str, ...]

@@ -1,4 +1,8 @@
-"""Decides whether a question to a person still matters. No I/O."""
+"""Decides whether an open question to a person on an item still matters. No I/O.
+
+`progress` is the item with its recent acts. To *chase* an item is to comment on it because it has
+stalled; the node's question about that has CHASE_MARK in place of a turn's id.
+"""
 
 from __future__ import annotations
 

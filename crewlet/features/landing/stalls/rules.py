@@ -37,7 +37,7 @@ class Wait(Struct, frozen=True):
 STALLED: Final = Wait("stalled", "nothing will move it")
 
 SETTLING: Final = timedelta(seconds=3)
-"""For this long after a change, its wake may still be on the way to a mailbox."""
+"""For this long after a change, its notification may still be on the way to a seat's mailbox."""
 
 
 class Facts(Struct, frozen=True, kw_only=True):
@@ -62,7 +62,11 @@ class Facts(Struct, frozen=True, kw_only=True):
 
 
 class Chase(Struct, frozen=True):
-    """The first chase of an item wakes its assignee. The second has the person to `ask`."""
+    """A comment that is due on the item `progress`.
+
+    The first chase wakes its assignee, and has an empty `ask`. The second asks that person. Chases
+    are counted from the time `counted_from`, the last act of a person or change of assignee.
+    """
 
     progress: OpenItem
     counted_from: datetime
@@ -134,7 +138,7 @@ def is_overdue(progress: OpenItem, facts: Facts) -> bool:
 
 
 def may_stall(progress: OpenItem, company: Company, now: datetime) -> bool:
-    """Whether the item is a model's, and has been quiet for `stalled_after_s`.
+    """Whether the item's assignee is a model, and the item has been quiet for `stalled_after_s`.
 
     A Python or command handler is never chased, because it would not expect such a comment.
     """

@@ -101,7 +101,7 @@ def _step(
         file=digest_of(data),
         content=content.digest,
     )
-    if found == "":
+    if found == "":  # see `_digest`; None means that there is no file
         return "a folder, a file or a symbolic link is in the way; move it"
     if found == synced.file:
         return Step("unchanged", path, page.id, synced)
@@ -142,7 +142,7 @@ def _placed(pages: Mapping[str, Remote], state: State) -> Iterator[tuple[Remote,
     below: dict[str, list[Remote]] = defaultdict(list)
     for page in sorted(live.values(), key=lambda page: page.content.title):
         below[page.content.parent if page.content.parent in live else ""].append(page)
-    to_visit = [("", "")]
+    to_visit = [("", "")]  # a parent's id, and the folder of its children; it grows in the loop
     taken = set()
     for parent, folder in to_visit:
         kept = {

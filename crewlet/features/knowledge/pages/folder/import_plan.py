@@ -74,7 +74,7 @@ class ImportPlan:
             if not page.trashed
         }
         self._ids = self._identify(files)
-        self._parents = {"": ""}
+        self._parents = {"": ""}  # a parent page's id or placeholder, by its place; '' is the top
         self.steps: list[Step] = []
         problems = []
         for local in files:
@@ -94,6 +94,8 @@ class ImportPlan:
 
     def _identify(self, files: list[Local]) -> dict[str, str]:
         """Map each file's place to the id of its page, if it has one.
+
+        A *place* is a file's path without its suffix.
 
         The id in the front matter counts first, then the place at the last import or export, and
         then the title. No page is given to two files.

@@ -44,6 +44,7 @@ def with_unique_titles(files: list[Local], state: State) -> list[Local]:
     for file in ordered:
         give(file, file.title)
     for file in ordered:
+        # `any` stops at the first title that is free.
         any(give(file, _with(file.title, part)) for part in _parts(file, count(2)))
     return [_titled(file, titles[file.place]) for file in files]
 

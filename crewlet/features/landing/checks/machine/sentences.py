@@ -137,7 +137,7 @@ def words_stand(words: Sequence[Words]) -> str:
 
 
 def quotes_of(words: Sequence[Words]) -> tuple[str, ...]:
-    """Return a line for each of up to QUOTED comments. Each writer's last is dropped last."""
+    """Return a line for each of up to QUOTED comments, preferring each writer's latest."""
     last = {one.by: one for one in words}.values()
     kept = [*sorted(words, key=lambda one: one in last)][-QUOTED:]
     return tuple(

@@ -35,7 +35,11 @@ log = structlog.get_logger(__name__)
 
 
 class _Situation(NamedTuple):
-    """What is watched between two visits. If any of it changes, the next visit comes at once."""
+    """What is watched between two visits. If any of it changes, the next visit comes at once.
+
+    `row` is the branch's stored state, or None once its pull request has ended. `news` is a counter
+    that a webhook or a merge raises.
+    """
 
     row: Landing | None
     is_in_turn: bool
@@ -60,7 +64,7 @@ class Follower:
         try:
             while True:
                 for id in [id for id, task in tasks.items() if task.done()]:
-                    tasks.pop(id).result()
+                    tasks.pop(id).result()  # raises the task's error, if it had one
                 for id in filter(self._followed, self._keeper.rows.keys() - tasks.keys()):
                     tasks[id] = asyncio.create_task(self._follow(id), name="pull request")
                 await asyncio.sleep(times.HASTENED_S)
@@ -85,6 +89,7 @@ class Follower:
             end = self._clock.monotonic() + (times.QUIET_READ_S if is_quiet else times.READ_S)
             while self._clock.monotonic() < end:
                 await asyncio.sleep(times.HASTENED_S)
+                # The visit's own change of the row is no reason for another visit.
                 if self._situation(row) != before._replace(row=row):
                     break
 

@@ -66,12 +66,14 @@ class Following:
         await visit.apply()
         if visit.pull.state != "open":
             return ""
+        # Work that may no longer merge leaves the forge's merge queue first, because the reads
+        # below may fail.
         must_leave = visit.is_in_turn or queue.must_leave(visit.row)
-        if must_leave:  # first, because the reads below may fail
+        if must_leave:
             await queueing.leave_forges_queue(visit)
         found = await self._forge.pull(visit.pull.number)
         if found.state == "open" and await self._is_dropped():
-            await queueing.leave_forges_queue(visit)  # `give_up` may leave it open
+            await queueing.leave_forges_queue(visit)  # `give_up` may not close it
             await presenting.give_up(visit, found, self._merger)
             closed = replace(found, state="closed")
             await visit.apply(pull_inputs.Ended(closed, at=visit.host.clock.now()))
@@ -84,8 +86,8 @@ class Following:
         if is_judged:
             subjects = await visit.subjects()
             seen = await self._judge(found, exact=False)
-            has_lost_reason = not must_leave and queue.must_leave(visit.row, seen)
-            if has_lost_reason and await queueing.leave_forges_queue(visit):
+            must_leave_now = not must_leave and queue.must_leave(visit.row, seen)
+            if must_leave_now and await queueing.leave_forges_queue(visit):
                 seen = await self._judge(found, exact=False)
             await reviewers.request_review(visit, seen, subjects)
         return visit.pull.due if is_judged else ""
@@ -114,7 +116,7 @@ class Following:
     async def _is_dropped(self) -> bool:
         """Whether all items of the pull request are dropped.
 
-        One that is done or reassigned is not.
+        An item that is done or reassigned does not count as dropped.
         """
         visit = self._visit
         for exact in (False, True):  # an exact read costs a write, so it only confirms

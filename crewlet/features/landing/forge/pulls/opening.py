@@ -102,7 +102,7 @@ async def _reopen(visit: Visit) -> PullRequest | None:
             return None
         await visit.forge.edit_pull(number, state="open")
     except PostFailed as failure:
-        if not failure.status:
+        if not failure.status:  # the forge has not answered, so this is no refusal
             raise
         return None
     found = await visit.forge.pull(number)
@@ -132,7 +132,8 @@ async def _describe_adopted(visit: Visit, found: PullRequest) -> None:
     login = await visit.forge.me()  # empty if the node acts as an app
     is_own = found.author == login if login else is_bot(found.author)
     if visit.pull.tries and is_own:
-        return  # the answer to its opening was lost, and a person may have edited it since
+        # The node has opened it and missed the reply. A person may have edited the body since.
+        return
     if found.state == "open" and description.START not in found.body:
         body = description.body_of(visit.row, await visit.subjects(), found.body)
         await unless_refused(visit.forge.edit_pull(found.number, body=body))
@@ -154,7 +155,7 @@ def _with_pull(place: str, number: int, link: Link) -> Link:
     if link.place != place:
         link = replace(link, place=place, issue=0, replies_to=0)
     if link.replies_to and link.pull not in (0, number):
-        # Red CI continues the turn that a reopening has started, and its answer belongs here.
+        # A new pull request has replaced the earlier one, so the agent's replies move to it.
         link = replace(link, replies_to=number)
     return replace(link, pull=number)
 
@@ -173,11 +174,13 @@ async def _file_item(visit: Visit) -> None:
         references=(row.branch,),
     )
     op_id = visit.board.op_id(row.source.began, row.id, row.source.step)
+    # Record the conversation that the item comes from, so that objections there still count.
     origin = next(one for one in roots_of(row) if one.conversation == row.source.conversation)
     await ORIGINS.put(visit.host.store, key_of(_node(visit).turn), origin)
     if (item := await visit.board.file(new, _node(visit), op_id)) is None:
         raise Stale("its item was purged")
-    if row.helps and not row.source.is_trusted:  # the first item's limit on tools goes with it
+    # The colleague's item had an outsider's text, so the new item gets the same limit on tools.
+    if row.helps and not row.source.is_trusted:
         await visit.forges.links.change(item.id, lambda link: replace(link, has_guest=True))
     await visit.apply(pull_inputs.Filed(Item(item.key, item.id, claim="done")))
 

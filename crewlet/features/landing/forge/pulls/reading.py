@@ -33,7 +33,9 @@ from crewlet.framework.feature import Host
 from crewlet.sources.fields import Payload
 
 MAX_LOGS: Final = 3
+"""Of how many failed jobs the agent is sent the log."""
 LOG_CHARS: Final = 4000
+"""How much of the end of a log, or of a review's text, is kept."""
 
 _AWAITS_CI: Final = ("submitted", "waiting", "declined")
 
@@ -52,7 +54,7 @@ async def read(
     own_reviews = await forge.all_reviews(found.number)
     listed = [*await forge.objections_on(pull_of(row).replaced), *own_reviews]
     people = await _people(host, forge, exact=exact and bool(listed))
-    verdicts = forge.verdicts_in(listed)
+    verdicts = forge.verdicts_in(listed)  # each reviewer's latest approval or request for changes
     reviews = await _reviews(people, verdicts)
     past_approvals = await _past_approvals(people, row, listed, verdicts)
     bots = await bot_reviews.read(forge, people, row, own_reviews)
@@ -199,7 +201,7 @@ async def _counts_no_more(people: People, login: str, *, has_ended: bool) -> boo
 async def _approvals(people: People, row: Landing, reviews: Sequence[Review]) -> int:
     """Count the approvals that the branch's protection may accept.
 
-    In doubt one counts, because the forge refuses the merge if it does not.
+    A doubtful approval is counted. That is safe: if it does not count, the forge refuses the merge.
     """
     logins = [one.by for one in reviews if pull_of(row).may_count(one)]
     return sum([bot_reviews.is_bot(by) or await people.standing(by) != "stranger" for by in logins])

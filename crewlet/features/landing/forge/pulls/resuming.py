@@ -43,7 +43,7 @@ async def resume(forges: Forges, work: PendingTurn, event: Notification) -> str:
             continue
         words = await Holds(forges.host, seat, exact=True).words(key, row.items[0].read)
         has_news = bool(words) or not _only_reopens(item, event)
-        with suppress(PostFailed, Stale):  # the agent takes it up instead
+        with suppress(PostFailed, Stale):  # after these errors, the event wakes the agent
             async with forges.of(seat) as forge:
                 found = await forge.pull(row.pull.number)
             resumed = await keeper.apply(row, Reopened(found, has_news))

@@ -47,6 +47,7 @@ def wanted_for(
     """
     reviews = [one for one in seen.reviews if not one.is_agents]
     if objections := [one for one in reviews if not one.approves]:
+        # Ask again only those whose request for changes has had a new commit, or was read.
         answered = [one.by for one in objections if one.commit != row.head or one.id in read]
         return Wanted(tuple(answered), each=True) if answered else None
     pull = pull_of(row)
@@ -54,8 +55,9 @@ def wanted_for(
     # count that approval, and on Gitea a new request would void it.
     approvers = [one.by for one in reviews if pull.may_count(one)]
     unfit = {login.casefold() for login in ("", seen.found.author, *approvers)}
-    is_unfit = any(one.casefold() in unfit for one in objectors)
-    needs_approver = row.needs_approver or is_unfit or pull.objections.needs_approver
+    has_unfit_objector = any(one.casefold() in unfit for one in objectors)
+    # With `needs_approver`, no review can be the yes. It takes an approver's command or comment.
+    needs_approver = row.needs_approver or has_unfit_objector or pull.objections.needs_approver
     lacks_yes = row.state == "waiting" and not (head_of(row).waiver or needs_approver)
     if not (lacks_yes or pull.lacks_approval or (pull.merge == "off" and not reviews)):
         return None
@@ -78,7 +80,7 @@ async def request_review(visit: Visit, seen: Seen, subjects: Sequence[Subject]) 
     logins = map(people.login_of, visit.pull.objections.reviewers)
     objectors = ["" if people.is_disabled(one) else one for one in logins]
     wanted = wanted_for(row, seen, _candidates(visit, subjects), read, objectors)
-    made = visit.pull.review_request
+    made = visit.pull.review_request  # the node's last request for reviews, or None
     if wanted is None:
         if made is not None:
             await visit.apply(Requested(None))
@@ -89,7 +91,8 @@ async def request_review(visit: Visit, seen: Seen, subjects: Sequence[Subject]) 
         return
     is_open = made is not None and made.commit == row.head and after <= made.after
     if made and is_open and wanted.each and set(wanted.logins) < set(made.asked):
-        asked = wanted.logins  # on Gitea, a second request would void a review since the read
+        # All of them were asked already. On Gitea, asking again would void a review just given.
+        asked = wanted.logins
     else:
         asked = await _ask(visit, wanted)
     await visit.apply(Requested(ReviewRequest(row.head, after, wanted.logins, asked)))

@@ -55,7 +55,8 @@ class Memory:
     """What is remembered for one token between connections. Losing it costs only requests.
 
     That is its login, the end of a rate limit, and a cache of reads, from which the least recently
-    used are dropped. `reading` has a lock for each URL that is being read.
+    used are dropped. `denied_until` says how long each kind of read that was refused is skipped.
+    `reading` has a lock for each URL that is being read.
     """
 
     def __init__(self) -> None:

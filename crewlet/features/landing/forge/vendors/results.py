@@ -153,6 +153,8 @@ class Workflow:
         if _is_of_review(run) and whole.state != "running" and not parts:
             return
         troubles = [one for one in parts if one.state != "green" and one.name not in self._tested]
+        # Without such jobs, the run itself is the result if it is the newest, or if it has not
+        # passed and lists no jobs.
         stands_alone = not self.results or (not jobs and whole.state != "green")
         self.results += troubles or ([whole] if stands_alone else [])
         tested = [one.name for one in parts if one.state != "cancelled"]
