@@ -16,6 +16,7 @@ from urllib.parse import urlsplit
 
 from msgspec import Struct
 
+from crewlet.common.text_files import NotText, decoded
 from crewlet.errors import ConfigError
 
 _SECRET: Final = re.compile(r"[A-Za-z0-9_-]{16,256}")
@@ -112,9 +113,11 @@ def read_private(path: Path, key: str) -> str:
     """The stripped text of a file that only its owner may read. Raises ConfigError."""
     try:
         check_private(path, key)
-        return path.read_text().strip()
-    except (OSError, UnicodeDecodeError) as error:
-        raise ConfigError(f"{key} {path} cannot be read: {type(error).__name__}") from None
+        return decoded(path.read_bytes()).strip()
+    except OSError as error:
+        raise ConfigError(f"{key} {path} cannot be read: {error.strerror}") from None
+    except NotText as error:
+        raise ConfigError(f"{key} {path} cannot be read: {error}") from None
 
 
 class TlsSettings(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -142,7 +145,7 @@ def check_pem(path: Path, key: str) -> None:
         if b"-----BEGIN " not in path.read_bytes():
             raise ConfigError(f"{key} {path} is not a PEM file")
     except OSError as error:
-        raise ConfigError(f"{key} {path} cannot be read: {type(error).__name__}") from None
+        raise ConfigError(f"{key} {path} cannot be read: {error.strerror}") from None
 
 
 def link_files(folder: Path, paths: dict[str, Path]) -> None:

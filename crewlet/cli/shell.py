@@ -23,6 +23,7 @@ from crewlet.cli.common.exits import OK
 from crewlet.cli.common.node_client import ask
 from crewlet.cli.common.options import ON, remote_options
 from crewlet.cli.common.output import Output
+from crewlet.cli.common.stdin import piped_lines
 from crewlet.common.wording import counted
 
 if TYPE_CHECKING:
@@ -54,7 +55,7 @@ def shell(context: click.Context, lines: tuple[str, ...], data: Path, out: Outpu
         if lines:
             return _script(re.split(r"[\r\n]", "\n".join(lines)), out.format)
         if not sys.stdin.isatty():
-            return _script(sys.stdin, out.format)
+            return _script(piped_lines(), out.format)
         return _prompt(data, context.meta.get(ON), out.format)
 
 

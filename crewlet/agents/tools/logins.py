@@ -26,6 +26,7 @@ from crewlet.agents.tools.limits import StartFailed
 from crewlet.agents.tools.token_store import TokenStore
 from crewlet.broker.coordination.store import Store
 from crewlet.common.redaction import redacted
+from crewlet.common.text_files import decoded
 from crewlet.company.sections.tool_oauth import OAuthSpec
 from crewlet.company.sections.tools import ServerAddress, ToolServerSpec
 
@@ -136,7 +137,7 @@ class Logins:
     async def _exchanged(self, spec: OAuthSpec, context: oauth.GrantContext) -> str:
         """Exchange the company's ID token for a grant for this server (RFC 8693)."""
         try:
-            token = await asyncio.to_thread((self._folder / spec.id_token_file).read_text)
+            token = decoded(await asyncio.to_thread((self._folder / spec.id_token_file).read_bytes))
         except (OSError, ValueError) as error:
             raise oauth.OAuthError(f"cannot read `id_token_file`: {error}") from None
         form = {

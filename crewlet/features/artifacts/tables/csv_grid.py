@@ -66,7 +66,7 @@ def read_grid(text: str, delimiter: str = "", header_line: int = 0) -> Grid:
     records = list(islice(_records(text, delimiter, first), MAX_ROWS + SAMPLE + 1))
     at = sum(one.line < header_line for one in records) if header_line else _header_at(records)
     if at >= len(records):
-        raise Rejected("bad_file", "the file has no header line")
+        raise Rejected("bad_file", f"the file {'has no header line' if records else 'is empty'}")
     header = records[at]
     # A header such as `a, b, c` shows that a space follows each delimiter.
     if len(header.cells) > 1 and all(cell.startswith(" ") for cell in header.cells[1:]):

@@ -137,6 +137,10 @@ def _entries(block: str, first_line: int) -> list[tuple[yaml.Node, yaml.Node]]:
         raise BadFile(1, f"the front matter has more than {MAX_FRONT_MATTER_CHARS:,} characters")
     try:
         root = yaml.compose(block, Loader=yaml.SafeLoader)
+    except yaml.reader.ReaderError as error:
+        line = first_line + block.count("\n", 0, error.position)
+        character = f"U+{ord(block[error.position]):04X}"
+        raise BadFile(line, f"YAML does not allow the character {character}; remove it") from None
     except _YAML_ERRORS as error:
         _blame_odd_space(block, first_line)
         mark = error.problem_mark if isinstance(error, yaml.MarkedYAMLError) else None
