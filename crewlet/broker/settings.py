@@ -38,7 +38,7 @@ _URL: Final = re.compile(r"([A-Za-z0-9_.-]+|\[[0-9A-Fa-f:.]+\]):([0-9]{1,5})")
 SECRET_VARIABLE: Final = "CREWLET_CLUSTER_SECRET"  # noqa: S105 - its name
 
 SIZES: Final = (1, 3, 5)
-"""Two members are not allowed: if either stops, the other has no majority."""
+"""How many members a cluster may have. Not two: if either stops, the other has no majority."""
 
 LOOPBACK: Final = "127.0.0.1"
 
@@ -66,7 +66,7 @@ _EXTERNAL: Final = (
 _DOMAIN: Final = re.compile(r"[^\s.*>]*")
 
 EVENT_RETENTION_HOURS: Final = 720
-"""30 days (tests/contract.md 29)."""
+"""How long the broker keeps events by default: 30 days (rule 29 of tests/contract.md)."""
 
 LOG_RETENTION_HOURS: Final = 720
 """How long a finished turn stays in its conversation log."""
@@ -74,18 +74,22 @@ LOG_RETENTION_HOURS: Final = 720
 RANGES: Final = {
     "event_retention_hours": (1, 87600),
     "log_retention_hours": (1, 87600),
-    # The bucket of followers expires its rows after 30 days.
+    # How long a seat follows an idle conversation. The store drops that row after 30 days anyway.
     "follower_retention_hours": (1, 720),
-    # A day outlasts every redelivery of a turn and an unused approval. Sweeps read all such rows.
+    # How long closed channels and finished long runs are kept. At least a day, which outlasts every
+    # redelivery of a turn and an unused approval. At most 30 days, because the periodic cleanup
+    # reads all that are kept.
     "channel_retention_hours": (24, 720),
     "run_retention_hours": (24, 720),
-    # A reconnect repeats verdicts for 10 s, and a dead letter's id is known for an hour.
+    # At least 20 s: after an outage of up to 10 s a client sends its acks and naks again, and the
+    # message must not have gone to another reader by then. At most 30 minutes: the broker knows a
+    # dead letter's id for an hour, so a redelivery in that time makes no second dead letter.
     "ack_window_s": (20, 1800),
 }
 """The least and the greatest value of each duration."""
 
 STORE: Final = "stream"
-"""The default store, below the data folder, so that messages survive a restart by default."""
+"""The default `store_dir`, below the data folder, so that messages survive a restart."""
 
 
 def read_secret(value: str, file: str, *, key: str, variable: str) -> str:
@@ -110,7 +114,10 @@ def check_private(path: Path, key: str) -> None:
 
 
 def read_private(path: Path, key: str) -> str:
-    """The stripped text of a file that only its owner may read. Raises ConfigError."""
+    """The stripped text of a file that only its owner may read.
+
+    Raises ConfigError, which names `key`: the setting that gave the path.
+    """
     try:
         check_private(path, key)
         return decoded(path.read_bytes()).strip()
@@ -257,12 +264,15 @@ class ClusterMember(Struct, frozen=True):
 
     @property
     def routed(self) -> bool:
-        """True if there are other members. A lone server with routes would never elect a leader."""
+        """Whether the server needs *routes*, as NATS calls its connections to other members.
+
+        The only member of a cluster gets none, because with routes it would never elect a leader.
+        """
         return len(self.settings.peers) > 1
 
     @property
     def route_password(self) -> str:
-        """The password for routes. It is derived, so that it differs from the clients'."""
+        """The password between members. It is a hash of `secret`, which clients log in with."""
         return hashlib.sha256(f"route\0{self.secret}".encode()).hexdigest()
 
     def files(self) -> dict[str, Path]:
@@ -303,11 +313,12 @@ def checked_cluster(cluster: ClusterSettings, replicas: int) -> None:
             "stream.cluster: port, client_port and leaf_port share one address: give each a "
             "different number"
         )
-    if (
+    is_unreachable_for_peers = (
         cluster.host == LOOPBACK
         and members > 1
         and not any(map(_LOCAL_PEER.fullmatch, cluster.peers))
-    ):
+    )
+    if is_unreachable_for_peers:
         raise ConfigError(
             f"stream.cluster.host is {LOOPBACK}, which other machines cannot reach, and no peer "
             "is on this machine: write this member's network address or 0.0.0.0, or localhost if "
@@ -506,7 +517,7 @@ def _check_external(settings: StreamSettings) -> None:
         if (one in given) != (other in given):
             raise ConfigError(f"stream.{one} and stream.{other} belong together: set both")
     logins: list[str] = [name for name in ("user", "nkey_file", "creds_file") if name in given]
-    if "@" in settings.url:
+    if "@" in settings.url:  # the URL itself has a user or a token
         logins.insert(0, "url")
     if len(logins) > 1:
         raise ConfigError(
@@ -517,7 +528,7 @@ def _check_external(settings: StreamSettings) -> None:
 
 
 def _check_url(url: str) -> None:
-    """Raise ConfigError for a malformed `url`. It may contain a password, so is never quoted."""
+    """Raise ConfigError for a malformed `url`. The error omits it, as it may have a password."""
     urls = servers(url)
     # A comma in a password leaves a URL without its host, followed by a host without a scheme.
     has_comma_in_password = any(
