@@ -6,6 +6,7 @@ import asyncio
 import re
 from collections.abc import Awaitable, Callable, Iterable
 from pathlib import Path
+from typing import Final
 
 from crewlet.agents.conversation.memory.handover import PROGRAM_SESSION
 from crewlet.agents.conversation.rows import Note, Start
@@ -18,6 +19,9 @@ from crewlet.common.task_status import Kept
 from crewlet.framework.erasure import Eraser
 from crewlet.framework.feature import Host
 from crewlet.storage.event_store.scope import Part, Scope
+
+MIN_SESSION_ID: Final = 16
+"""An ACP agent chooses its session's id. A shorter one, such as `1`, is also in unrelated files."""
 
 
 class CheckoutEraser(Eraser):
@@ -61,6 +65,9 @@ class CheckoutEraser(Eraser):
                     kept.append(
                         Kept(f"{work} on {node}, which all conversations of the seat share")
                     )
+        for handle in {handle for handle, id in scope.of("session") if len(id) < MIN_SESSION_ID}:
+            for home in self._homes_of(handle):
+                kept.append(Kept(f"{home} on {node}, where its program may keep the session"))
         return kept
 
     async def erase_here(self, scope: Scope) -> None:
@@ -90,10 +97,14 @@ class CheckoutEraser(Eraser):
     def _delete_sessions(self, places: list[str], sessions: list[tuple[str, str]]) -> None:
         for place in places:
             remove_tree(self._homes / place)
+        sessions = [(handle, id) for handle, id in sessions if len(id) >= MIN_SESSION_ID]
         for handle in {handle for handle, _ in sessions}:
             ids = re.compile("|".join(re.escape(id) for one, id in sessions if one == handle))
-            for home in (*self._homes.glob(f"{handle}/*"), *self._homes.glob(f"{handle}~*/*")):
+            for home in self._homes_of(handle):
                 _delete_mentions(home, ids)
+
+    def _homes_of(self, handle: str) -> list[Path]:
+        return [*self._homes.glob(f"{handle}/*"), *self._homes.glob(f"{handle}~*/*")]
 
 
 def _session_in(row: object) -> str:
