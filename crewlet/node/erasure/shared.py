@@ -29,6 +29,7 @@ from crewlet.turns.inquiries.rules import Inquiry
 from crewlet.turns.ledger.store import WORKED, Result, ledger_key, resumed_key
 from crewlet.turns.messages.cancelled import note_cancelled
 from crewlet.turns.notes.saved import NOTES
+from crewlet.turns.outages.provider_health import ProviderHealth
 from crewlet.turns.runs.store import ROWS as RUNS
 from crewlet.turns.settling import reflect_outbox
 
@@ -112,8 +113,9 @@ class TurnEraser(Eraser):
 
     tables = (RUNS, NOTES, reflect_outbox.EVENTS, unfinished.TALLIES, unfinished.STARTS)
 
-    def __init__(self, host: TaskHost) -> None:
+    def __init__(self, host: TaskHost, outages: ProviderHealth) -> None:
         self._host = host
+        self._outages = outages
         self._store = host.store
 
     async def erase(self, scope: Scope) -> None:
@@ -138,6 +140,7 @@ class TurnEraser(Eraser):
             for run in self._host.runs.of(handle):
                 if run.origin.turn_id in scope.turns:
                     await self._host.runs.forget(run)
+        await self._outages.erase(scope.turns)
 
 
 async def _for_each(

@@ -32,6 +32,7 @@ from crewlet.events.ids import derived_id, new_span
 from crewlet.node.tasks.dead_letters import finish_cut_replays, row_of, summary_of
 from crewlet.node.tasks.letter_marks import ANNOUNCED, LetterMarks
 from crewlet.node.tasks.rows import TaskRows
+from crewlet.storage.event_store.scope import mentions_in
 from crewlet.turns.build import turn_event
 from crewlet.turns.ledger.store import Ledger
 from crewlet.turns.messages.constituent import whatever_of
@@ -169,6 +170,8 @@ class DeadLetterAlarm:
         task = TaskAssigned(handle=handle, text=text, subject=f"Dead letter {letter.id}")
         if _is_outsiders(letter, self._company()):
             task = msgspec.structs.replace(task, outsider=True)
+        if root := _root_of(letter):
+            task = msgspec.structs.replace(task, root=root)
         notice = Event.new(
             types.TASK_ASSIGNED,
             id=id,
@@ -183,6 +186,14 @@ class DeadLetterAlarm:
             log.warning("dead_letter_notice_not_sent", id=letter.id, seat=handle)
             return ""
         return handle
+
+
+def _root_of(letter: DeadLetter) -> str:
+    """Return the conversation that the failed message serves, as `HANDLE/CONVERSATION`, or ''."""
+    if (message := mentions_in(letter.body)) is None:
+        return ""
+    handle = topics.handle_of(letter.mailbox.topic)
+    return f"{handle}/{message.conversation}" if handle and message.conversation else message.root
 
 
 def _is_outsiders(letter: DeadLetter, company: Company) -> bool:

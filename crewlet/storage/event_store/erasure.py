@@ -21,10 +21,14 @@ SELECT no FROM event WHERE conversation = :conversation
 UNION SELECT no FROM event WHERE turn IN (SELECT value FROM json_each(:turns))
 UNION SELECT no FROM event WHERE type IN (SELECT value FROM json_each(:types)) AND turn IS NULL
 UNION SELECT no FROM event WHERE type IN (SELECT value FROM json_each(:of_lessons))
+UNION SELECT no FROM event WHERE substr(id, 1, 8) IN (SELECT value FROM json_each(:ids))
 UNION SELECT no FROM event WHERE source = :source AND type = :delivery
 """
 
-_OUTSIDE_TURNS: Final = (types.DEAD_LETTER_STORED, types.TASK_ENDED, types.A2A_CHANNEL_CLOSED)
+_OUTSIDE_TURNS: Final = (
+    *(types.DEAD_LETTER_STORED, types.TASK_ENDED),
+    *(types.A2A_CHANNEL_CLOSED, types.TURN_TRIGGER_SKIPPED),
+)
 """Event types that name no conversation or turn, so all of them are read. They are rare."""
 
 _OF_LESSONS: Final = [
@@ -48,6 +52,7 @@ def erase_day(db: apsw.Connection, scope: Scope) -> int:
     wanted = {
         "conversation": scope.conversation,
         "turns": msgspec.json.encode(scope.turns).decode(),
+        "ids": msgspec.json.encode([id[:8] for id in scope.messages]).decode(),  # as indexed
         "types": msgspec.json.encode(_OUTSIDE_TURNS).decode(),
         "of_lessons": msgspec.json.encode(_OF_LESSONS if scope.lessons else []).decode(),
         "source": TRACKER if scope.conversation.startswith(f"{TRACKER}:") else None,

@@ -229,7 +229,8 @@ class Scope:
             return True
         if self.lessons and any(lesson_part(id) in self.parts for id in event.lesson_ids):
             return True
-        if self.is_own(event.seat, event.conversation) or self.conversation in event.changed:
+        is_own = self.is_own(event.seat, event.conversation) or self.is_root(event.root)
+        if is_own or self.conversation in event.changed:
             return event.timestamp <= self.at or event.id in self.messages
         # An event of another conversation or turn is not covered, even if it names a known message:
         # a task's id is free again after a week, so both conversations may have used it.

@@ -7,6 +7,7 @@ on the node that saw it: a seat that moves starts without a hold, and its first 
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Collection
 from contextlib import suppress
 from typing import Final
 
@@ -54,11 +55,12 @@ class _SeatOutage(Struct):
     """A seat's outage and the handler that reported it.
 
     `waiting` is the task that lifts the hold in time. Once the hold is `lifted`, the seat's next
-    turn shows whether the outage is over.
+    turn shows whether the outage is over. `turn_id` is the turn that gave the outage's reason.
     """
 
     outage: Outage
     handler: Handler
+    turn_id: str = ""
     lifted: bool = False
     waiting: asyncio.Task[None] | None = None
 
@@ -142,7 +144,7 @@ class ProviderHealth:
         if outage.spent == 1:  # the outage's first failed turn
             self._record(seat, outage, turn_id, trace)
         _log_failure(handle, outage, known)
-        current = self._outages[handle] = _SeatOutage(outage, handler)
+        current = self._outages[handle] = _SeatOutage(outage, handler, turn_id)
         if await self._was_held(handle, outage.hold):
             current.waiting = asyncio.ensure_future(self._wait(handle, current))
         else:
@@ -185,6 +187,14 @@ class ProviderHealth:
         log.info("provider_available", seat=handle, after_s=lasted_s)
         if not current.lifted:  # an operator let the seat try early
             await self._lift(handle, current.outage.hold)
+
+    async def erase(self, turns: Collection[str]) -> None:
+        """End each outage whose reason came from one of these turns, because they are erased.
+
+        If the cause lasts, the seat's next turn begins a new outage.
+        """
+        for handle in [handle for handle, one in self._outages.items() if one.turn_id in turns]:
+            await self.provider_recovered(handle)
 
     def try_now(self, handle: str) -> None:
         """An operator has lifted the hold: stop probing and let the next delivery be the probe."""
