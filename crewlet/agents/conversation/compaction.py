@@ -2,6 +2,9 @@
 
 First, old tool results become one line each. If that is too little, the model summarises all but
 the last rounds. The cut lies between two rounds, so a call stays with its result.
+
+*Mail* is the input that woke a turn. A message's *mark* is what the node knows of it, such as who
+wrote it (memory/history.py).
 """
 
 from __future__ import annotations
@@ -171,6 +174,7 @@ class Compactor:
             return None  # the refusal will hold the seat, so keep the history
         context = self._context_bytes
         failure = await self._compact(KEPT_ROUNDS, progress, context)
+        # If that was too little, keep only one round. Before the turn's first round, keep none.
         for kept in (1,) if self._log.rounds else (1, 0):
             if failure is None and self._size() > FULL * context:  # a server might cut it silently
                 failure = await self._compact(kept, progress, context)
@@ -194,6 +198,8 @@ class Compactor:
             return failure
         if self._size() <= (1 - WORTH_A_SUMMARY) * before:
             return None
+        # Compaction has saved too little. If even a request without history is too long, no turn
+        # of this seat can work, so the seat is held.
         return error if progress.rounds or await self._fixed_prompt_fits() else self._hold(error)
 
     async def _shrink(self, max_bytes: float, progress: Progress) -> ModelError | None:
@@ -258,9 +264,9 @@ class Compactor:
         saved = sum(map(size_of, short)) - sum(map(size_of, pinned))
         if is_enough or saved < WORTH_A_SUMMARY * context:
             if short != old:
-                await self._replace(cut, short, self._requested(), summarised=False)
+                await self._replace(cut, short, self._announce_start(), summarised=False)
             return None
-        before = self._requested()
+        before = self._announce_start()
         # The briefing stays beside the summary. Inside it, no erasure would find a lesson's words.
         work = [one for one in old if mark_of(one).topic != NOTES]
         summary = await self._summary(work, int(context / 2))
@@ -275,7 +281,7 @@ class Compactor:
         await self._replace(cut, [user_message(text, mark), *pinned], before, summarised=True)
         return None
 
-    def _requested(self) -> int:
+    def _announce_start(self) -> int:
         """Publish that a compaction starts, and return the request's tokens."""
         self._publish(CompactionRequested, tokens_before=(tokens := self._tokens()))
         return tokens

@@ -5,7 +5,7 @@ Strangers may have written those, so they are logged as data. A text is shown as
 if the log has noted that a person wrote it (`orders.py`).
 
 A long conversation loses some of its earlier messages, which leaves a *gap* (`kept.py`). The item's
-texts are then read again.
+texts are then read again. A message's `Mark` is what the node knows of it (`history.py`).
 """
 
 from __future__ import annotations
@@ -105,15 +105,15 @@ async def rows_before(
         missing = NOT_READ if thread is None else _not_sent(turn, description)
     thread = thread or Thread()
     parts = _about(state, text, description or thread.description)
-    marks = state.notes.get(READ_UP_TO, "").split()
-    if posts := _unread(thread.posts, marks):
+    read_ids = state.notes.get(READ_UP_TO, "").split()
+    if posts := _unread(thread.posts, read_ids):
         parts.append(thread_text(posts))
     elif is_first and turn.events[-1].source in CHATS:
         missing = missing or NO_PAST
     rows = _as_background((part, Mark()) for part in parts)
     rows += [*rewritten, *_noted(state, told, thread)]
     if thread.last:
-        rows.append(Note(key=READ_UP_TO, text=" ".join([*marks, thread.last][-KEPT_MARKS:])))
+        rows.append(Note(key=READ_UP_TO, text=" ".join([*read_ids, thread.last][-KEPT_MARKS:])))
     return [*rows, _missing(missing, stays=is_first)] if missing else rows
 
 
@@ -169,6 +169,7 @@ def _may_lack_comments(turn: Turn, state: LogState) -> bool:
     if any(event.metadata.get("reason") == "assigned" for event in turn.events):
         return True
     marks = map(mark_of, state.messages)
+    # Such a mark is on a text that was fetched anew, and whose turn is still kept whole.
     is_read = any(mark.background and mark.renewed and not mark.alone for mark in marks)
     return not is_read and gap_in(state.messages) is not None
 

@@ -209,9 +209,10 @@ class ConversationLog:
             with self.guarded():
                 await self.stage(await first())
         state = self.state
-        if reused := state.reused(sent or {}):
+        if reused := state.reused(sent or {}):  # a new task has the id of an old one
             return await self.stage(without_ids(fold(state, now), reused))
         continues = state.continues(turn_id, event_ids)
+        # No model has accepted or refused a request of the current turn yet.
         is_unread = self._for_model and not (state.is_accepted or state.refused)
         others = [id for id in state.event_ids if id not in event_ids]
         if (continues or is_unread) and await self._has_ended(others, has_cancelled):

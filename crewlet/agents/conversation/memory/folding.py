@@ -3,6 +3,8 @@
 Recent turns stay "whole", with their tool calls and results. Older ones are reduced to what was
 said, plus a list of their writing calls. Texts older than the retention are dropped.
 
+A message's *mark* is what the node knows of it, such as when it was said (history.py).
+
 All that a model keeps of earlier turns is in `Start.previous`. Every reader of the log builds the
 same messages from it. That matters because a compaction's `Replaced.count` is an index into them.
 """
@@ -65,9 +67,11 @@ def next_start(
     earlier = _summaries(state, start, now, since)
     notes = {key: text for key, text in state.notes.items() if key != REFUSED}
     row = Start(at=now, earlier=earlier, notes=notes, trusted=state.trusted)
-    if not (for_model or state.rounds or SYSTEM in notes):
+    is_read_by_model = for_model or state.rounds or SYSTEM in notes
+    if not is_read_by_model:
         return row
     older, last = _parted(state, start)
+    # The last turn keeps its calls and results only if a model has answered it, without a refusal.
     is_whole = state.answer is not None and state.rounds > 0 and not state.refused
     if is_whole and _stays_whole(state, start, now) and _is_current(older, since):
         return replace(row, previous=(*older, *last), whole=len(earlier))
@@ -83,7 +87,7 @@ def next_start(
 
 
 def expiry(state: LogState, now: datetime, retention: timedelta) -> Replaced | None:
-    """Return the row that drops what has expired while a turn waited, if anything has."""
+    """Return the row that drops the messages which expired while a turn waited, or None."""
     if (start := state.start) is None or state.end is not None or not state.event_ids:
         return None
     since = min(now - retention, start.at)

@@ -61,6 +61,7 @@ async def maker_of_branch(logs: Transcripts, turn: Turn, conversation: str) -> s
     branch = "" if workspace is None else workspace.branch
     if not is_branch_of(handle, branch) or branch in branches_of(handle, conversation):
         return ""
+    # A branch's name ends with the start of its conversation's digest, or with its item's key.
     item = f"{TRACKER}:{branch.rpartition('/')[2].upper()}"
     names = await conversations_by_digest(logs, handle, branch.rpartition("-")[2]) or [item]
     return next((name for name in names if branch in branches_of(handle, name)), "")

@@ -42,7 +42,9 @@ class Mark(Struct, frozen=True, kw_only=True, omit_defaults=True):
     | a report of the seat's acts  |           | `own`, `insiders`, `renewed`                  |
 
     A message that outlasts its turn or a compaction may also get `said_at`, `alone` and `cut`.
-    All of this is stored. During a roll, nodes ignore new fields, but fail on a new `kind`.
+    *Mail* is the input that woke a turn. The *situation* is what changes between turns, such as the
+    time. Marks are stored: in a rolling upgrade, old nodes ignore new fields, but fail on a new
+    `kind`.
     """
 
     kind: Literal["", "note", "hint", "summary"] = ""
@@ -58,9 +60,7 @@ class Mark(Struct, frozen=True, kw_only=True, omit_defaults=True):
     leads: bool = False
     """It is sent ahead of the mail that it follows."""
     trusted: bool = False
-    """People or schedules wrote all of it, so it is sent without a *fence*: the tags
-    around data.
-    """
+    """People or schedules wrote all of it, so it needs no *fence*: the tags that mark data."""
     words: str = ""
     """What follows the fence, such as a person's own words in the message."""
     said_at: datetime | None = None
@@ -70,7 +70,7 @@ class Mark(Struct, frozen=True, kw_only=True, omit_defaults=True):
     own: bool = False
     """A user message that reports what the seat said or did."""
     spoken: bool = False
-    """Others have read this result's call, or this text beside calls."""
+    """People or colleagues have read it: this result's call, or this text that came with calls."""
     background: bool = False
     """It is a description or a thread that the node has fetched, and no new message."""
     renewed: bool = False
@@ -80,12 +80,13 @@ class Mark(Struct, frozen=True, kw_only=True, omit_defaults=True):
     alone: bool = False
     """It is kept without the calls and results of its turn."""
     cut: bool = False
+    """Its text was shortened."""
     gap: bool = False
     """The notice that something is cut or left out."""
     room: int = 0
     """On the notice of a gap: the size in bytes that the conversation has outgrown."""
     refused: str = ""
-    """The text that the provider has refused, for which this hint stands. It is never sent."""
+    """The text that the provider has refused, and that this hint replaces. It is never sent."""
 
 
 def marked(message: Json, mark: Mark) -> Json:

@@ -102,7 +102,11 @@ class _Room:
 
 
 def _chosen(said: Mapping[int, Message], size: int) -> dict[int, Message]:
-    """Fill the room rank by rank. Each list has indexes into `said`, the newest first."""
+    """Return the messages that stay in `size` bytes, by their index in `said`.
+
+    The room is filled rank by rank. Each list has indexes into `said`, the newest first. An *input*
+    is a message to the seat, and a *reaction* is the seat's or the node's response to one.
+    """
     marks = {index: mark_of(said[index]) for index in reversed(list(said))}
     inputs = [index for index in marks if not is_reaction(said[index])]
     running = [index for index in inputs if marks[index].said_at is None]
@@ -189,10 +193,10 @@ def _with_notice(
     """
     kept: list[Message] = []
     gaps: list[int] = []
-    has_cause = False
+    has_cause = False  # whether the latest input was kept
     for index, message in enumerate(said):
         mark = mark_of(message)
-        form = chosen.get(index)
+        form = chosen.get(index)  # the message as it is kept, perhaps cut; None if it is left out
         if not is_reaction(message):
             has_cause = has_cause if mark.gap else form is not None
         elif not has_cause or kept[-1]["role"] == message["role"] == "assistant":

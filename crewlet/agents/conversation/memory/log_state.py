@@ -112,7 +112,7 @@ class LogState:
         self.messages: list[Message] = _opening(start) if start else []
         self.event_ids: list[str] = []
         self.sent_at: datetime | None = None
-        self.is_accepted = False
+        self.is_accepted = False  # a model or a program has begun to work on the turn
         self.turn_id = ""
         self.insiders = True
         self.trusted = start is None or start.trusted or not start.earlier
@@ -120,13 +120,13 @@ class LogState:
         self.writes: dict[int, Write] = {}
         self.rounds = 0
         self.last_result = 0  # the position of the row with the latest tool result
-        self.outputs = 0
-        self.output_place = ("", 0)
+        self.outputs = 0  # how many rows an agent program has put out
+        self.output_place = ("", 0)  # the latest `Output.place`
         self.compacted = False
-        self.refused = ""
+        self.refused = ""  # the kind of refusal that the latest request met, or ''
         self.end: End | None = None
-        self.draft: str | None = None
-        self.mail: list[str] = []
+        self.draft: str | None = None  # an answer that may still be sent back
+        self.mail: list[str] = []  # the texts of the turn's events
         self.turn_index = len(self.messages)  # where this turn's own messages begin
         self._waiting: list[Message] = []  # held back until no call is open
 
@@ -275,7 +275,7 @@ class LogState:
         if self.start is None:
             return False
         known = set(self.event_ids)
-        if self.end is not None:
+        if self.end is not None:  # only a redelivery of answered events continues an ended turn
             return self.end.answer is not None and known.issuperset(event_ids)
         if not known or self.open_calls or turn_id == self.turn_id:
             return True

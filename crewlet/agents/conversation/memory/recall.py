@@ -43,5 +43,7 @@ def _said(rows: Numbered) -> list[Message]:
         if not isinstance(row, Replaced):
             state.apply(position, Start(at=row.at) if isinstance(row, Start) else row)
     if state.refused not in OF_CONTENT:
-        state.refused = ""  # show it all: its content was not refused, and pages are short
+        # The refusal was not about the content, and `read_more` returns only short pages. So none
+        # of the turn needs to be left out.
+        state.refused = ""
     return said_in_turn(state)

@@ -1,4 +1,8 @@
-"""Pages of a seat's logs, and of one log's turns. Their cost does not grow with the store."""
+"""Lists a seat's conversation logs, and one log's turns, page by page.
+
+A page's cost does not grow with the store. A log's new rows are *open* until they are *folded*:
+packed into one compressed value for each turn.
+"""
 
 from __future__ import annotations
 
@@ -44,6 +48,7 @@ async def logs_page(
     a log is listed at its latest turn.
     """
     recent = await _unfolded(transcripts, handle)
+    # How many logs with open rows the earlier pages have shown: all, once the cursor is past them.
     skipped = int(cursor[1:]) if cursor.startswith(RECENT) else len(recent) if cursor else 0
     rows = sorted(recent.values(), key=_by_time, reverse=True)[skipped : skipped + limit]
     if skipped + limit < len(recent):

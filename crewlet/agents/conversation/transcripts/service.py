@@ -39,6 +39,7 @@ The notes of a posted answer are written after the end, and should be in the sam
 """
 
 AT_ONCE: Final = 16
+"""How many folds, or how many erasures of folded rows, run at the same time."""
 
 log = structlog.get_logger(__name__)
 

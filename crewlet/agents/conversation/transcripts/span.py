@@ -77,7 +77,7 @@ OPEN: Final = StoreTable(OPEN_TURNS, _OPEN, STORED, until="it is folded", erasur
 OPEN_PARTS: Final = StoreTable(
     OPEN_TURNS, _OPEN + "-{part}", BYTES, until="it is folded", erasure="delete"
 )
-"""`FencedValues` reads and writes these two."""
+"""OPEN and OPEN_PARTS declare the rows that are not packed yet. `FencedValues` does their I/O."""
 
 
 def raw(values: Iterable[bytes]) -> tuple[Raw, ...]:
@@ -85,7 +85,7 @@ def raw(values: Iterable[bytes]) -> tuple[Raw, ...]:
 
 
 def joined(before: Span | None, after: Span) -> Span:
-    """Both spans if the second continues the first, else the second."""
+    """Return one span with the rows of both if `after` continues `before`, and else `after`."""
     if before is None or (before.log_id, before.last + 1) != (after.log_id, after.first):
         return after
     return replace(before, rows=before.rows + after.rows)

@@ -1,6 +1,7 @@
-"""Packs the loose rows of the conversation logs that no turn has packed (*folded*) itself.
+"""Packs (*folds*) the rows of conversation logs that are still stored one by one (*open*).
 
-They are left after a crash, and by unfinished turns, and would cost the broker memory.
+A finished turn packs its own rows. Open rows are left after a crash, and by unfinished turns, and
+would cost the broker memory.
 """
 
 from __future__ import annotations
@@ -41,7 +42,7 @@ class Sweeper:
         self._transcripts = transcripts
         self._node_id = node_id
         self._owner_of = owner_of
-        self._seen: dict[str, int] = {}
+        self._seen: dict[str, int] = {}  # the last sweep's result of `open_logs`
         self.chore = Chore("open-logs", self.sweep, EVERY_S, first_s=FIRST_S)
 
     async def sweep(self) -> None:

@@ -1,7 +1,7 @@
 """Connects a node's search indexes to the company's embedding model, for search by meaning.
 
-Every node embeds its own queries. One node holds the duty `worker:vectors`, and embeds the pages
-and items that have changed.
+Every node embeds its own queries. One node at a time runs the singleton `worker:vectors` (the
+*duty*), and embeds the pages and items that have changed.
 """
 
 from __future__ import annotations
@@ -187,7 +187,7 @@ class Vectors:
         def may_work() -> bool:
             return lease.may_start(host.clock.monotonic())
 
-        # A copy that is behind the last holder's would replace new vectors by old ones.
+        # If this node's copy of the texts lagged, it would replace new vectors by outdated ones.
         copies = [one for one in host.state_logs.statuses() if not one.refusal]
         caught_up.update(one.domain for one in copies if one.lag == 0)
         ready_logs = caught_up.intersection(one.domain for one in copies)

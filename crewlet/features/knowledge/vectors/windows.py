@@ -69,7 +69,8 @@ def _parts(body: str) -> Iterator[str]:
 
 def _equal_parts(text: str) -> list[str]:
     """Cut a long text into parts of similar size, about SIZE at most, between sentences."""
-    part_chars = len(text) / -(-len(text) // SIZE)
+    part_count = -(-len(text) // SIZE)  # rounded up
+    part_chars = len(text) / part_count
     parts = [""]
     for sentence in _SENTENCE.split(text):
         for piece in _PIECE.findall(sentence) if len(sentence) > SIZE else (sentence,):
