@@ -174,7 +174,7 @@ class Compactor:
             return None  # the refusal will hold the seat, so keep the history
         context = self._context_bytes
         failure = await self._compact(KEPT_ROUNDS, progress, context)
-        # If that was too little, keep only one round. Before the turn's first round, keep none.
+        # If that was too little, keep one round. A turn without rounds may then keep none.
         for kept in (1,) if self._log.rounds else (1, 0):
             if failure is None and self._size() > FULL * context:  # a server might cut it silently
                 failure = await self._compact(kept, progress, context)

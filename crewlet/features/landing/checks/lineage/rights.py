@@ -31,8 +31,8 @@ def signer_of(company: Company, caller: Caller) -> Giver | None:
     may_answer_all = is_admin(caller) if company.iam else not caller.is_person
     login = caller.person if company.iam and not is_local(caller) else ""
     name = by.seat or by.name.removeprefix(NAMESAKE)
+    # Any other caller must be logged in as the very person whose name is stored.
     if not may_answer_all and not (caller.is_person and caller.user == name):
-        # Any other caller counts only as the person whom the node has identified.
         return None
     return Giver(name, may_answer_all, login if may_answer_all else "")
 

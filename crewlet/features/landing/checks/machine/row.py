@@ -284,7 +284,7 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     last_yes: Yes | None = None
     """The most recent yes, even one that has ended. It merges nothing."""
     go_ahead: Yes | None = None
-    """The last yes by command or comment. It ends all earlier holds, also for later commits."""
+    """The last yes other than a review. It ends all earlier holds, also for later commits."""
     yes_ended: str = ""
     """A sentence that says whose comment has ended the last yes to this change, or ''."""
     refused_at: datetime | None = None

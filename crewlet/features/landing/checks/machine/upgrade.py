@@ -21,7 +21,7 @@ def upgraded(row: Landing, fields: dict[str, Any]) -> Landing:
 
     Release 0.4.0 had no `claim`, and kept the claim and the yes in flags.
     """
-    if fields.get("yes", {}).get("has_words"):  # up to 0.9.1, a review with a text was a yes
+    if fields.get("yes", {}).get("has_words"):  # up to 0.9.1, a review with text could be a yes
         row = replace(row, yes=None)
     return _with_pass(row if "claim" in fields else _from_flags(row, fields))
 

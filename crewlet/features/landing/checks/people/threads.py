@@ -81,11 +81,11 @@ async def thread_of(host: Host, row: Landing, record: Record) -> Thread:
     commands = {one.position for one in posts if one.meaning in ("go-ahead", "no")}
     edits = (one for one in record.changes if one.field != "comment" and is_words(company, one))
     merge = spec.merge if spec else "off"
-    has_unhandled_command = commands - taken - {0}  # only that needs the requests, a costly read
+    unhandled_commands = commands - taken - {0}  # only these need the requests, a costly read
     return Thread(
         posts=tuple(posts),
         now=host.clock.now(),
-        requests=await _requests(host, row, item.key) if has_unhandled_command else (),
+        requests=await _requests(host, row, item.key) if unhandled_commands else (),
         merge=row.pull.merge if row.pull and row.has_pull else merge,
         edits=tuple(one for one in map(remark_of, edits) if one.position > start),
     )
