@@ -27,12 +27,18 @@ def median_of(runs: Sequence[Result]) -> Result:
             same[0].unit,
             _middle([row.value for row in same]),
             _middle([row.ratio_to_limit for row in same]),
+            _range([row.ratio_to_limit for row in same]),
         )
         for same in zip(*(run.rows for run in runs), strict=True)
     ]
     first = runs[0]
     machine = f"{first.machine} the first of {len(runs)} runs"
     return Result(first.name, first.commit, machine, rows)
+
+
+def _range(ratios: Sequence[float | None]) -> tuple[float, float] | None:
+    known = {ratio for ratio in ratios if ratio is not None}
+    return (min(known), max(known)) if len(known) > 1 else None
 
 
 def _middle(values: Sequence[float | None]) -> float | None:

@@ -134,10 +134,15 @@ def _rule(columns: int) -> str:
 
 
 def _cell(row: Row) -> str:
-    """The value, with its ratio to the limit in brackets."""
+    """The value, with its ratio to the limit and the range of that in brackets."""
     assert row.value is not None
     value = shown(row.value)
-    return value if row.ratio_to_limit is None else f"{value} ({shown(row.ratio_to_limit)})"
+    if row.ratio_to_limit is None:
+        return value
+    ratio = shown(row.ratio_to_limit)
+    if row.ratio_range:
+        ratio += "; " + " to ".join(map(shown, row.ratio_range))
+    return f"{value} ({ratio})"
 
 
 def shown(value: float) -> str:

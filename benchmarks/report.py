@@ -5,8 +5,10 @@ from __future__ import annotations
 import os
 import platform
 import subprocess
-from dataclasses import asdict, dataclass, field
+from collections.abc import Sequence
+from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
+from statistics import median
 from typing import Final
 
 OURS: Final = "crewlet"
@@ -19,6 +21,8 @@ MISSING: Final = "missing: "
 class Row:
     """One figure. `ratio_to_limit` compares it with the bare operation of the same run, if there is
     one. `value` is None if the subject could not be measured; `metric` then says why.
+
+    `ratio_range` has the lowest and the highest ratio of the rounds, if they differ.
     """
 
     subject: str
@@ -26,6 +30,7 @@ class Row:
     unit: str
     value: float | None
     ratio_to_limit: float | None = None
+    ratio_range: tuple[float, float] | None = None
 
 
 def load() -> float:
@@ -47,6 +52,15 @@ class Report:
         rounded = None if ratio is None else round(ratio, 3)
         self.rows.append(Row(subject, metric, unit, round(value, 4), rounded))
 
+    def add_rounds(
+        self, subject: str, metric: str, unit: str, values: Sequence[float], ratios: Sequence[float]
+    ) -> None:
+        """Add the medians of several rounds' values and ratios, and the range of the ratios."""
+        self.add(subject, metric, unit, median(values), median(ratios) if ratios else None)
+        if len(set(ratios)) > 1:
+            ends = (round(min(ratios), 3), round(max(ratios), 3))
+            self.rows[-1] = replace(self.rows[-1], ratio_range=ends)
+
     def missing(self, subject: str, why: str) -> None:
         """Record a subject that could not run, so that the table does not look complete."""
         self.rows.append(Row(subject, f"{MISSING}{why}", "", None))
@@ -63,6 +77,8 @@ class Report:
         for row in self.rows:
             value = "-" if row.value is None else str(row.value)
             ratio = "" if row.ratio_to_limit is None else f"{row.ratio_to_limit:.2f}"
+            if row.ratio_range:
+                ratio += " ({:.2f} to {:.2f})".format(*row.ratio_range)
             line = f"{row.subject:<{wide}} {row.metric:<{long}} {value:>12} {row.unit:<8} {ratio}"
             lines.append(line.rstrip())
         return "\n".join(lines)

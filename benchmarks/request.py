@@ -9,7 +9,6 @@ from collections import defaultdict
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import replace
-from statistics import median
 from typing import Final
 
 from benchmarks import turns
@@ -96,8 +95,8 @@ async def _large_burst(report: Report, caller: Caller, rounds: int, small: int) 
     took_ms = defaultdict(list)
     for calls in in_turns([small, large], rounds):
         took_ms[calls].append(await caller.at_once_ms(REQUEST, calls))
-    ratio = median(one / other for one, other in zip(took_ms[large], took_ms[small], strict=True))
-    report.add(REQUEST, f"{large:,} at once, to {small}", "ms/call", median(took_ms[large]), ratio)
+    ratios = [one / other for one, other in zip(took_ms[large], took_ms[small], strict=True)]
+    report.add_rounds(REQUEST, f"{large:,} at once, to {small}", "ms/call", took_ms[large], ratios)
 
 
 @asynccontextmanager

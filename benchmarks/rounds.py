@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from statistics import median
 
 from benchmarks.report import Report
 
@@ -28,5 +27,4 @@ def compare(
     for subject, values in measured.items():
         pairs = zip(values, measured[limit], strict=True) if limit in measured else ()
         ratios = [mine / least for mine, least in pairs if least]
-        ratio = median(ratios) if ratios else None
-        report.add(f"{subject}{suffix}", metric, unit, median(values), ratio)
+        report.add_rounds(f"{subject}{suffix}", metric, unit, values, ratios)

@@ -46,7 +46,7 @@ def beside_dbos(report: Report, rounds: int, span_s: float) -> None:
         for subject, rounds_ in measured.items():
             own = [rates[case] for rates in rounds_]
             ratios = [mine / limit for mine, limit in zip(own, limits, strict=False)]
-            report.add(subject, metric, "steps/s", median(own), median(ratios) if ratios else None)
+            report.add_rounds(subject, metric, "steps/s", own, ratios)
 
 
 async def late_steps(report: Report, tasks: int, earlier: int) -> None:

@@ -7,7 +7,8 @@ import pytest
 from benchmarks import page
 from benchmarks.__main__ import NAMES
 from benchmarks.page import Result, View, rewritten, shown, view_of, written
-from benchmarks.report import Row
+from benchmarks.report import Report, Row
+from benchmarks.rounds import compare
 
 RESULT = Result(
     "pull",
@@ -78,3 +79,10 @@ def test_a_value_has_three_significant_digits() -> None:
     assert [shown(value) for value in values] == [
         *("0", "0.934", "1", "12.3", "123", "35,600", "1,230,000")
     ]
+
+
+def test_a_ratio_of_several_rounds_is_shown_with_its_range():
+    report = Report("some")
+    compare(report, {"peer": [10, 10, 20], "ours": [12, 15, 40]}, "peer", "rate", "1/s")
+    table = written(Result("some", "", "", report.rows), View("some"))
+    assert "| peer | 10 (1) |" in table and "| ours | 15 (1.5; 1.2 to 2) |" in table

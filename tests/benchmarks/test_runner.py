@@ -35,7 +35,7 @@ def test_a_benchmark_runs_and_prints_one_object(
     assert printed["name"] == name and " cores, " in printed["machine"]
     assert "load " in printed["machine"]
     for row in printed["rows"]:
-        assert list(row) == ["subject", "metric", "unit", "value", "ratio_to_limit"]
+        assert list(row) == ["subject", "metric", "unit", "value", "ratio_to_limit", "ratio_range"]
         missing = row["metric"].startswith(MISSING)
         assert (row["value"] is None) == missing, row
         assert missing or row["value"] >= 0, row
@@ -68,6 +68,7 @@ def test_a_row_is_printed_as_it_was_measured(
         "unit": "s",
         "value": 1.2346,
         "ratio_to_limit": 0.5,
+        "ratio_range": None,
     }
     assert values["another"]["value"] is None
 

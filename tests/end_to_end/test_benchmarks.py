@@ -26,7 +26,7 @@ def test_boot_prints_one_object() -> None:
     assert list(report) == ["name", "commit", "machine", "rows"]
     assert report["name"] == "boot" and report["machine"]
     for row in report["rows"]:
-        assert list(row) == ["subject", "metric", "unit", "value", "ratio_to_limit"]
+        assert list(row) == ["subject", "metric", "unit", "value", "ratio_to_limit", "ratio_range"]
         assert row["value"] > 0
     metrics = {(row["metric"], row["unit"]) for row in report["rows"]}
     assert {("boot", "s"), ("memory, node", "MiB"), ("memory, broker", "MiB")} <= metrics
