@@ -58,7 +58,7 @@ class Consents(ABC):
         """Set `automerge` on an item.
 
         If `automerge` came with a change, such as a comment, `position` is that change's position
-        in the tracker's log. With 0, `automerge` counts as set after the item's last change.
+        in the tracker's log. With 0, `automerge` counts as set after the tracker's last change.
         """
 
     @abstractmethod
@@ -74,7 +74,7 @@ class Consents(ABC):
         """If a person's answer, `verdict`, refuses a merge, note it on the item or conversation.
 
         The refusal then also stops the merge of other work that descends from the run's item or
-        conversation.
+        conversation. The same goes for the answer to a question, and a reason for refusing a call.
         """
 
     @abstractmethod

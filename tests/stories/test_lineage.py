@@ -329,6 +329,30 @@ def test_what_ends_automerge(asking, ending):
     assert crew.outcome()
 
 
+@pytest.mark.certifies(3014)
+@pytest.mark.parametrize("is_set_again", [False, True])
+def test_auto_asks_after_automerge_is_turned_off(crew, is_set_again):
+    crew.shop.call("seat.pause", handle="dev")
+    key = crew.file("dev", automerge=True)
+    crew.run("automerge", key, "--off")
+    if is_set_again:
+        crew.run("automerge", key)
+    crew.shop.call("seat.resume", handle="dev")
+    assert ("(turned automerge off)" in crew.outcome()) != is_set_again
+
+
+@pytest.mark.certifies(3010)
+@pytest.mark.parametrize(("written_on", "set_on"), [("ENG-1", "ENG-2"), ("ENG-2", "ENG-1")])
+def test_automerge_ends_your_latest_words_on_another_item_of_the_lineage(crew, written_on, set_on):
+    crew.plan("ENG-2")
+    crew.shop.call("seat.pause", handle="dev")
+    crew.file("dev", parent=crew.file("ada"))
+    crew.run("work", "comment", written_on, "Use tabs")
+    crew.run("automerge", set_on)
+    crew.shop.call("seat.resume", handle="dev")
+    assert crew.outcome() == "" and crew.has_read("Use tabs")
+
+
 @pytest.mark.quick
 @pytest.mark.certifies(3015)
 def test_no_text_but_an_approvers_own_last_line_sets_automerge(asking):

@@ -90,6 +90,17 @@ def answered(
     return _event(types.RUN_ANSWERED, run, body, at, reply.event_id, "answered")
 
 
+def verdict_notice_id(run: Run) -> str:
+    """Return the id of the notice with which a person's verdict ends the run."""
+    assert run.question is not None, "a request has a question"
+    return derived_id(run.question.id, "verdict")
+
+
+def verdict_event_id(run: Run) -> str:
+    """Return the id that the run's end event has, or will have, after a person's verdict."""
+    return derived_id(run.handle, run.run_id, verdict_notice_id(run), "ended")
+
+
 def ended(run: Run, end: RunNotice, advice: str = "") -> Event:
     """The end event, for both the event log and the seat's inbox."""
     event_type = types.RUN_FAILED if run.state is RunState.FAILED else types.RUN_COMPLETED

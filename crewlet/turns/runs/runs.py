@@ -400,7 +400,7 @@ class Runs:
         Only the first answer counts: a later one raises IllegalInput.
         """
         assert run.question is not None, "a request has a question"
-        notice = RunNotice(derived_id(run.question.id, "verdict"), verdict.at, text)
+        notice = RunNotice(notices.verdict_notice_id(run), verdict.at, text)
         run = await self.apply(run, Decided(run.question.id, verdict, notice))
         if self.on_verdict is not None:
             await self.on_verdict(run)

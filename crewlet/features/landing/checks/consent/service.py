@@ -12,6 +12,8 @@ from collections.abc import Sequence
 from datetime import datetime
 from typing import TYPE_CHECKING
 
+from msgspec.structs import replace
+
 from actors.admin import Caller, Refused
 from crewlet.agents.conversation.origins import saved_origin
 from crewlet.events.bodies.tasks import Giver
@@ -29,6 +31,7 @@ from crewlet.framework.operation import SHOWN
 from crewlet.sources.native import TRACKER
 from crewlet.turns.context import log_of_event
 from crewlet.turns.contract.turn import Turn
+from crewlet.turns.runs.events import verdict_event_id
 from crewlet.turns.runs.request import Verdict
 from crewlet.turns.runs.state_machine import Run
 
@@ -60,11 +63,13 @@ class Lineages(Consents):
             )
 
     async def touch_run(self, run: Run, operation: str, by: str) -> None:
-        has_merges = any(spec.merges for spec in self._host.company().workspaces.values())
-        if has_merges and declared.of_operation(operation) != "harmless":
+        if self._has_merges() and declared.of_operation(operation) != "harmless":
             await self.recorder.mark(
                 run.handle, await self._place_of(run), self._words(operation, by)
             )
+
+    def _has_merges(self) -> bool:
+        return any(spec.merges for spec in self._host.company().workspaces.values())
 
     def _words(self, operation: str, by: str, event_id: str = "") -> Mark:
         """Return the mark for a possible objection that a person has just made."""
@@ -73,8 +78,13 @@ class Lineages(Consents):
         return Mark(effect="words", by=name, at=now, operation=operation, event_id=event_id)
 
     async def before_verdict(self, run: Run, verdict: Verdict) -> None:
-        if merge_of(run) and verdict.answer != "yes":
-            await self.refuse(run.handle, [await self._place_of(run)], verdict.by, verdict.at)
+        if merge_of(run):
+            if verdict.answer != "yes":
+                await self.refuse(run.handle, [await self._place_of(run)], verdict.by, verdict.at)
+        elif self._has_merges() and _needs_mark(run, verdict):
+            event_id = verdict_event_id(run) if verdict.text else ""
+            mark = replace(self._words("run.answer", verdict.by, event_id), at=verdict.at)
+            await self.recorder.mark(run.handle, await self._place_of(run), mark)
 
     async def refuse(self, handle: str, places: Sequence[str], by: str, at: datetime) -> None:
         """Store a person's no to a merge in each of these places of the seat `handle`."""
@@ -145,15 +155,19 @@ class Lineages(Consents):
     async def automerge_item(self, key: str, giver: Giver, position: int = 0) -> None:
         item = await self.open_item(key)
         now = self._host.clock.now()
-        position = position or await self._latest_position(item.key)
+        position = position or await self._latest_position()
         mark = Mark(effect="automerge", by=giver.name, at=now, position=position, giver=giver)
         await self.recorder.mark_item(item.id, mark)
 
-    async def _latest_position(self, key: str) -> int:
-        """Return the position of the item's last change in the tracker's log."""
+    async def _latest_position(self) -> int:
+        """Return the position of the tracker's last change.
+
+        The item's own last change would not do: a newer comment on its goal or on a part would
+        then count as later than the `automerge`, and end it.
+        """
         from crewlet.features.landing.checks.people.holds import Holds  # it imports the tracker
 
-        return (await Holds(self._host, "", exact=True).trail(key)).items[0].latest
+        return await Holds(self._host, "", exact=True).latest_position()
 
     async def automerge_run(self, run: Run, giver: Giver) -> None:
         await self.automerge_in(run.handle, await self._place_of(run), giver)
@@ -166,6 +180,19 @@ class Lineages(Consents):
             return
         mark = Mark(effect="automerge", by=giver.name, at=self._host.clock.now(), giver=giver)
         await self.recorder.mark(handle, place, mark)
+
+
+def _needs_mark(run: Run, verdict: Verdict) -> bool:
+    """Whether this answer to a question or a call is words that no message will record.
+
+    Each answer to a question is words, and so is a reason for refusing a call. In a chat, a text
+    comes to the seat with the run's end, and gets its mark like any other message there.
+    """
+    assert run.request is not None
+    if not verdict.text:
+        return run.request.kind == "question"
+    conversation = run.origin.conversation_identity
+    return not conversation or conversation.startswith(f"{TRACKER}:")
 
 
 def places_of(row: Landing) -> list[str]:

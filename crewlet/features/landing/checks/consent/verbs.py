@@ -32,7 +32,7 @@ class OfItem(Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Automerge(Struct, frozen=True, forbid_unknown_fields=True):
-    """With `off`, it ends each `automerge` that covers the item so far."""
+    """With `off`, it ends each `automerge` that covers the item so far, and `auto` asks too."""
 
     key: str
     off: bool = False
@@ -68,7 +68,7 @@ async def automerge(host: Host, args: Automerge, caller: Caller) -> Rows:
         item = await _open_item(lineages, args.key)
         if args.off:
             await lineages.recorder.mark_item(item.id, _mark(host, "off", caller))
-            note = f"automerge is off for {item.key} and its parts"
+            note = f"automerge is off: only a later yes merges {item.key} or its parts"
         else:
             await lineages.automerge_item(item.key, await lineages.giver(caller, key=item.key))
             note = await _outlook(host, item)
@@ -142,7 +142,7 @@ def _mark(host: Host, effect: Literal["no", "off"], caller: Caller) -> Mark:
     """
     by = author_of(host.company(), caller)
     name = person_named(host.company(), by.seat or by.name)
-    operation = "workspace.refuse" if effect == "no" else ""
+    operation = "workspace.refuse" if effect == "no" else "workspace.automerge"
     return Mark(effect=effect, by=name, at=host.clock.now(), operation=operation)
 
 

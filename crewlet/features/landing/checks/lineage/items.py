@@ -140,10 +140,10 @@ def blocker_doubts(
 
     `yes_at` is the time of the last yes to the work. That yes accepts what agents did before it.
     """
-    keys = {one.item.key for one in places}
+    own = {one.item.key for one in places if one.relation == "own"}
     for place in (one for one in places if one.relation != "origin"):
         key = place.item.key
-        for blocker in (one for one in place.item.blockers if one.key not in keys):
+        for blocker in (one for one in place.item.blockers if one.key not in own):
             is_persons = blocker.is_persons or any(
                 is_person(company, one) for one in blocker.assignees
             )

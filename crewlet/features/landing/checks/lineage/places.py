@@ -10,6 +10,7 @@ and only what came later can be an objection.
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable
 from datetime import datetime
 from typing import Final, Literal, TypeAlias
@@ -42,6 +43,10 @@ Relation: TypeAlias = Literal["own", "goal", "origin"]
 _NEAREST_FIRST: Final[tuple[Relation, ...]] = ("own", "goal", "origin")
 
 
+def _item_name(id: str) -> str:
+    return f"item {id}"
+
+
 class ItemPlace(Struct, frozen=True):
     """An item in the lineage.
 
@@ -55,7 +60,7 @@ class ItemPlace(Struct, frozen=True):
 
     @property
     def name(self) -> str:
-        return f"item {self.item.id}"
+        return _item_name(self.item.id)
 
 
 class ConversationPlace(Struct, frozen=True):
@@ -76,6 +81,17 @@ class ConversationPlace(Struct, frozen=True):
     @property
     def name(self) -> str:
         return f"conversation {self.seat} {self.conversation}"
+
+
+class _Link(Struct, frozen=True):
+    """A step of the walk, to the place with the name `to`. Its times are those of `Membership`."""
+
+    to: str
+    since: datetime | None = None
+    until: datetime | None = None
+
+    def holds_at(self, at: datetime) -> bool:
+        return (self.since is None or self.since < at) and (self.until is None or at < self.until)
 
 
 def roots_of(row: Landing) -> list[Origin]:
@@ -113,56 +129,84 @@ class Places:
         self.gaps: list[str] = []
         self._host = host
         self._read_trail = read_trail
+        self._links: dict[str, set[_Link]] = defaultdict(set)
+        self._reached: dict[str, frozenset[str]] = {}
 
     async def pieces(self, roots: Iterable[Origin]) -> tuple[frozenset[str], ...]:
         """Walk back from each root, and return the names of the places that each walk has reached.
 
         One such set is a *piece*: a branch with the work of two unrelated items has two, and
-        `automerge` must cover both. A set that lies wholly within a larger one is left out.
+        `automerge` must cover both. A conversation is no piece of its own if the branch has an item
+        that was filed there. An item always is, so a part's `automerge` does not cover its goal.
         """
         found = []
         for root in roots:
             seen: set[str] = set()
-            await self._follow(root, "own", seen)
-            found.append(frozenset(seen))
-        return tuple(one for one in found if not any(one < other for other in found))
+            name = await self._follow(root, "own", seen)
+            self._reached[name] = frozenset(seen)
+            found.append((name, frozenset(seen)))
+        return tuple(
+            piece
+            for name, piece in found
+            if name in self.items or not any(piece < other for _, other in found)
+        )
+
+    def was_in_lineage(self, name: str, at: datetime) -> bool:
+        """Whether the work descended from this place at that time, or was filed below it later.
+
+        Only then does an `automerge` of that time cover it. Otherwise an agent could have any item
+        merged, by moving it below a goal with `automerge`. Call `pieces` first.
+        """
+        roots = (root for root, reached in self._reached.items() if name in reached)
+        return all(name in self._ancestors(root, at) for root in roots)
+
+    def _ancestors(self, root: str, at: datetime) -> set[str]:
+        """Return `root` and the places that it leads to, by the links that held at that time."""
+        found, unread = set(), [root]
+        while unread:
+            if (name := unread.pop()) not in found:
+                found.add(name)
+                unread += (link.to for link in self._links[name] if link.holds_at(at))
+        return found
 
     async def _follow(
         self, origin: Origin, relation: Relation, seen: set[str], filed: int = 0
-    ) -> None:
+    ) -> str:
         """Add the place of `origin` and all that it descends from, and put their names into `seen`.
 
         If the walk comes from an item that was filed in this place, `filed` is the position of that
-        filing in the tracker's log. Otherwise it is 0.
+        filing in the tracker's log. Otherwise it is 0. Return the place's name, or '' after a gap.
         """
         if len(seen) >= MAX_PLACES:
             self.gaps.append(f"more than {MAX_PLACES} items and conversations that lead to it")
-            return
+            return ""
         kind, _, key = origin.conversation.partition(":")
         if kind == TRACKER:
-            await self._follow_item(key, relation, seen, filed)
-            return
+            return await self._follow_item(key, relation, seen, filed)
         place = self._add_conversation(origin, relation)
-        if place.name in seen:
-            return
-        seen.add(place.name)
-        if event_of_log(origin.conversation) is None:
-            return
+        if place.name not in seen:
+            seen.add(place.name)
+            if event_of_log(origin.conversation) is not None:
+                await self._follow_question(origin, place.name, seen)
+        return place.name
+
+    async def _follow_question(self, origin: Origin, name: str, seen: set[str]) -> None:
+        """If the task `name` is a colleague's question, walk on to where that was asked."""
         asker = await self._stored(origin.conversation)
         if asker is None and origin.was_asked:
             asker = await upgrade.asker_of(self._host, origin.conversation)
         if asker is not None:
-            await self._follow(asker, "origin", seen)
+            self._links[name].add(_Link(await self._follow(asker, "origin", seen)))
         elif origin.was_asked:
             self.gaps.append(f"the conversation in which {origin.seat} was asked for it")
 
-    async def _follow_item(self, key: str, relation: Relation, seen: set[str], filed: int) -> None:
+    async def _follow_item(self, key: str, relation: Relation, seen: set[str], filed: int) -> str:
         """Add the item and the goals above it, and walk on to where each was filed."""
         try:
             trail = await self._read_trail(key)
         except Rejected:
             self.gaps.append(f"{key}, which was purged")
-            return
+            return ""
         first = trail.items[0]
         for item in trail.items:
             is_goal = item is not first
@@ -174,7 +218,11 @@ class Places:
             self._add_item(place)
             if place.name not in seen:
                 seen.add(place.name)
+                self._links[place.name] |= {
+                    _Link(_item_name(one.goal), one.since, one.until) for one in item.goals
+                }
                 await self._follow_filing(item, seen)
+        return _item_name(first.id)
 
     async def _follow_filing(self, item: Traced, seen: set[str]) -> None:
         if item.purged_goal:
@@ -182,7 +230,8 @@ class Places:
         if not item.filing.turn:
             return
         if origin := await self._stored(item.filing.turn) or upgrade.filer_of(item):
-            await self._follow(origin, "origin", seen, item.filing.position)
+            filed_in = await self._follow(origin, "origin", seen, item.filing.position)
+            self._links[_item_name(item.id)].add(_Link(filed_in))
         else:
             self.gaps.append(f"the conversation in which {item.filing.by} has filed {item.key}")
 

@@ -56,9 +56,11 @@ from crewlet.turns.context import event_of_log
 from crewlet.turns.messages.cancelled import has_cancelled
 
 _WITHOUT_TEXT: Final = {
+    "run.answer": "(answered a question)",
     "run.stop": "(stopped a run)",
     "task.erase": "(erased the conversation)",
     "turn.stop": "(stopped a turn)",
+    "workspace.automerge": "(turned automerge off)",
     "workspace.refuse": "(said no)",
 }
 
@@ -163,7 +165,8 @@ class LineageReader:
         copies = {one.position: one for one in forge.posts if one.position and one.place}
         for mark in (await self._marks(ON_ITEMS, key_of(item.id), where)).marks:
             was_closed_since = item.closing is not None and item.closing.position > mark.position
-            if mark.effect == "automerge" and (was_closed_since or not await self._may_give(mark)):
+            is_automerge = mark.effect == "automerge"
+            if is_automerge and (was_closed_since or not await self._covers(mark, place.name)):
                 continue
             touch = _touch(mark, place.name, where, is_own=is_own)
             words = replace(touch.words, goal=items.goal_of(place))
@@ -249,7 +252,7 @@ class LineageReader:
         it answers only one request.
         """
         if mark.effect == "automerge":
-            return mark.at >= place.since and await self._may_give(mark)
+            return mark.at >= place.since and await self._covers(mark, place.name)
         return mark.effect != "yes" and mark.at > place.since
 
     async def _waiting_in(
@@ -288,12 +291,11 @@ class LineageReader:
         self._cut(f"the stored record of what people did {where}")
         return Marks()
 
-    async def _may_give(self, mark: Mark) -> bool:
-        """Whether the person who set this `automerge` may approve the branch's work now."""
-        giver = mark.giver
-        return giver is not None and await may_approve(
-            self._host, giver, self._row.seat, exact=self._exact
-        )
+    async def _covers(self, mark: Mark, place: str) -> bool:
+        """Whether this `automerge` was set for the branch's work, by one who may approve it now."""
+        if mark.giver is None or not self.places.was_in_lineage(place, mark.at):
+            return False
+        return await may_approve(self._host, mark.giver, self._row.seat, exact=self._exact)
 
     def _cut(self, what: str) -> None:
         """Note that `what` could not be read, so objections may be missing."""
@@ -306,14 +308,14 @@ def _touch(mark: Mark, place: str, where: str, *, is_own: bool) -> Touch:
 
     `is_own` says that the place is the branch's own item or conversation. A note to a turn or a
     stop is treated as coming from elsewhere even then: no thread shows it, and the agent may never
-    have seen it.
+    have seen it. An answer is in no thread either, but the agent's turn goes on with it.
     """
-    is_note_or_stop = mark.effect == "words" and bool(mark.operation)
+    is_note_or_stop = mark.effect == "words" and mark.operation not in ("", "run.answer")
     words = Words(
         by=mark.by,
         at=mark.at,
         where=f"in a note to a turn {where}" if mark.operation == "seat.tell" else where,
-        text=_WITHOUT_TEXT.get(mark.operation, ""),
+        text="" if mark.event_id else _WITHOUT_TEXT.get(mark.operation, ""),
         is_no=mark.effect == "no",
         is_own=is_own and not is_note_or_stop,
         is_in_thread=is_own and not mark.operation,

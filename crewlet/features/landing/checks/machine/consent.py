@@ -21,7 +21,7 @@ from msgspec import Struct
 from crewlet.features.landing.checks.machine.yes import CLOCK_ERROR, Remark, Yes
 
 Effect: TypeAlias = Literal["words", "no", "yes", "automerge", "off"]
-"""`yes` is an approver's yes on a goal, and `off` ends `automerge`."""
+"""`yes` is an approver's yes on a goal, and `off` ends `automerge` and counts as words."""
 
 MAX_WORDS: Final = 30
 """How many objections are kept for one branch."""
@@ -124,7 +124,7 @@ def consent_of(lineage: Lineage) -> Consent:
     work descends from a place where it is set.
     """
     touches = sorted(lineage.touches, key=lambda one: (one.words.at, one.position))
-    objections = [one for one in touches if one.effect in ("words", "no")]
+    objections = [one for one in touches if one.effect in ("words", "no", "off")]
     offs = [one for one in touches if one.effect == "off"]
     given = [one for one in touches if one.effect == "automerge" and not _any_later(offs, one)]
     yeses = [one for one in touches if one.effect == "yes"]
@@ -136,6 +136,7 @@ def consent_of(lineage: Lineage) -> Consent:
         elif not any(yes.place == one.place and not is_later(one, yes) for yes in yeses):
             standing.append(one)
 
+    to_tell = [one.words for one in ended if not one.words.is_own and one.effect != "off"]
     in_force = [one for one in given if not _any_later(objections, one)]
     places = {one.place for one in in_force}
     covers_all = bool(in_force) and all(piece & places for piece in lineage.pieces)
@@ -143,7 +144,7 @@ def consent_of(lineage: Lineage) -> Consent:
         words=_latest([one.words for one in standing]),
         automerge=in_force[-1].words.by if covers_all else "",
         given_at=in_force[-1].words.at if covers_all else None,
-        instructions=tuple(one.words for one in ended if not one.words.is_own)[-MAX_WORDS:],
+        instructions=tuple(to_tell[-MAX_WORDS:]),
         has_unread=any(one.is_unread for one in ended),
         refused_at=max((one.words.at for one in objections if one.effect == "no"), default=None),
         doubt=lineage.doubt,

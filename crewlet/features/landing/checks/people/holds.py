@@ -106,6 +106,10 @@ class Holds:
         ids = tuple(item_ids)
         return await self._read(LAST_ACT, Names(names=ids)) if ids else 0
 
+    async def latest_position(self) -> int:
+        """Return the position of the last change to any item of the tracker, or 0."""
+        return await self._read(LAST_ACT, Names())
+
     async def _has_stopped_task(self, row: Landing) -> bool:
         tasks = [named_id(row.seat, id) for id in row.tasks]
         for task in tasks:

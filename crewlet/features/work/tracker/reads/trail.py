@@ -12,6 +12,8 @@ was made in an agent's turn. People's acts have none.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from datetime import datetime
+from itertools import zip_longest
 from typing import Final
 
 from msgspec import Struct
@@ -54,7 +56,8 @@ class Blocking(Struct, frozen=True, kw_only=True):
     - `assignees` are its present assignee, and the last one that a person has set.
     - `closing` is the act that closed it, or None if it is open.
     - `unlinking` is the act that removed the link, or None if it is still linked.
-    - `is_part`: it is a part of the item that it blocks.
+    - `is_part`: it is a part of the item that it blocks, and was not made one by an agent's move
+      after it was linked.
     """
 
     key: str
@@ -65,13 +68,25 @@ class Blocking(Struct, frozen=True, kw_only=True):
     is_part: bool
 
 
+class Membership(Struct, frozen=True):
+    """The time during which an item was a part of the goal with the id `goal`.
+
+    `since` is when an agent moved it there, or None if it was filed there or a person moved it.
+    `until` is when an agent moved it away, or None if it is still a part.
+    """
+
+    goal: str
+    since: datetime | None
+    until: datetime | None
+
+
 class Traced(Struct, frozen=True, kw_only=True):
     """What the trail has of one item.
 
     - `filing` is the act that created it.
     - `filed_on`: if a turn created it, the key of the item that this turn was working on, which is
       the one that the turn's cost was charged to. Otherwise ''.
-    - `latest` is the position of its last change.
+    - `goals` are its goal and the former goals that still count.
     - `closing` is the last act that closed it, even if it is open again. None if it never closed.
     - `assignments` are all changes of its assignee.
     - `changes` are its latest MAX_CHANGES changes outside turns, the oldest first. With `is_cut`,
@@ -86,7 +101,7 @@ class Traced(Struct, frozen=True, kw_only=True):
     assignee: str
     filing: Act
     filed_on: str
-    latest: int
+    goals: tuple[Membership, ...]
     closing: Act | None
     assignments: tuple[Act, ...]
     changes: tuple[Change, ...]
@@ -108,26 +123,32 @@ def _trail(tables: Tables, args: OneItem) -> Trail:
     while unread:
         item = unread.pop(0)
         if item.id not in found:
-            goals = {key: find(tables, key) for key in _goal_keys(tables, item)}
-            purged = next((key for key, goal in goals.items() if goal is None), "")
-            found[item.id] = _traced(tables, item, purged)
-            unread += filter(None, goals.values())
+            found[item.id] = traced = _traced(tables, item)
+            unread += (by_id(tables, one.goal) for one in traced.goals)
     return Trail(tuple(found.values()))
 
 
-def _goal_keys(tables: Tables, item: Item) -> list[str]:
-    """Return the keys of the item's goal and of the former goals that still count, latest first.
+def _goals(tables: Tables, item: Item) -> tuple[tuple[Membership, ...], str]:
+    """Return the item's goals that still count, latest first, and the key of a purged one or ''.
 
     If an agent moves the item away from a goal, that goal still counts: otherwise the agent could
     escape an objection there. A person's move ends all former goals.
     """
-    keys: list[str] = []
+    moves: list[Act] = []
     for act in _acts(tables, item, "field = 'parent'"):
-        keys = [*keys, act.new] if act.turn else [act.new]
-    return [key for key in reversed(keys) if key]
+        moves = [*moves, act] if act.turn else [act]
+    goals, purged = [], ""
+    for move, next_move in zip_longest(moves, moves[1:]):
+        if move.new and (goal := find(tables, move.new)):
+            since = move.at if move.turn and move.position > item.opened else None
+            goals.append(Membership(goal.id, since, next_move.at if next_move else None))
+        elif move.new:
+            purged = move.new
+    return tuple(reversed(goals)), purged
 
 
-def _traced(tables: Tables, item: Item, purged_goal: str) -> Traced:
+def _traced(tables: Tables, item: Item) -> Traced:
+    goals, purged_goal = _goals(tables, item)
     [filing] = _acts(tables, item, "field = 'created'")
     paid_by = (
         "SELECT key FROM cost JOIN item ON id = item WHERE turn = ? AND id != ? AND opened < ?"
@@ -147,7 +168,7 @@ def _traced(tables: Tables, item: Item, purged_goal: str) -> Traced:
         assignee=item.assignee,
         filing=filing,
         filed_on=filed_on[0] if filed_on else "",
-        latest=item.changed,
+        goals=goals,
         closing=closings[-1] if closings else None,
         assignments=tuple(_acts(tables, item, "field = 'assignee'")),
         changes=tuple(changes[-MAX_CHANGES:]),
@@ -185,11 +206,14 @@ def _blockers(tables: Tables, item: Item) -> Iterator[Blocking]:
     blockers: dict[str, Item] = {}
     by_people: set[str] = set()
     unlinkings: dict[str, Act | None] = {}
+    linked_at: dict[str, int] = {}
     for act in _acts(tables, item, "field = 'blocked_by'"):
         for keys, is_link in ((act.old, False), (act.new, True)):
             for blocker in filter(None, (find(tables, key) for key in keys.split(", ") if key)):
                 blockers[blocker.id] = blocker
                 unlinkings[blocker.id] = None if is_link else act
+                if is_link and (not act.turn or blocker.id not in linked_at):
+                    linked_at[blocker.id] = act.position
                 if is_link and not act.turn:
                     by_people.add(blocker.id)
     for id, blocker in blockers.items():
@@ -202,15 +226,20 @@ def _blockers(tables: Tables, item: Item) -> Iterator[Blocking]:
             assignees=(blocker.assignee, *(one.new for one in assigned_by_people[-1:])),
             closing=None if blocker.open else states[-1],
             unlinking=unlinkings[id],
-            is_part=_is_below(tables, blocker, item),
+            is_part=_is_below(tables, blocker, item, linked_at.get(id, 0)),
         )
 
 
-def _is_below(tables: Tables, item: Item, goal: Item) -> bool:
-    """Whether `item` is a part of `goal`, at any depth."""
-    while item.parent not in ("", goal.id):
+def _is_below(tables: Tables, item: Item, goal: Item, position: int) -> bool:
+    """Whether `item` is a part of `goal` at any depth, without an agent's move after `position`."""
+    while item.parent:
+        moves = _acts(tables, item, "field = 'parent'")[-1:]
+        if any(one.turn and one.position > position for one in moves):
+            return False
+        if item.parent == goal.id:
+            return True
         item = by_id(tables, item.parent)
-    return bool(item.parent)
+    return False
 
 
 class Names(Arguments, kw_only=True):
@@ -220,9 +249,9 @@ class Names(Arguments, kw_only=True):
 
 
 def _last_act(tables: Tables, args: Names) -> int:
-    """Return the position of the last change of the items with these ids."""
-    sql = f"SELECT max(changed) FROM item WHERE id IN ({marks(len(args.names))})"
-    [(position,)] = tables.all(sql, args.names)
+    """Return the position of the last change of the items with these ids, or else of any item."""
+    among = f" WHERE id IN ({marks(len(args.names))})" if args.names else ""
+    [(position,)] = tables.all(f"SELECT max(changed) FROM item{among}", args.names)
     return int(position or 0)
 
 
