@@ -4,6 +4,9 @@ Commands elsewhere in the node call `Lineages` when a person does one of these. 
 *place*, which is the item or conversation that the act belongs to, and stores a `Mark` there: who
 did what, and when. Before a merge, the node reads the marks of all places that the work descends
 from (its *lineage*).
+
+A `Giver` is the person who sets `automerge`, with their rights. A `Verdict` here is a person's
+answer to a request, and not the result of a check.
 """
 
 from __future__ import annotations
@@ -78,7 +81,7 @@ class Lineages(Consents):
         return Mark(effect="words", by=name, at=now, operation=operation, event_id=event_id)
 
     async def before_verdict(self, run: Run, verdict: Verdict) -> None:
-        if merge_of(run):
+        if merge_of(run):  # a request to merge
             if verdict.answer != "yes":
                 await self.refuse(run.handle, [await self._place_of(run)], verdict.by, verdict.at)
         elif self._has_merges() and _needs_mark(run, verdict):
@@ -104,7 +107,8 @@ class Lineages(Consents):
     async def current_request(self, handle: str, run_id: str, *, is_yes: bool) -> str:
         if not run_id.startswith("approval-") or handle not in self._host.company().workspaces:
             return run_id
-        from crewlet.features.landing.checks.consent import outdated  # it imports the tracker
+        # Imported here, so that loading this module does not load the tracker.
+        from crewlet.features.landing.checks.consent import outdated
 
         return await outdated.current_request(self._host, handle, run_id, is_yes=is_yes)
 
@@ -165,9 +169,10 @@ class Lineages(Consents):
         The item's own last change would not do: a newer comment on its goal or on a part would
         then count as later than the `automerge`, and end it.
         """
-        from crewlet.features.landing.checks.people.holds import Holds  # it imports the tracker
+        # Imported here, so that loading this module does not load the tracker.
+        from crewlet.features.landing.checks.people.holds import Holds
 
-        return await Holds(self._host, "", exact=True).latest_position()
+        return await Holds(self._host, "", exact=True).latest_position()  # this needs no seat
 
     async def automerge_run(self, run: Run, giver: Giver) -> None:
         await self.automerge_in(run.handle, await self._place_of(run), giver)

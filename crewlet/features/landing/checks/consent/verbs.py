@@ -44,8 +44,8 @@ class ItemConsent(Struct, frozen=True, kw_only=True):
     `refused_by` are those whose no stands. `may_merge`: the item is open, and some seat merges."""
 
     key: str
-    automerge: str
-    refused_by: tuple[str, ...]
+    automerge: str  # a person's name, or '' if `automerge` is not in force
+    refused_by: tuple[str, ...]  # the people who have refused the work, and not taken that back
     may_merge: bool
 
 
@@ -65,13 +65,14 @@ def _the_key(args: OfItem | Automerge) -> str:
 async def automerge(host: Host, args: Automerge, caller: Caller) -> Rows:
     lineages = _lineages(host)
     try:
-        item = await _open_item(lineages, args.key)
+        item = await _read_unless_closed(lineages, args.key)
         if args.off:
             await lineages.recorder.mark_item(item.id, _mark(host, "off", caller))
             note = f"automerge is off: only a later yes merges {item.key} or its parts"
         else:
+            # `giver` returns the caller with their rights, or raises Refused if they lack those.
             await lineages.automerge_item(item.key, await lineages.giver(caller, key=item.key))
-            note = await _outlook(host, item)
+            note = await _note_on_merging(host, item)
     except LogRefusal as error:
         raise refused(error) from None
     yield Done(target=item.key, node=host.node_id, changed=True, note=note)
@@ -89,7 +90,7 @@ async def automerge(host: Host, args: Automerge, caller: Caller) -> Rows:
 async def refuse(host: Host, args: OfItem, caller: Caller) -> Rows:
     lineages = _lineages(host)
     try:
-        item = await _open_item(lineages, args.key)
+        item = await _read_unless_closed(lineages, args.key)
     except LogRefusal as error:
         raise refused(error) from None
     await lineages.recorder.mark_item(item.id, _mark(host, "no", caller))
@@ -105,10 +106,11 @@ async def refuse(host: Host, args: OfItem, caller: Caller) -> Rows:
     row=ItemConsent,
 )
 async def consent(host: Host, args: OfItem, caller: Caller) -> Rows:
-    from crewlet.features.landing.checks.consent.outlook import consent_on  # it imports the tracker
+    # Imported here, so that loading this module does not load the tracker.
+    from crewlet.features.landing.checks.consent.outlook import consent_on
 
     try:
-        item = await _lineages(host).open_item(args.key)
+        item = await _lineages(host).open_item(args.key)  # this reads a closed item too
         found = await consent_on(host, item)
     except LogRefusal as error:
         raise refused(error) from None
@@ -123,12 +125,14 @@ async def consent(host: Host, args: OfItem, caller: Caller) -> Rows:
 
 
 def _lineages(host: Host) -> Lineages:
+    """Return the node's service that stores people's refusals and `automerge`."""
     found = host.find(Lineages)
     assert found is not None
     return found
 
 
-async def _open_item(lineages: Lineages, key: str) -> Detail:
+async def _read_unless_closed(lineages: Lineages, key: str) -> Detail:
+    """Read the item. Raises Refused if there is none, or if it is closed."""
     item = await lineages.open_item(key)
     if item.state in CLOSED:
         raise Refused("not_so", f"{item.key} is {item.state}; reopen it first")
@@ -146,7 +150,9 @@ def _mark(host: Host, effect: Literal["no", "off"], caller: Caller) -> Mark:
     return Mark(effect=effect, by=name, at=host.clock.now(), operation=operation)
 
 
-async def _outlook(host: Host, item: Detail) -> str:
-    from crewlet.features.landing.checks.consent.outlook import outlook  # it imports the tracker
+async def _note_on_merging(host: Host, item: Detail) -> str:
+    """Return a line that says whether the item's work will now merge by itself, or why not."""
+    # Imported here, so that loading this module does not load the tracker.
+    from crewlet.features.landing.checks.consent.outlook import outlook
 
     return await outlook(host, item)

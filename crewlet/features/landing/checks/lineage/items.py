@@ -1,8 +1,11 @@
 """Finds, in one item's history, the acts that make the node ask before a merge. No I/O.
 
 The item is one that the work descends from: its own, a goal above it, or one whose turn filed it.
-`touches_on` yields what people wrote or changed there after an agent got the item. `blocker_doubts`
-finds blockers that a person has set and an agent has closed or removed.
+`touches_on` yields a `Touch` for each thing that people wrote or changed there after an agent got
+the item. `blocker_doubts` finds blockers that a person has set and an agent has closed or removed.
+
+An `ItemPlace` is the item with its `relation` to the work. A *position* is the number of a change
+in the tracker's log.
 """
 
 from __future__ import annotations
@@ -103,13 +106,13 @@ def touches_on(
         meaning = (
             "words" if is_automerge_without_right and read.meaning == "courtesy" else read.meaning
         )
-        if own_words is not None:
+        if own_words is not None:  # the branch's own item
             is_harmless = act.position not in own_words
-        elif act.position in place.item.yeses and act.by in approvers:
+        elif act.position in place.item.yeses and act.by in approvers:  # a yes for a goal's parts
             yield touch("yes", post, "")
             continue
         else:
-            is_yes = meaning == "go-ahead" and act.by in approvers
+            is_yes = meaning == "go-ahead" and act.by in approvers  # the comment `crewlet approve`
             is_harmless = (is_yes or meaning == "courtesy") and not change.is_answer
         if not is_harmless:
             yield touch("no" if meaning == "no" else "words", post, change.text)
@@ -147,26 +150,26 @@ def blocker_doubts(
             is_persons = blocker.is_persons or any(
                 is_person(company, one) for one in blocker.assignees
             )
-            if lifted := _lifting(blocker, is_persons=is_persons and not blocker.is_part):
-                act, verb = lifted
+            if removal := _removal_by_agent(blocker, is_persons=is_persons and not blocker.is_part):
+                act, verb = removal
                 if act.at > yes_at:
                     yield f"{key} waited for {blocker.key}, which {act.by} has {verb}"
             elif is_persons and place.relation == "goal" and _still_blocks(blocker):
                 yield f"Its goal {key} waits for {blocker.key}"
 
 
-def _lifting(blocker: Blocking, *, is_persons: bool) -> tuple[Act, str] | None:
+def _removal_by_agent(blocker: Blocking, *, is_persons: bool) -> tuple[Act, str] | None:
     """Return the act with which an agent got rid of the blocker, and a verb that describes it.
 
     Return None if no agent did, or if it was free to. An act with a `turn` is an agent's.
     """
     closing, unlinking = blocker.closing, blocker.unlinking
     if unlinking is not None and not unlinking.turn:
-        return None
+        return None  # a person has removed the link
     if unlinking is not None and (closing is None or closing.position > unlinking.position):
         return (unlinking, "removed") if is_persons else None
     if closing is None or not closing.turn or closing.by == NODE:
-        return None
+        return None  # it is still open, or a person or the node has closed it
     if closing.new == "dropped":
         return closing, "dropped"
     return (closing, "closed") if is_persons else None

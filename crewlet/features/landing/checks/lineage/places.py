@@ -4,8 +4,12 @@ These *places* are the work's lineage, and a person's objection in any of them h
 an item the walk goes up to its goals, and to the place of the turn that filed it. From a
 colleague's question it goes to the place of the turn that asked.
 
-Each place also says where its *task* ends. What people wrote up to there is the order for the work,
-and only what came later can be an objection.
+Each place also says where its *task* ends: the part in which people ordered the work. Only what
+they wrote later can be an objection.
+
+An `Origin` points to a place, and the walk begins at the branch's own, its *roots*. A `Trail` is
+what the tracker has of an item and of the goals above it. An item's `filing` is the act that
+created it.
 """
 
 from __future__ import annotations
@@ -30,6 +34,7 @@ from crewlet.storage.statelog.domain import Rejected
 from crewlet.turns.context import event_of_log
 
 MAX_PLACES: Final = 50
+"""The most places that one walk follows. Beyond that, a person decides."""
 
 ReadTrail: TypeAlias = Callable[[str], Awaitable[Trail]]
 Relation: TypeAlias = Literal["own", "goal", "origin"]
@@ -76,7 +81,9 @@ class ConversationPlace(Struct, frozen=True):
     since: datetime
     messages: tuple[tuple[str, datetime], ...] = ()
     is_origin: bool = False
-    """A turn here has filed or asked for the work. A conversation then must have a row of marks."""
+    """A turn here has filed or asked for the work.
+
+    That has made the node store who writes in this conversation, so that record must exist."""
 
     @property
     def name(self) -> str:
@@ -84,7 +91,11 @@ class ConversationPlace(Struct, frozen=True):
 
 
 class _Link(Struct, frozen=True):
-    """A step of the walk, to the place with the name `to`. Its times are those of `Membership`."""
+    """A step of the walk, to the place with the name `to`.
+
+    If an agent has moved an item below a goal or away from it, the link to that goal is valid only
+    from `since` or until `until`. None means no such limit.
+    """
 
     to: str
     since: datetime | None = None
@@ -108,6 +119,7 @@ def roots_of(row: Landing) -> list[Origin]:
             seat=row.seat,
             conversation=name,
             at=row.changed_at,
+            # A task outside any conversation has no message that counts as the order.
             since=NEVER if event_of_log(name) else row.asked_at,
             was_asked=name == source.conversation and was_asked(row.seat, source.origin.chain),
         )
@@ -134,6 +146,8 @@ class Places:
 
     async def pieces(self, roots: Iterable[Origin]) -> tuple[frozenset[str], ...]:
         """Walk back from each root, and return the names of the places that each walk has reached.
+
+        The walks also fill `items`, `conversations` and `gaps`. Some callers want only those.
 
         One such set is a *piece*: a branch with the work of two unrelated items has two, and
         `automerge` must cover both. A conversation is no piece of its own if the branch has an item

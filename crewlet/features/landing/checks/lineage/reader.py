@@ -4,6 +4,10 @@ The node does this before a merge, because an objection anywhere in this *lineag
 come from the tracker, the forge, the stored marks (marks/store.py), and messages that still wait in
 a mailbox. If a part cannot be read, the result says so, and a person decides.
 
+A *place* is one of those items or conversations. A *mark* is the stored record of an act that the
+tracker does not show, such as a chat message. Each act, from any source, becomes a `Touch`. `row`
+is the branch's stored state.
+
 Calls raise LogRefusal and StoreUnavailable.
 """
 
@@ -66,7 +70,7 @@ _WITHOUT_TEXT: Final = {
 
 
 async def read_consent(host: Host, row: Landing, *, exact: bool) -> Consent:
-    """Return the objections that stand against the branch, and whether `automerge` is set.
+    """Return the objections that still count against the branch, and whether `automerge` is set.
 
     Each objection gets its text, if that can still be read. If the agent has yet to be told an
     instruction whose text is lost, a person must decide. With `exact`, the read includes every
@@ -74,7 +78,7 @@ async def read_consent(host: Host, row: Landing, *, exact: bool) -> Consent:
     """
     consent = consent_of(await LineageReader(host, row, exact=exact).read())
     known = {one.key: one for one in row.words or ()}
-    opened_at = await upgrade.shown_until(host, row)
+    opened_at = await upgrade.shown_until(host, row)  # None, unless an old release has asked
     words = []
     for one in consent.words:
         shown_at = opened_at if opened_at and one.at < opened_at else None
@@ -149,7 +153,7 @@ class LineageReader:
         """Return people's acts on the item: in its history, on the forge, and in its marks."""
         item = place.item
         if item.is_cut:
-            self._cut(f"all changes of {item.key}")
+            self._note_unreadable(f"all changes of {item.key}")
         changes = items.changes_of(place, self._company)
         posts = [Post(by=one.act.by, at=one.act.at, position=one.act.position) for one in changes]
         forge = await self._on_forge(item.id, posts)
@@ -211,14 +215,15 @@ class LineageReader:
         where = f"in {'a task' if is_task else place.conversation} of {place.seat}"
         waiting = [] if is_task else await self._waiting_in(place, where, is_own=is_own)
         key = conversation_key(place.seat, place.conversation)
-        has_row = place.is_origin and not is_task
-        stored = await self._marks(IN_CONVERSATIONS, key, where, must_exist=has_row)
+        # When a turn files or asks for work, the node stores a row of marks for its conversation.
+        must_exist = place.is_origin and not is_task
+        stored = await self._marks(IN_CONVERSATIONS, key, where, must_exist=must_exist)
         if stored.cut_at is not None and stored.cut_at > place.since:
-            self._cut(f"all words {where}")
+            self._note_unreadable(f"all words {where}")
         marks = list(stored.marks)
         if is_own and place.conversation == row.chat:
-            marks += self._said()
-        touches = {}
+            marks += self._marks_on_branch()
+        touches = {}  # by what, who and when, so that an act from two sources counts once
         for mark in marks:
             touches[mark.effect, mark.by, mark.at] = _touch(mark, place.name, where, is_own=is_own)
         for mark, touch in waiting:
@@ -232,7 +237,7 @@ class LineageReader:
                 self._doubts.append(f"It was done for a task of {place.seat} that was cancelled")
         return list(touches.values())
 
-    def _said(self) -> list[Mark]:
+    def _marks_on_branch(self) -> list[Mark]:
         """Return, as marks, the chat messages that the branch's own row has recorded."""
         return [
             Mark(
@@ -263,7 +268,7 @@ class LineageReader:
             self._mail[place.seat] = await mail_of(self._host, place.seat)
         mail = self._mail[place.seat]
         if mail.is_cut:
-            self._cut(f"more than {MAX_READ:,} messages in the mailbox of {place.seat}")
+            self._note_unreadable(f"more than {MAX_READ:,} messages in the mailbox of {place.seat}")
         found = []
         for event in mail.of(place.conversation):
             is_unread = is_own and event.id not in self._row.source.origin.triggers
@@ -288,7 +293,7 @@ class LineageReader:
             found = await table.get(self._host.store, key)
             if found is not None or not must_exist:
                 return found or Marks()
-        self._cut(f"the stored record of what people did {where}")
+        self._note_unreadable(f"the stored record of what people did {where}")
         return Marks()
 
     async def _covers(self, mark: Mark, place: str) -> bool:
@@ -297,7 +302,7 @@ class LineageReader:
             return False
         return await may_approve(self._host, mark.giver, self._row.seat, exact=self._exact)
 
-    def _cut(self, what: str) -> None:
+    def _note_unreadable(self, what: str) -> None:
         """Note that `what` could not be read, so objections may be missing."""
         self._is_cut = True
         self.places.gaps.append(what)

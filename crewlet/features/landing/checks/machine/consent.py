@@ -1,4 +1,4 @@
-"""Decides which objections of people still stand against a merge, and if `automerge` holds.
+"""Decides which objections of people still count against a merge, and if `automerge` applies.
 
 The input is the work's *lineage*: all that people did on its item, on the goals above it, and in
 the conversations that led to it. Each act that is not harmless is *words*, such as any comment, or
@@ -59,7 +59,7 @@ class Words(Struct, frozen=True, kw_only=True, omit_defaults=True):
 class Touch(Struct, frozen=True, kw_only=True):
     """One act of a person in the item or conversation `place`. `words` has who, when and what.
 
-    - `position` is its place in the tracker's log, or 0 if it has none, as in a conversation.
+    - `position` is its number in the tracker's log, or 0 if it has none, as in a conversation.
     - `is_copied`: it was written on a forge, so its time is by the forge's clock.
     - `is_unread`: it still waits in the mailbox of the seat that does the work.
     """
@@ -75,8 +75,8 @@ class Touch(Struct, frozen=True, kw_only=True):
 class Lineage(Struct, frozen=True, kw_only=True):
     """All acts of people that bear on one branch. An `automerge` without the right is left out.
 
-    - `pieces`: a branch may have the work of several items or conversations. For each, this has the
-      names of the places that it descends from.
+    - `pieces`: a branch may have the work of several items or conversations. Each such *piece* is
+      given as the names of all items and conversations that it descends from (its *places*).
     - `doubt` says why a person must decide in any case, or is empty.
     - `is_cut`: a part could not be read, so objections may be missing.
     - `awaits_yes`: an approver's yes still waits in the mailbox of the seat that does the work.
@@ -92,7 +92,7 @@ class Lineage(Struct, frozen=True, kw_only=True):
 class Consent(Struct, frozen=True, kw_only=True):
     """What the acts in a lineage mean for the merge.
 
-    - `words` are the objections that stand, the oldest first.
+    - `words` are the objections that still count, the oldest first.
     - `automerge` names who has set it, and `given_at` says when. Both are empty unless it is in
       force for all of the branch's work.
     - `instructions` are objections that their writer's `automerge` has ended, from outside the
@@ -113,12 +113,12 @@ class Consent(Struct, frozen=True, kw_only=True):
     awaits_yes: bool = False
 
     def mode(self, merge: str) -> str:
-        """Return the seat's mode `merge`, with `ask` turned into `auto` by `automerge`."""
+        """Return `merge`, the seat's `workspace.merge`, but `auto` for `ask` with `automerge`."""
         return "auto" if merge == "ask" and self.automerge else merge
 
 
 def consent_of(lineage: Lineage) -> Consent:
-    """Decide which objections still stand, and whether `automerge` is in force.
+    """Decide which objections still count, and whether `automerge` is in force.
 
     `automerge` is in force if no objection and no `off` came after it, and if each piece of the
     work descends from a place where it is set.
@@ -168,7 +168,7 @@ def _any_later(touches: Sequence[Touch], other: Touch) -> bool:
 
 
 def is_later(one: Touch, other: Touch) -> bool:
-    """Whether `one` came after `other`. If `one` is from a forge and that is in doubt, it did.
+    """Whether `one` came after `other`. In doubt, an act `one` from a forge counts as later.
 
     Positions in the tracker's log are exact, so they decide where they can. But a post from a forge
     gets its position only when the node copies it, so for such a post the times decide. Two things
@@ -204,8 +204,8 @@ def remarks_from_elsewhere(consent: Consent, yes: Yes | None, now: datetime) -> 
     and ends his earlier yes. An objection keeps its real time if it is on the work's own item or
     conversation, or if the giver of the yes wrote it.
 
-    If a part of the lineage could not be read, an objection is assumed, unless a person has said
-    yes by other means than a review on the forge.
+    If a part of the lineage could not be read, the result has a made-up objection. It has none if
+    a person has said yes by a command or a comment, and not by a review on the forge.
     """
     giver = yes.by.removeprefix("operator ") if yes else ""
     seen = [

@@ -56,7 +56,8 @@ class Holds:
     """Reads the items of one seat. Methods raise LogRefusal, Rejected and StoreUnavailable.
 
     With `exact`, a read sees every confirmed write. Without, it is cheaper, but sees only the
-    writes that this node knows of.
+    writes that this node knows of. `seat` may be '' for the plain reads of an item, such as `trail`
+    and `thread`.
     """
 
     def __init__(self, host: Host, seat: str, *, exact: bool) -> None:
@@ -99,6 +100,7 @@ class Holds:
         return await self._read(SURROUNDINGS, OneItem(key=key))
 
     async def trail(self, key: str) -> Trail:
+        """Return the item and each goal above it, with people's changes and their blockers."""
         return await self._read(TRAIL, OneItem(key=key))
 
     async def last_change(self, item_ids: Iterable[str]) -> int:
@@ -148,7 +150,7 @@ class Holds:
         return effects(row, await thread_of(self._host, row, await self.record(key)))
 
     async def comment_at(self, key: str, position: int) -> str:
-        """Return the number of the comment at a position, or '' if that change did more."""
+        """Return the number of the comment at a position, or '' unless that is only a comment."""
         fields = await self.changes_at(key, position)
         return fields["comment"].new or "" if fields.keys() - {"followers"} == {"comment"} else ""
 
