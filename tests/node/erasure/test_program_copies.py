@@ -6,6 +6,7 @@ import asyncio
 import pytest
 
 from crewlet.features.knowledge.learning.episodes import EPISODES
+from crewlet.node.erasure.row import ROWS
 from tests.agents.programs.company import until
 from tests.agents.programs.test_program_turns import after, company  # noqa: F401
 from tests.node.erasure import traces
@@ -39,3 +40,30 @@ def test_the_next_turn_begins_a_session_without_the_copy(company, source, tmp_pa
             assert "I am Bob." in last["stdin"] and MARK not in str(last)
 
     asyncio.run(main())
+
+
+def test_a_program_that_has_outlasted_its_node_ends_its_turn_before_the_erasing(company, tmp_path):
+    waits = f"touch {tmp_path}/waiting; while [ ! -e {tmp_path}/go ]; do sleep 0.05; done"
+
+    async def main():
+        async with company(PLANS["lesson"][0], {"shell": waits}, {}, top=TOP, memory=True) as acme:
+            await acme.node.request("dev", f"My allergy is {MARK}.", conversation="ada")
+            await acme.node.send("dev", "I am Bob.", conversation="bob", id="b")
+            await until(lambda: asyncio.sleep(0, (tmp_path / "waiting").exists()))
+            try:
+                assert (await acme.node.erase("dev", "ada", within_s=0.1)).state == "running"
+                await until(lambda: is_held(acme.node))
+                await acme.moved("n1")
+                await until(lambda: asyncio.sleep(0, acme.node.turns.running("dev")))
+            finally:
+                (tmp_path / "go").touch()
+            await acme.node.request("dev", "Who am I?", conversation="bob")
+            assert (await acme.node.status("dev", "b")).answer == "done"
+            assert len(acme.runs) == 3 and MARK not in str(acme.runs[-1])
+            assert traces.in_files(acme.node.parts.data) == []
+
+    asyncio.run(main())
+
+
+async def is_held(node):
+    return any(row.held for row in await ROWS.values(node.broker.store))
