@@ -39,13 +39,16 @@ class Automerge(Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class ItemConsent(Struct, frozen=True, kw_only=True):
-    """`automerge` names who has set it for the item's work, if it is in force.
+    """What people have decided in advance about an item's work.
 
-    `refused_by` are those whose no stands. `may_merge`: the item is open, and some seat merges."""
+    - `automerge` is the name of the person who has set automerge, or '' if it is not in force.
+    - `refused_by` are the people who have refused the work, and not taken that back.
+    - `may_merge`: the item is open, and at least one seat has `workspace.merge` on.
+    """
 
     key: str
-    automerge: str  # a person's name, or '' if `automerge` is not in force
-    refused_by: tuple[str, ...]  # the people who have refused the work, and not taken that back
+    automerge: str
+    refused_by: tuple[str, ...]
     may_merge: bool
 
 
@@ -102,7 +105,7 @@ async def refuse(host: Host, args: OfItem, caller: Caller) -> Rows:
     "workspace.consent",
     OfItem,
     route="GET /work/{key}/consent",
-    about="Who has set automerge for an item's work, and whose no stands",
+    about="Who has set automerge for an item's work, and who has refused it",
     row=ItemConsent,
 )
 async def consent(host: Host, args: OfItem, caller: Caller) -> Rows:

@@ -19,41 +19,48 @@ from crewlet.turns.contract.branch import FileChange
 class Work(Struct, frozen=True, kw_only=True):
     """One seat's branch for an item, after its last turn. The diff runs from `start` to `head`.
 
-    `unpushed` describes what only the checkout has. `check` is the verdict on this head, if any.
+    - `commits` and `files` may be cut short. Their counts are those of the whole lists.
+    - `unpushed` describes the changes that only the checkout has.
+    - `check` is the result of the check on this head, or null before the check.
+    - `sent_back` is the highest number of failed checks that one turn was sent to mend.
 
-    Only a reader gets the rest. `merges`: the seat's `workspace.merge` is on. `approved`: a
-    yes waits for its merge. `mergeable`: a yes would merge it. `state`, `base`, `waits_for` and the
-    agent's `answer` are those of its landing, and `pull_request` is a URL. `reason` says why
-    the node merges it, or has done so. `words` are those that stand in its lineage, and
-    `automerge` names who has set that.
+    The other fields are not stored. The node fills them in when it shows the work:
+
+    - `merges`: the seat's `workspace.merge` is not `off`.
+    - `approved`: a person has said yes, and the merge is still to come.
+    - `mergeable`: a yes would merge it now.
+    - `state` is the stage of the merge, such as "waiting", and `base` the branch that it goes into.
+    - `waits_for` is a phrase such as "its check".
+    - `pull_request` is a URL, and `answer` is the agent's last answer.
+    - `reason` says why the node merges it, or has merged it.
+    - `words` are people's objections that still count against the merge.
+    - `automerge` is the name of the person who has set automerge, or ''.
     """
 
     seat: str
     branch: str
     start: str = ""
     head: str = ""
-    # A long list of commits or files is cut short. Its count is that of the whole list.
     commits: tuple[Commit, ...] = ()
     commit_count: int = 0
     files: tuple[FileChange, ...] = ()
     file_count: int = 0
     unpushed: str = ""
-    check: Finding | None = None  # the whole result of the check, or None before the check
-    sent_back: int = 0  # the most failed checks that one turn was sent to mend
+    check: Finding | None = None
+    sent_back: int = 0
 
-    # The fields below are empty in the store. people/views.py fills them in for display, from the
-    # company file and from the branch's stored state, its `Landing`.
+    # people/views.py fills these in.
     merges: bool = False
     approved: bool = False
     mergeable: bool = False
-    state: str = ""  # a `State` of row.py, such as "waiting"
+    state: str = ""
     base: str = ""
-    waits_for: str = ""  # a phrase such as "its check", or ''
+    waits_for: str = ""
     pull_request: str = ""
     answer: str = ""
     reason: str = ""
-    words: tuple[Words, ...] = ()  # people's objections that still count against the merge
-    automerge: str = ""  # the name of the person who has set `automerge`, or '' if it is not set
+    words: tuple[Words, ...] = ()
+    automerge: str = ""
 
     @property
     def verdict(self) -> str:
@@ -68,9 +75,8 @@ class Work(Struct, frozen=True, kw_only=True):
         return bool(self.unpushed) or (bool(self.files) and self.verdict != "merged")
 
 
-# A `Words` as a `Review` shows it. Its "reader" is the person who has asked for the review.
 class ReadWords(Struct, frozen=True, kw_only=True):
-    """What a person has written about the work. It `is_yours` if the reader has written it."""
+    """One objection in a `Review`. It `is_yours` if the person who reviews has written it."""
 
     by: str
     at: datetime
@@ -82,24 +88,31 @@ class ReadWords(Struct, frozen=True, kw_only=True):
 class Review(Struct, frozen=True, kw_only=True):
     """What a person needs to decide whether `commit` is merged into `base`.
 
-    `request` is the id of the request that waits. Without one, the yes goes to the item `key`.
-    `summary` is the agent's own. `check` is the verdict, `why` the reason that the node asks,
-    and `findings` what needs a person in the change, with the `quotes` of its protected files."""
+    - `request` is the id of the open request to merge. If it is '', a yes goes to the item `key`.
+    - `summary` is the agent's own account of the work.
+    - `check` is the check's result, as a line for people.
+    - `why` is the reason that the node asks.
+    - `findings` says what in the change itself needs a person, such as an edited Makefile.
+      `quotes` has the changed lines of such protected files.
+    - `words` are people's objections that still count against the merge.
+    - `automerge` is the name of the person who has set automerge, or ''.
+    - `pull_request` is a URL, or ''.
+    """
 
-    request: str  # '' if no request to merge is open
-    key: str  # '' if the branch has no item
+    request: str
+    key: str
     title: str
     seat: str
     branch: str
     base: str
     commit: str
     summary: str
-    check: str  # the check's result as a line for people; `Work.check` has it as an object
+    check: str
     why: str
-    findings: str  # '' if nothing in the change itself needs a person
+    findings: str
     quotes: tuple[Quote, ...]
-    words: tuple[ReadWords, ...]  # people's objections that still count against the merge
-    automerge: str  # the name of the person who has set `automerge`, or '' if it is not set
+    words: tuple[ReadWords, ...]
+    automerge: str
     files: tuple[FileChange, ...]
     file_count: int
-    pull_request: str  # a URL, or ''
+    pull_request: str
