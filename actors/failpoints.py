@@ -66,13 +66,6 @@ NAMES: Final = (
     "memory_after_request",
 )
 
-NOT_YET: Final = {
-    "after_pin": "the broker pins no client: the fence is checked at the completion",
-    "mid_eventstore_commit": "there is no event store",
-    "mid_page_scatter": "no read is scattered over a fleet",
-}
-"""Failpoints of features that do not exist, with the reason."""
-
 _HOW: Final = {"kill": signal.SIGKILL, "stop": signal.SIGSTOP}
 
 _armed: dict[str, tuple[int, signal.Signals]] = {}

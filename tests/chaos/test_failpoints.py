@@ -123,7 +123,6 @@ def test_each_name_is_one_place_and_chaos_runs_arm_it() -> None:
         set(NTH) | set(OF_APPLIES) | {"after_dlq_before_term"} | ASKS | RUNS | FIRES | WRITES
         == set(failpoints.NAMES) - MIGRATION - UPLOADS - MERGES
     )
-    assert not set(failpoints.NOT_YET) & set(failpoints.NAMES)
 
 
 def test_no_state_machine_has_a_failpoint() -> None:
