@@ -1,14 +1,11 @@
-"""What the gateway knows of the providers' APIs: paths, limits and usage. No I/O."""
+"""What the gateway knows of the providers' APIs: paths, limits and fields. No I/O."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping
 from typing import Final
 
 from msgspec import Struct
-
-from crewlet.agents.models.reply import Json, Usage
 
 
 class Api(Struct, frozen=True, kw_only=True):
@@ -19,7 +16,6 @@ class Api(Struct, frozen=True, kw_only=True):
     - `limit` is the path of keys to the request's limit on output tokens.
     - `unbounded` are fields that let a request cost more than its size shows, such as a reference
       to an earlier response. The value 1 is harmless. `a.b` is the field `b` of the object `a`.
-    - `counts` and `usage` are not used: `Arrival` reads the counts of all APIs.
     - `fields` are the top-level fields that reach no other host and choose no other model. They are
       separated by spaces.
     - `last_events` are the types after which a client may close the stream.
@@ -31,8 +27,6 @@ class Api(Struct, frozen=True, kw_only=True):
     paths: re.Pattern[str]
     limit: tuple[str, ...]
     unbounded: tuple[str, ...] = ()
-    counts: Callable[[Json], object] | None = None
-    usage: Callable[[Mapping[str, object]], Usage] | None = None
     last_events: tuple[str, ...] = ()
     fields: str = ""
 
