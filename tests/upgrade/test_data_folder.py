@@ -5,7 +5,7 @@ import re
 import pytest
 
 from tests.end_to_end.harness import until
-from tests.released.checkout import RELEASE_WITH_AGENTS
+from tests.released.checkout import LAST_RELEASE, RELEASE_WITH_AGENTS
 from tests.upgrade.data_folder import CONVERSATIONS, build
 from tests.upgrade.deployment import CURRENT
 from tests.upgrade.formats import FORMATS, StorageFormat, cases
@@ -13,6 +13,7 @@ from tests.upgrade.formats import FORMATS, StorageFormat, cases
 pytestmark = [pytest.mark.real, pytest.mark.certifies(2523)]
 
 WITH_AGENTS = StorageFormat(number=2, commit=RELEASE_WITH_AGENTS, protocol=2)
+NOT_MIGRATED = StorageFormat(number=4, commit=LAST_RELEASE, protocol=4)
 IGNORE_A_STALE_FILE = FORMATS[:2]
 """Their single node ran the active revision. Since then it runs its file."""
 
@@ -22,7 +23,11 @@ IGNORE_A_STALE_FILE = FORMATS[:2]
     "killed", [pytest.param(False, marks=pytest.mark.long), True], ids=["stopped", "killed"]
 )
 @pytest.mark.parametrize(
-    "stored", [*cases(FORMATS), pytest.param(WITH_AGENTS, id="with-agents", marks=pytest.mark.long)]
+    "stored",
+    [
+        *cases([*FORMATS, NOT_MIGRATED]),
+        pytest.param(WITH_AGENTS, id="with-agents", marks=pytest.mark.long),
+    ],
 )
 def test_a_released_data_folder_opens_whole(stored, killed, code_of, tmp_path, cleanup):
     edits_file = stored not in IGNORE_A_STALE_FILE

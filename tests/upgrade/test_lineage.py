@@ -6,7 +6,10 @@ from tests.features.landing.checks.shop import call, finished, running, work
 from tests.features.landing.checks.test_upgrade import ASK, assert_merged_once, offered
 from tests.released.checkout import LAST_RELEASE, checkout
 from tests.upgrade.test_comments import as_ada
-from tests.upgrade.test_landings import upgrade
+from tests.upgrade.test_landings import (
+    test_landings_merges_and_the_base_are_kept,  # noqa: F401 - it runs again, with this `old`
+    upgrade,
+)
 
 pytestmark = [
     pytest.mark.real,
