@@ -174,7 +174,8 @@ class SessionKeeper(Actor):
             case machine.Renewed(again=again):
                 self._notify(SessionRenewed(again))
             case machine.Doubted():
-                log.warning("session_unconfirmed", node=self._node)
+                # An election of the broker is enough. If it lasts, `session_ended` is the error.
+                log.info("session_unconfirmed", node=self._node)
                 self._notify(SessionUnconfirmed())
             case machine.Ended(reason=reason):
                 log.error("session_ended", node=self._node, reason=reason)

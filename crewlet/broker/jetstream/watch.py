@@ -197,7 +197,7 @@ class JetStreamWatch:
         if self._pass is not None and loop.time() - self._last_s > SILENCE_S:
             if not self._live():
                 return
-            log.warning("store_watch_silent", bucket=self._bucket.name)
+            log.info("store_watch_silent", bucket=self._bucket.name)  # as when its server restarts
             self._again()
         self._timer = loop.call_later(HEARTBEAT_S, self._look)
 

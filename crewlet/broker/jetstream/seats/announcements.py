@@ -44,6 +44,9 @@ CREATE_S: Final = (1.0, 5.0)
 """Deadline of the first and of later tries to create a consumer. A cluster may place it on a
 server that has just died; the next try is placed anew."""
 
+WARN_AFTER_S: Final = 15.0
+"""Longer than an election, which the restart of any member of the cluster can cause."""
+
 BACKOFF_S: Final = (0.05, 0.3)
 
 _HEARTBEAT: Final = "100"
@@ -145,6 +148,8 @@ class Announcements:
 
     async def _create_until_done(self) -> None:
         failures = 0
+        loop = asyncio.get_running_loop()
+        warn_at = loop.time() + WARN_AFTER_S
         while self._consumer is None:
             try:
                 if self._connection.connected:
@@ -153,7 +158,8 @@ class Announcements:
             except NotLive:
                 return
             except (ApiError, Unavailable) as error:
-                if not failures:
+                if loop.time() >= warn_at:
+                    warn_at = float("inf")
                     log.warning("announcements_interrupted", error=str(error))
                 failures += 1
             await asyncio.sleep(random.uniform(*BACKOFF_S))  # noqa: S311
