@@ -1,6 +1,8 @@
 """A team's ordinary comments on work that waits, on an item and on a pull request."""
 
 # ruff: noqa: F401, F811 - a fixture of another file
+from functools import partial
+
 import httpx2
 import pytest
 from msgspec.structs import replace
@@ -9,6 +11,8 @@ from crewlet.errors import StoreUnavailable
 from crewlet.features.approvals import answers
 from crewlet.features.landing.checks import lander
 from crewlet.features.landing.checks.machine.hint import BY_COMMENT, BY_REVIEW, NOT_YET
+from crewlet.features.landing.checks.people.holds import Holds
+from crewlet.features.supervision.board.wording import result_of
 from crewlet.features.work.tracker.writes.commands import ADD_COMMENT, AddComment
 from crewlet.framework.domains.calls import operator
 from tests.agents.workspaces.conftest import sh
@@ -48,6 +52,29 @@ def told(forge, number):
 
 
 # -- on an item ------------------------------------------------------------------------
+
+
+async def says_nothing(turn):
+    return None
+
+
+@pytest.mark.certifies(298)
+def test_a_request_to_merge_wakes_no_follower_of_the_item():
+    lead = {"sandbox": "off", "role": {"handler": {"python": f"{__name__}:says_nothing"}}}
+    with embedded({"dev": ASK, "lead": lead}) as shop:
+        shop.file("dev", *work("echo one > a.txt"), followers=["lead"])
+        skips = partial(shop.call, "events", type="notification_skipped")
+        shop.wait(lambda: "a question of dev" in str(skips()))
+
+
+def test_the_result_of_a_merged_part_lacks_the_nodes_hint(shop):
+    key = offered(shop, call("reply", text=""))
+    ada_says(shop, key, "Have a nice weekend")
+    shop.wait(lambda: NOT_YET in str(shop.comments(key)))
+    ada_says(shop, key, "crewlet approve")
+    shop.reaches(key, "done")
+    result = result_of(shop.on_node(Holds(shop.host, "dev", exact=True).thread(key)))
+    assert "All tests pass." in result and NOT_YET not in result
 
 
 @pytest.mark.quick

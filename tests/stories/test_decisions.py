@@ -2,7 +2,6 @@
 
 import pytest
 
-from crewlet.features.approvals.wording import is_notice
 from crewlet.features.landing.checks import lander
 from tests.features.landing.checks.embedded import embedded
 from tests.features.landing.checks.shop import mend
@@ -40,8 +39,7 @@ def test_an_item_says_each_fact_once_from_the_request_to_the_merge(shop):
     facts = ("sh check.sh", "a.txt +1", f"crewlet approve {id}", "Merged into main", "Approved by")
     assert {fact: said.count(fact) for fact in facts} == dict.fromkeys(facts, 1)
     assert f"`Check passed on {shop.verdicts(key)[0]['head'][:7]}.`\n\nAll tests pass." in said
-    (request,) = (one for one in shop.comments(key) if id in one)
-    assert is_notice("dev", request)
+    assert sum(id in one for one in shop.comments(key)) == 1
 
 
 @pytest.mark.certifies(951)

@@ -66,7 +66,7 @@ def an_unclear_answer_gets_no_reply(patch: Patches) -> None:
 @TIER.fault(f"{TALK}a_question_its_reminder_and_its_verdict_wake_no_other_follower", lines=(298,))
 def a_question_wakes_the_followers(patch: Patches) -> None:
     """A posted question is taken for an agent's comment."""
-    patch.set(wording, "is_notice", lambda handle, said: False)
+    patch.set(wording, "has_notice_mark", lambda handle, said: False)
 
 
 @TIER.fault(f"{TALK}one_loop_makes_one_question_and_its_yes_resumes_both_seats", lines=(296,))

@@ -19,13 +19,13 @@ from crewlet.broker.queue.decode import conversation_identity
 from crewlet.errors import CorruptEvent
 from crewlet.events import decode
 from crewlet.features.approvals.namesakes import namesake_of
-from crewlet.features.landing.checks.effects import items_of
 from crewlet.features.landing.checks.machine.hint import Hint, for_reply, hints
 from crewlet.features.landing.checks.machine.row import Landing
 from crewlet.features.landing.checks.machine.thread import is_waiting
 from crewlet.features.landing.checks.people.holds import Holds
+from crewlet.features.landing.checks.people.items import ItemWriter
 from crewlet.features.landing.checks.people.requests import merge_of
-from crewlet.features.landing.checks.people.threads import Record, is_nodes, thread_of
+from crewlet.features.landing.checks.people.threads import Record, thread_of
 from crewlet.features.landing.checks.store import LandingStore
 from crewlet.features.work.tracker.queries import start_of
 from crewlet.features.work.tracker.results import Detail
@@ -102,18 +102,20 @@ async def tell_on_items(host: Host, row: Landing) -> None:
     for key in row.keys if is_waiting(row) else ():
         found, record = await hints_on(host, row, key)
         for hint in (one for one in found if not one.post.place):  # a `place` is on a forge
-            if _is_told(host, hint, record) or await awaits_reply(host, row, hint, record):
+            if _is_told(row, hint, record) or await awaits_reply(host, row, hint, record):
                 continue
             op_id = derived_op_id(max(hint.since, hint.post.at), row.id, key, hint.way, step="hint")
-            await items_of(host, row).comment(op_id, key=key, text=hint.text)
+            is_outsiders = not row.source.is_trusted
+            writer = ItemWriter(host.state_logs, row.seat, hint.mark, outsider=is_outsiders)
+            await writer.comment(op_id, key=key, text=hint.text)
 
 
-def _is_told(host: Host, hint: Hint, record: Record) -> bool:
+def _is_told(row: Landing, hint: Hint, record: Record) -> bool:
     """Whether an agent or the node has already given this advice on the item."""
     return any(
-        one.text.endswith(hint.way) and datetime.fromisoformat(one.at) >= hint.since
+        one.turn == hint.mark or (one.by == row.seat and one.text.endswith(hint.way))
         for one in record.item.comments
-        if one.turn or is_nodes(host.company(), one)
+        if datetime.fromisoformat(one.at) >= hint.since
     )
 
 

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from crewlet.agents.prompt import fenced
 from crewlet.common.wording import with_work
-from crewlet.features.landing.checks.machine.hint import NOT_YET, without_hint
+from crewlet.features.landing.checks.machine.hint import MARK, without_hint
 from crewlet.features.landing.checks.machine.row import Landing
 from crewlet.features.supervision.board.rules import Rules, sentence_of
 from crewlet.features.work.tracker.items import OPEN_STATES
@@ -203,7 +203,7 @@ def _is_about_older_commit(comment: CommentView, row: Landing) -> bool:
 
 def _is_hint(comment: CommentView) -> bool:
     """Whether the comment is the node's hint on why the part was not merged yet."""
-    return not comment.turn and comment.text.startswith(NOT_YET)
+    return comment.turn.startswith(MARK)
 
 
 def parts_of(item: Detail) -> str:

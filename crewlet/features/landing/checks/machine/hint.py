@@ -14,6 +14,7 @@ from typing import Final
 
 from msgspec import Struct
 
+from crewlet.agents.conversation.log_store import digest_of
 from crewlet.common.wording import counted
 from crewlet.features.approvals.grammar import APPROVE
 from crewlet.features.landing.checks.machine import thread as threads
@@ -25,9 +26,16 @@ from crewlet.features.landing.checks.machine.snapshot import head_of
 from crewlet.features.landing.checks.machine.thread import Effects, Post, Thread
 from crewlet.features.landing.checks.machine.yes import CommentEffect
 
+MARK: Final = "hint-"
+"""The start of the `turn` field of a comment that is only a hint. `Hint.mark` has the rest."""
+
 NOT_YET: Final = "This is not merged yet:"
-BY_COMMENT: Final = f"Comment `{APPROVE}` to merge."
-BY_REVIEW: Final = "Approve the pull request in a review without a text to merge."
+_TO_MERGE: Final = "to merge."
+"""A hint below an agent's reply is part of that comment, and no field says where it begins. So each
+hint on an item has this fixed frame: it begins with NOT_YET, and ends with _TO_MERGE."""
+
+BY_COMMENT: Final = f"Comment `{APPROVE}` {_TO_MERGE}"
+BY_REVIEW: Final = f"Approve the pull request in a review without a text {_TO_MERGE}"
 _OWN_REVIEW: Final = "approve in a review without a text"
 
 READ_LATE: Final = timedelta(days=1)
@@ -49,6 +57,11 @@ class Hint(Struct, frozen=True):
     way: str
     since: datetime
     follows_words: bool
+
+    @property
+    def mark(self) -> str:
+        """The `turn` field of the node's comment. It is equal for hints with the same `way`."""
+        return MARK + digest_of(self.way.encode())[:16]
 
 
 def hints(
@@ -116,7 +129,7 @@ def without_hint(reply: str) -> str:
     The item's hint names people by handle. The forge gets its own, with their logins.
     """
     words, _, last = reply.rpartition("\n\n")
-    return words if words and last.startswith(NOT_YET) and last.endswith("to merge.") else reply
+    return words if words and last.startswith(NOT_YET) and last.endswith(_TO_MERGE) else reply
 
 
 def _latest_by_place(found: Effects) -> Effects:
@@ -253,4 +266,4 @@ def _review(way: Way, post: Post, audience: Audience) -> str:
 
 
 def _to_merge(order: str) -> str:
-    return f"{order[0].upper()}{order[1:]} to merge."
+    return f"{order[0].upper()}{order[1:]} {_TO_MERGE}"
