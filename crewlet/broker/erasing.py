@@ -10,10 +10,10 @@ from actors.delivery import Mailbox
 
 @runtime_checkable
 class Erasing(Protocol):
-    """Each method raises a BrokerError, and may then be repeated."""
+    """A broker that can erase. After a BrokerError, any of these calls may be repeated."""
 
     def events_after(self, position: int) -> AsyncIterator[Sequence[tuple[int, bytes]]]:
-        """Yield pages of the retained events with their positions, oldest first."""
+        """Yield the events after `position` in pages of (position, body), oldest first."""
 
     async def erase_events(self, positions: Sequence[int]) -> None:
         """Delete retained events, and overwrite their bytes."""

@@ -46,9 +46,10 @@ class Eraser:
         return ()
 
     def stop_here(self, scope: Scope) -> bool:
-        """Hand no more of it to other turns. Return whether all that have got some have ended.
+        """Stop giving the conversation's data to the turns of other conversations on this node.
 
-        Each node calls this until it is true, before `erase`.
+        Return whether each turn that was given some has ended. Each node calls this until it
+        returns True, before `erase`.
         """
         return True
 
@@ -63,4 +64,7 @@ class Eraser:
         return ()
 
     async def erase_here(self, scope: Scope) -> None:
-        """Remove it from this node's files and memory. Each node calls this, after `erase`."""
+        """Remove the conversation from this node's files and memory.
+
+        Each node calls this, after `erase`.
+        """

@@ -1,8 +1,9 @@
 """Edits the texts that the node has handed to a model, in the stored rows of a log. No I/O.
 
-Those are the briefing and the results of tools, and the summaries that may quote them. What a
-person or the model has said is never touched. Rows are edited as plain JSON, so that the fields of
-a later version stay.
+Those are the *briefing* (the node's own message to the model, with the seat's lessons), the results
+of tools, and the summaries that may quote either. What a person or the model has said is never
+touched. Rows are edited as plain JSON, so that the fields of a later version stay; rows.py has
+their shapes.
 """
 
 from __future__ import annotations
@@ -21,17 +22,18 @@ type _Json = dict[str, Any]
 def edited(value: bytes, edit: Callable[[str], str], emptied: Collection[str] = ()) -> bytes:
     """Return the row with `edit` applied to each handed text, and the notes `emptied` made empty.
 
-    If that changes nothing, the result is `value` itself.
+    A *note* is a key and a text that a log stores, and `emptied` has such keys. If nothing changes,
+    the result is `value` itself.
     """
     row = msgspec.json.decode(value)
     if not isinstance(row, dict):
         return value
-    changes = [(holder, key, edit(holder[key])) for holder, key in _handed(row)]
-    changes += [(holder, key, "") for holder, key in _notes(row, emptied)]
-    if all(holder[key] == text for holder, key, text in changes):
+    changes = [(parent, key, edit(parent[key])) for parent, key in _handed(row)]
+    changes += [(parent, key, "") for parent, key in _notes(row, emptied)]
+    if all(parent[key] == text for parent, key, text in changes):
         return value
-    for holder, key, text in changes:
-        holder[key] = text
+    for parent, key, text in changes:
+        parent[key] = text
     return msgspec.json.encode(row)
 
 
@@ -39,9 +41,9 @@ def _handed(row: _Json) -> Iterator[tuple[_Json, str]]:
     """Yield each handed text of the row, as the object that has it and its key there."""
     messages = [row.get("message", {}), *row.get("previous", ()), *row.get("messages", ())]
     for message in messages:
-        mark = message.get(MARK, {})
-        is_the_nodes = mark.get("topic") == NOTES or mark.get("kind") == "summary"
-        if is_the_nodes or message.get("role") == "tool":
+        mark = message.get(MARK, {})  # crewlet's own fields of the message
+        is_briefing_or_summary = mark.get("topic") == NOTES or mark.get("kind") == "summary"
+        if is_briefing_or_summary or message.get("role") == "tool":
             yield message, "content"
     for turn in (row, *row.get("earlier", ())):
         yield from ((write, "result") for write in turn.get("writes", ()) if "result" in write)

@@ -18,6 +18,7 @@ class ErasureHost(Struct, frozen=True, kw_only=True):
     """What an erasure needs from its node.
 
     - `record` is the node's event store.
+    - `erasers` returns an eraser for each kind of stored data, in the order in which they must run.
     - `sessions` returns the leases of all nodes that have ever run.
     - `alive` returns the ids of the nodes that run now.
     - `reflecting` returns the ids of the turns from which this node is drawing lessons just now.

@@ -13,11 +13,14 @@ from crewlet.storage.event_store.scope import Part, Scope
 
 
 class LogEraser(Eraser):
-    """It must erase after the erasers that edit other logs, because it deletes their old pieces.
+    """Deletes the erased logs, and the old pieces of the logs that other erasers have edited.
 
-    A very long turn is stored in *pieces* (`segments` calls them parts), under a key that all the
-    seat's conversations share. The broker can only remove the oldest values of a key. So a log
-    with a piece ahead of an erased one is *moved*: it is written again, unchanged.
+    A very long turn is stored in *pieces* (`segments` calls them parts), as values of one key that
+    all the seat's conversations share. A piece's *place* is its position among those values. The
+    broker can only remove the oldest values of a key. So any other log with a piece older than an
+    erased one is *moved*: it is written again, unchanged, which gives its pieces later places.
+
+    This eraser must run last, because an eraser that edits a log still reads the old pieces.
     """
 
     tables = (
@@ -32,12 +35,12 @@ class LogEraser(Eraser):
 
     async def find(self, scope: Scope) -> Iterable[Part]:
         """Return the last piece of each log that is erased or edited, and the logs to move."""
-        changed = scope.of("log", "reader")
+        changed = scope.of("log", "reader")  # a `reader` log is edited, and not deleted
         parts = []
         for handle, name in changed:
             if place := await segments.Segments(self._store, key_of(handle, name)).last_part():
                 parts.append(Part("piece", handle, str(place)))
-        for handle, through in _last_pieces([*scope.parts, *parts]).items():
+        for handle, through in _last_place_by_seat([*scope.parts, *parts]).items():
             names = await logs_with_parts(self._store, handle, through)
             parts += [Part("moved", handle, one) for one in names if (handle, one) not in changed]
         return parts
@@ -47,10 +50,10 @@ class LogEraser(Eraser):
             await (await self._transcripts.reader(handle, name)).erase()
         for handle, name in scope.of("moved"):
             await (await self._transcripts.reader(handle, name)).rewrite(lambda rows: rows)
-        for handle, through in _last_pieces(scope.parts).items():
+        for handle, through in _last_place_by_seat(scope.parts).items():
             await segments.erase_parts(self._store, handle, through)
 
 
-def _last_pieces(parts: Iterable[Part]) -> dict[str, int]:
+def _last_place_by_seat(parts: Iterable[Part]) -> dict[str, int]:
     """Return the place of the last piece that must go, by seat."""
     return dict(sorted((one.handle, int(one.id)) for one in parts if one.kind == "piece"))

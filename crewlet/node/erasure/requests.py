@@ -59,7 +59,8 @@ async def dry_run(host: ErasureHost, handle: str, conversation: str) -> Erasure:
 async def begin(host: ErasureHost, handle: str, conversation: str, by: str) -> str:
     """Store a new erasure, led by this node, and return its id.
 
-    If one for this conversation is not done yet, that one starts over and keeps its id.
+    `by` names the caller. An empty `handle` means the conversation at every seat. If an erasure of
+    this conversation is not done yet, that one starts over and keeps its id.
     """
     store = host.tasks.store
     survey = _new_survey(host, handle, conversation)
@@ -70,9 +71,10 @@ async def begin(host: ErasureHost, handle: str, conversation: str, by: str) -> s
         row = Progress(id=new_token(), handle=handle, conversation=conversation, at=survey.scope.at)
         if stored is not None and stored.value.stage != "done":
             row = stored.value.asked_again(row.at)
+        # The ids found so far are stored in batches (*pages*), which the row then names.
         pages = await ErasureStore(store).store_parts(row.id, survey.scope.parts)
         row = structs.replace(row, by=by, leader=host.tasks.node_id, pages=row.pages + pages)
-        if not row.tasks:
+        if not row.tasks:  # a repeat keeps the counts of the earlier, fuller search
             row = row.counting(survey.scope)
         if await ROWS.try_write(store, key, row, stored.revision if stored else 0):
             return row.id

@@ -26,14 +26,16 @@ PAGE: Final = 2000
 
 
 class Progress(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The stored state of the erasure `id`. The caller `by` last asked for it `at` that time.
+    """The stored state of one erasure.
 
-    - `leader` is the node that searches for its parts, and erases what the broker has.
+    - `at` and `by` are the time and the caller of the latest request for it.
+    - `stage` is `running` until the broker is clean, then `waiting` until each node's files are.
+    - `leader` is the node that searches for the parts, and erases what the broker has.
     - `pages` are the names of the pages with the parts that were found so far.
     - `earlier` are the pages of an earlier call, whose parts the broker no longer has. Only the
       nodes' files still need them: in the broker, their ids may belong to other tasks by now.
-    - `quiet` are the nodes that have read all those pages, and have stopped all work on them.
-    - `held` are the seats that run no turn meanwhile; see `Scope.held`.
+    - `quiet` are the nodes that have read all `pages`, and have stopped all work on their parts.
+    - `held` are the seats that start no turn, because their other logs must be written again.
     - `erasing` says that the leader deletes from the broker, or is about to.
     - `pending` are the nodes that have yet to erase their own files.
     - `searched` counts the broker's events that were read.
@@ -66,6 +68,7 @@ class Progress(Struct, frozen=True, kw_only=True, omit_defaults=True):
         return key_of(self.handle, self.conversation)
 
     def empty_scope(self) -> Scope:
+        """Return a scope that has the conversation's name, and none of its parts."""
         return Scope(self.handle, self.conversation, self.at)
 
     def counting(self, scope: Scope) -> Progress:
@@ -79,12 +82,14 @@ class Progress(Struct, frozen=True, kw_only=True, omit_defaults=True):
         return structs.replace(self, kept=tuple(dict.fromkeys((*self.kept, *kept))))
 
     def asked_again(self, at: datetime) -> Progress:
+        """Return the row set back to `running`. After `waiting`, its pages become `earlier`."""
         row = structs.replace(self, at=at, stage="running", quiet=(), pending=())
         return (
             row if self.stage == "running" else structs.replace(row, pages=(), earlier=self.pages)
         )
 
     def waiting_for(self, nodes: tuple[str, ...]) -> Progress:
+        """Return the row at the stage `waiting`, in which these nodes must erase their files."""
         pages = self.earlier + self.pages
         return structs.replace(
             self, stage="waiting", pending=nodes, pages=pages, earlier=(), erasing=False
@@ -139,7 +144,7 @@ def key_of(handle: str, conversation: str) -> str:
 
 
 class ErasureStore:
-    """Each method raises StoreUnavailable, and may then be repeated."""
+    """Reads and writes the rows and pages. After StoreUnavailable, a call may be repeated."""
 
     def __init__(self, store: Store) -> None:
         self._store = store
@@ -173,12 +178,14 @@ class ErasureStore:
     async def take_turn(self, seen: Progress) -> bool:
         """Mark the erasure as `erasing`, and return whether its leader may go ahead.
 
-        One that writes other logs again must erase alone, or it could bring back a log that a
-        second one has just deleted. Each marks itself before it looks for the other, so at least
-        one sees the other. If both do, the one with the higher key gives way.
+        This is a lock between erasures, and has nothing to do with a seat's turn. An erasure with
+        `held` seats writes other logs again. It must erase alone, or it could bring back a log that
+        a second erasure has just deleted. Each marks itself before it looks for the other, so at
+        least one sees the other. If both do, the one with the higher key gives way.
         """
 
         async def rivals() -> list[str]:
+            """Return the keys of the `erasing` erasures that must not overlap with this one."""
             rows = [row.value for row in await ROWS.readable(self._store)]
             others = (one for one in rows if one.erasing and one.key != seen.key)
             return [one.key for one in others if one.held or seen.held]
@@ -203,4 +210,5 @@ class ErasureStore:
 
 
 def _version(row: Progress) -> object:
+    """Return the fields whose change makes a decision from an earlier read invalid."""
     return row.id, row.leader, row.stage, row.pages

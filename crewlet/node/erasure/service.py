@@ -42,7 +42,7 @@ from crewlet.storage.event_store.scope import Scope, mentions_in
 from crewlet.turns.pending import PendingTurn, StopRequest
 
 AGAIN_S: Final = 0.25
-"""How often a node looks whether a stopped turn has ended."""
+"""How often a node tries its next step, such as to see whether a stopped turn has ended."""
 
 REPORT_EVERY: Final = 50_000
 """After how many events a long search stores its count, for the caller to see."""
@@ -60,7 +60,8 @@ class Erasures:
     """Watches the stored erasures, and does this node's steps of each.
 
     It implements `ErasureGate`, through which the turn pipeline holds back an erased conversation's
-    messages. `applied` counts the erasures that this node has applied to its files.
+    messages. `applied` counts the erasures that this node has applied to its files. `turns` is an
+    ordered set of the turns that `holds` has let in and that have not ended; the pipeline fills it.
     """
 
     def __init__(self, host: ErasureHost, transcripts: Transcripts) -> None:
@@ -76,11 +77,12 @@ class Erasures:
         self._scopes: dict[str, tuple[tuple[str, ...], Scope]] = {}
         """The cached scope of each of those, with the names of the pages that it was read from."""
         self._surveys: dict[str, Survey] = {}
+        """The search of each erasure that this node leads. All three are keyed by `row.key`."""
         self._erased_turns: deque[set[str]] = deque(maxlen=REMEMBERED)
         self._watch: Watch | None = None
 
     async def start(self) -> None:
-        """Call it before any seat runs, so that no turn reads what is still to be erased."""
+        """Watch the erasures. Call it before any seat runs, so that no turn reads erased text."""
         self._watch = await self.host.tasks.store.watch(ERASURES, ROWS.stored_key(), self._hear)
 
     async def stop(self) -> None:
@@ -119,9 +121,10 @@ class Erasures:
         return is_held and not self._awaits_adoption(handle, scopes)
 
     def _awaits_adoption(self, handle: str, scopes: Sequence[Scope]) -> bool:
-        """Whether a program of another conversation has outlasted a restart, and has no turn yet.
+        """Whether another conversation's agent program has outlasted a restart, and has no turn.
 
-        It goes on with what it has read, so its turn must be let in and end before the erasing.
+        A new turn *adopts* such a program. The program may have read an erased lesson, so even a
+        held seat must let that turn in, and the erasure must wait for its end.
         """
         tasks = self.host.tasks
         return any(
@@ -186,7 +189,8 @@ class Erasures:
     async def _stop_work(self, row: Progress, scope: Scope) -> bool:
         """Stop this node's turns in the scope. Return whether nothing here can write any more.
 
-        The turns of other conversations are not stopped. Those that may have a copy are waited for.
+        The turns of other conversations are not stopped. This waits for those of held seats, and
+        for those that have been handed one of the erased episodes.
         """
         tasks = self.host.tasks
         for handle, message in scope.of("open"):
@@ -195,13 +199,16 @@ class Erasures:
         for work in turns:
             work.stop(StopRequest(row.by or HOST, ERASED, voids_answer=True), tasks.turns)
         are_done = [eraser.stop_here(scope) for eraser in self.host.erasers()]
-        if turns or not all(are_done) or not scope.turns.isdisjoint(self.host.reflecting()):
+        if turns or not all(are_done):
             return False
+        if not scope.turns.isdisjoint(self.host.reflecting()):
+            return False  # a reflection may still store a lesson from an erased turn
         if any(work.seat.handle in row.held for work in self.turns):
             return False
         if any(self._awaits_adoption(handle, self._open_scopes()) for handle in row.held):
             return False
-        return self._transcripts.freeze(_logs_of(scope))
+        # Stop the background packing of these logs, which would write erased rows back.
+        return self._transcripts.freeze(_log_keys(scope))
 
     async def _lead(self, row: Progress, scope: Scope, alive: Sequence[str]) -> None:
         """Do the leader's next step: search for more parts, or erase the broker's data.
@@ -226,7 +233,7 @@ class Erasures:
                 searched=survey.searched,
             )
             await self._store.change(row, lambda now: found(now).counting(survey.scope))
-        elif is_quiet and await self._store.take_turn(row):
+        elif is_quiet and await self._store.take_turn(row):  # the lock between erasures
             await self._erase_shared(row, survey)
 
     def _survey_of(self, row: Progress, scope: Scope) -> Survey:
@@ -275,7 +282,7 @@ class Erasures:
         for eraser in host.erasers():
             await eraser.erase_here(scope)
         events = await host.record.erase(scope)
-        self._transcripts.thaw(_logs_of(scope))
+        self._transcripts.thaw(_log_keys(scope))
         self.applied += 1
 
         def applied(now: Progress) -> Progress:
@@ -286,8 +293,8 @@ class Erasures:
         log.info("conversation_erased", seat=row.handle, erasure=row.id, events=events)
 
 
-def _logs_of(scope: Scope) -> set[str]:
-    """Return the transcript keys of the conversation logs in the scope."""
+def _log_keys(scope: Scope) -> set[str]:
+    """Return the store keys of the logs that the erasure deletes, edits or writes again."""
     return {key_of(handle, name) for handle, name in scope.of("log", "reader", "moved")}
 
 

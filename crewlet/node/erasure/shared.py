@@ -1,4 +1,8 @@
-"""Erases what the node itself stores in the broker about a conversation's tasks and turns."""
+"""Erases what the node itself stores in the broker about a conversation's tasks and turns.
+
+`scope.of(KIND)` gives pairs of a seat's handle and an id. The kind `open` is a message that was
+unfinished when the erasure found it, and `message` is any other.
+"""
 
 from __future__ import annotations
 
@@ -70,7 +74,7 @@ class TaskEraser(Eraser):
     async def erase_here(self, scope: Scope) -> None:
         self._answers.forget(scope.messages)
         for handle in scope.seats:
-            self._host.turns.seat_arrived(handle)  # which forgets the reason of its last failure
+            self._host.turns.seat_arrived(handle)  # this forgets why the seat last failed
 
     async def _end(self, handle: str, message: str) -> None:
         """Record an open message as cancelled and finished, so that no copy of it starts a turn."""
@@ -98,7 +102,8 @@ class TaskEraser(Eraser):
         """Remove a task's answer and the summary of its failure."""
         store = self._store
         if await self._host.ledger.with_result(handle, task) is None:
-            return  # its week is over, and any row is that of a later task with its id
+            return  # the result has expired, so any row is that of a later task with the same id
+        # A ledger entry without a result stays without one.
         for key in (ledger_key(handle, task), ledger_key(handle, resumed_key(task))):
             await WORKED.redact(
                 store, key, lambda one: structs.replace(one, result=one.result and RESULT)
@@ -146,5 +151,6 @@ class TurnEraser(Eraser):
 async def _for_each(
     erase: Callable[[str, str], Awaitable[None]], parts: Sequence[tuple[str, str]]
 ) -> None:
+    """Call `erase(handle, id)` for each pair, AT_ONCE at a time."""
     for some in batched(parts, AT_ONCE, strict=False):
         await asyncio.gather(*(erase(*part) for part in some))

@@ -4,7 +4,10 @@ It searches the broker's events, because they name all turns, even those of a no
 have no index by conversation. So a *survey* reads them all once, and after that only the new ones.
 
 Work for a colleague belongs to the conversation too. If Ada's chat makes the lead ask Dev, then
-Dev's turn is found as well.
+Dev's turn is found as well: it names the chat as its *root*.
+
+Each find is a `Part` in the erasure's `Scope`: a kind, a seat's handle and an id. A message has the
+kind `open` if it was unfinished when it was found.
 """
 
 from __future__ import annotations
@@ -56,7 +59,7 @@ class Survey:
 
     - `events` are the positions of the conversation's events in the broker.
     - `searched` counts the events that it has read.
-    - `pages` is for the caller: the erasure's stored pages at the time of the last full search.
+    - `pages` is set and read only by the caller: `Progress.pages` at the last full search.
     """
 
     def __init__(self, host: ErasureHost, broker: Erasing, scope: Scope) -> None:
@@ -77,6 +80,7 @@ class Survey:
         """
         scope = self.scope
         agents = [seat.handle for seat in self._host.tasks.company().agents()]
+        # The conversation of an item has no handle, because any seat may have worked in it.
         for handle in [scope.handle] if scope.handle else agents:
             scope.add(Part("log", handle, scope.conversation))
             # A task moves from its timer to the inbox, and from there to the dead letters. Reading
@@ -93,7 +97,10 @@ class Survey:
             self._add_messages(handle, message.conversation, [message.id], is_open=True)
 
     async def find_work(self, on_page: Callable[[], Awaitable[None]] | None = None) -> None:
-        """Find the conversation's turns, and their runs, questions and waiting messages."""
+        """Find the conversation's turns, and their runs, questions and waiting messages.
+
+        `on_page` is awaited after each page of events.
+        """
         await self.read_events(on_page)
         for run in await RUNS.values(self._host.tasks.store):
             if has_run(self.scope, run):
@@ -103,10 +110,11 @@ class Survey:
                     run.handle, origin.conversation_identity, origin.triggers, is_open=not run.told
                 )
         for eraser in self._host.erasers():
-            lessons = len(self.scope.lessons)
+            lessons_before = len(self.scope.lessons)
             self.scope.add(*await eraser.find(self.scope))
-            if len(self.scope.lessons) > lessons:
-                # The lesson's own event has expired, so later ones that name it were passed over.
+            if len(self.scope.lessons) > lessons_before:
+                # The event that created this lesson has expired, so the search has passed over
+                # later events that name the lesson. The next search starts from the beginning.
                 self._position = 0
                 self.events.clear()
         for handle in self.scope.seats:
@@ -121,18 +129,18 @@ class Survey:
         """
         async for page in self._broker.events_after(self._position):
             for position, body in page:
-                if (event := mentions_in(body)) is not None and self._take(event):
+                if (event := mentions_in(body)) is not None and self._collect(event):
                     self.events.append(position)
                 self._position = position
             self.searched += len(page)
             if on_page is not None:
                 await on_page()
 
-    def _take(self, event: Mentions) -> bool:
+    def _collect(self, event: Mentions) -> bool:
         """Add to the scope what the event names, and return whether it is the conversation's."""
         scope = self.scope
         if event.type in (types.AGENT_TURN_STARTED, types.AGENT_TURN_COMPLETED):
-            self._take_turn(event)
+            self._collect_turn(event)
         if not scope.covers(event):
             return False
         if event.type == types.A2A_CHANNEL_OPENED:
@@ -145,8 +153,10 @@ class Survey:
             self._posts[event.url] = None
         return True
 
-    def _take_turn(self, event: Mentions) -> None:
+    def _collect_turn(self, event: Mentions) -> None:
+        """Add the turn whose start or end this event records, if it is the conversation's."""
         scope = self.scope
+        # An id that a sender has chosen proves nothing, because another conversation may reuse it.
         unnamed = (id for id in event.triggers if not is_named(id))
         is_own = scope.is_own(event.seat, event.conversation) or scope.is_root(event.root)
         if is_own or event.turn_id in scope.turns or not scope.messages.isdisjoint(unnamed):
@@ -170,10 +180,12 @@ class Survey:
                 self.scope.add(Part("log", seat, log_of_event(id)))
 
     def has_mail(self, handle: str, body: bytes) -> bool:
+        """Whether this message in one of the seat's mailboxes must be erased."""
         message = mentions_in(body)
         return message is not None and self._is_erased(handle, message)
 
     async def letters(self) -> list[DeadLetter]:
+        """Return the dead letters that must be erased."""
         return [
             letter
             async for letter, message in self._letters()
@@ -183,8 +195,8 @@ class Survey:
     def _is_erased(self, handle: str, message: Mentions) -> bool:
         """Whether a waiting message must go.
 
-        A task that was sent after the erasure began stays. A message that continues old work does
-        not.
+        A task that was sent after the erasure began stays. A message that continues erased work,
+        such as a colleague's reply, goes whenever it was sent.
         """
         is_new_work = message.type in (types.TASK_ASSIGNED, types.EXTERNAL_NOTIFICATION)
         is_known = not is_new_work or message.id in self.scope.messages
@@ -201,7 +213,7 @@ class Survey:
                 yield letter, mentions
 
     async def kept(self) -> list[Kept]:
-        """What the conversation has published, and what else an erasure cannot remove."""
+        """List what the conversation has published, and what else an erasure cannot remove."""
         host = self._host
         kept = await published_by(host.state_logs, self.scope.turns)
         kept += [Kept(f"the post {url}") for url in self._posts]

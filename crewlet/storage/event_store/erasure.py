@@ -24,6 +24,7 @@ UNION SELECT no FROM event WHERE type IN (SELECT value FROM json_each(:of_lesson
 UNION SELECT no FROM event WHERE substr(id, 1, 8) IN (SELECT value FROM json_each(:ids))
 UNION SELECT no FROM event WHERE source = :source AND type = :delivery
 """
+"""Selects by index the events that may be the conversation's. `Scope.covers` then decides."""
 
 _OUTSIDE_TURNS: Final = (
     *(types.DEAD_LETTER_STORED, types.TASK_ENDED),
@@ -55,6 +56,7 @@ def erase_day(db: apsw.Connection, scope: Scope) -> int:
         "ids": msgspec.json.encode([id[:8] for id in scope.messages]).decode(),  # as indexed
         "types": msgspec.json.encode(_OUTSIDE_TURNS).decode(),
         "of_lessons": msgspec.json.encode(_OF_LESSONS if scope.lessons else []).decode(),
+        # Only an item's conversation has recorded notifications. None is NULL, and matches no row.
         "source": TRACKER if scope.conversation.startswith(f"{TRACKER}:") else None,
         "delivery": types.INBOUND_DELIVERY,
     }

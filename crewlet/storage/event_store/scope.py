@@ -2,6 +2,9 @@
 
 Most stores are keyed by the ids of messages and turns, and not by conversation. So an erasure first
 collects those ids, also of the colleagues' turns on the conversation's questions.
+
+The *root* of a turn or an event is the conversation whose work it does, as `HANDLE/CONVERSATION`.
+If a chat makes one seat ask another, the second seat's turn has that chat as its root.
 """
 
 from __future__ import annotations
@@ -31,7 +34,7 @@ Kind: TypeAlias = Literal[
     "piece",
     "moved",
 ]
-"""The kinds of `Part`.
+"""The kinds of `Part`, each with what the part's `id` is.
 
 - `message` and `open` have an event's id. `open` is a message that was unfinished when found.
 - `turn` and `trace` have the id of a turn and of its trace.
@@ -40,8 +43,9 @@ Kind: TypeAlias = Literal[
 - `session` has the id of an agent program's session.
 - `lesson` has the digest of the id of a lesson that the conversation has taught.
 - `reader` has the name of another log, which has a copy of such a lesson or of an episode.
-- `piece` has the place of a piece of a very long turn, and `moved` the name of another log whose
-  pieces lie ahead of that.
+- `piece` has the position in the broker of a log's last *piece*. A very long turn is stored in
+  pieces, and the broker can only delete a seat's oldest ones.
+- `moved` has the name of another log with older pieces than that. It is written again, unchanged.
 """
 
 
@@ -81,6 +85,7 @@ class Mentions(Struct, frozen=True, gc=False):
 
     They decode much faster than the whole event. Event types keep the same fact in different
     fields, so read the seat, the conversation, the turn and the messages through the properties.
+    A field is empty if the event lacks it. `erased` is true if its texts were removed already.
     """
 
     id: str
@@ -130,7 +135,7 @@ class Mentions(Struct, frozen=True, gc=False):
 
     @property
     def lesson_ids(self) -> list[str]:
-        """The lessons that it names. A lesson's key may be made of a conversation's text."""
+        """The ids of the lessons that the event names. An id may quote a conversation's text."""
         ids = self.lessons if isinstance(self.lessons, list) else [self.lesson]
         return [id for id in ids if isinstance(id, str) and id]
 
@@ -157,7 +162,10 @@ def mentions_in(body: bytes) -> Mentions | None:
 
 
 def lesson_part(id: str) -> Part:
-    """Return the part for a lesson whose id is `HANDLE/KEY`."""
+    """Return the part for a lesson whose id is `HANDLE/KEY`.
+
+    The part has only a digest, because parts are stored and the key may quote the conversation.
+    """
     digest = hashlib.sha256(id.encode(errors="replace")).hexdigest()[:32]
     return Part("lesson", id.partition("/")[0], digest)
 
@@ -227,6 +235,7 @@ class Scope:
         """
         if event.of_turn in self.turns or event.channel_id in self.questions:
             return True
+        # An event of any conversation that names an erased lesson may quote that lesson.
         if self.lessons and any(lesson_part(id) in self.parts for id in event.lesson_ids):
             return True
         is_own = self.is_own(event.seat, event.conversation) or self.is_root(event.root)

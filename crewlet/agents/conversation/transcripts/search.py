@@ -1,4 +1,8 @@
-"""Reads all that is stored of a seat's logs, to find those that an erasure must write again."""
+"""Reads all that is stored of a seat's logs, to find those that an erasure must write again.
+
+A log's newest rows are *open*: stored one by one. A *fold* packs each turn's rows into a *segment*,
+and a large segment keeps its data in *parts*. A *place* is a value's position in the bucket.
+"""
 
 from __future__ import annotations
 
@@ -19,25 +23,26 @@ class LogSearch:
     def __init__(self, store: Archive, handle: str) -> None:
         self._store = store
         self._handle = handle
-        self._place = 1
+        self._next_place = 1
         self._found: set[str] = set()
 
     async def having(self, is_wanted: Callable[[Span], bool]) -> set[str]:
-        """Return the conversations with such rows, in any search so far. Raises StoreUnavailable.
+        """Return the conversations with rows that `is_wanted` has accepted, in any call so far.
 
-        The segments come last, because a fold moves rows there.
+        The segments are read last, so that rows which a fold moves there meanwhile are not missed.
+        Raises StoreUnavailable.
         """
         store = self._store
         async for span in self._unfolded():
             if is_wanted(span):
                 self._found.add(span.conversation)
-        async for entry in _segments(store, self._handle, self._place):
+        async for entry in _segments(store, self._handle, self._next_place):
             segment = segment_of(store, entry)
             if segment.label.conversation not in self._found:
                 turn = await Segments(store, entry.key).rows_of(segment)
                 if turn is not None and is_wanted(turn):
                     self._found.add(turn.conversation)
-            self._place = store.place_of(entry.revision) + 1
+            self._next_place = store.place_of(entry.revision) + 1
         return self._found
 
     async def _unfolded(self) -> AsyncIterator[Span]:
@@ -54,12 +59,13 @@ class LogSearch:
 
 
 async def logs_with_parts(store: Archive, handle: str, through: int) -> set[str]:
-    """Return the seat's conversations that have a part of a segment up to this place."""
+    """Return the seat's conversations that have a part at the place `through` or before it."""
     labels = (segment_of(store, entry).label async for entry in _segments(store, handle, 1))
     return {one.conversation async for one in labels if one.parts and one.parts[0] <= through}
 
 
 async def _segments(store: Archive, handle: str, place: int) -> AsyncIterator[Entry]:
+    """Yield the segments of all the seat's logs, from this place on, without their parts."""
     while entry := await store.following(TRANSCRIPTS, f"{handle}.", place):
         if entry.key != f"{handle}.{PARTS}":
             yield entry

@@ -1,4 +1,8 @@
-"""Deletes the checkouts of an erased conversation, and the sessions of its agent programs."""
+"""Deletes the checkouts of an erased conversation, and the sessions of its agent programs.
+
+A program keeps its sessions in a *home* folder. Each home is below a *place*: `HANDLE` if the
+seat's conversations share it, or `HANDLE~DIGEST` for one conversation or branch.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +25,10 @@ from crewlet.framework.feature import Host
 from crewlet.storage.event_store.scope import Part, Scope
 
 MIN_SESSION_ID: Final = 16
-"""An ACP agent chooses its session's id. A shorter one, such as `1`, is also in unrelated files."""
+"""The fewest characters of a session's id by which files are deleted.
+
+An ACP agent chooses the id itself, and a short one such as `1` also occurs in unrelated files.
+"""
 
 
 class CheckoutEraser(Eraser):
@@ -38,7 +45,8 @@ class CheckoutEraser(Eraser):
     async def find(self, scope: Scope) -> Iterable[Part]:
         """Return the agent programs' sessions. Their ids are only in the conversation's logs.
 
-        The session of a log that has read one of its lessons or episodes goes too.
+        That includes the sessions of other conversations that were handed one of the erased lessons
+        or episodes. Their logs have the kind `reader`.
         """
         agents = self._host.agents()
         assert agents is not None
@@ -46,7 +54,7 @@ class CheckoutEraser(Eraser):
         for handle, name in scope.of("log", "reader"):
             async for turn in (await logs_of(agents).reader(handle, name)).turns():
                 for _, row in turn.decoded():
-                    if session := noted(_session_in(row)):
+                    if session := noted(_session_note_in(row)):
                         ids = filter(None, (session.id, session.agent_id))
                         parts |= {Part("session", handle, id) for id in ids}
         return parts
@@ -84,7 +92,7 @@ class CheckoutEraser(Eraser):
         """Return the conversation's own checkouts, and those that all of a seat's turns share."""
         workspaces = self._host.workspaces()
         logs = set(scope.of("log"))
-        shared = {(handle, "") for handle, _ in scope.of("turn")}
+        shared = {(handle, "") for handle, _ in scope.of("turn")}  # shared: no conversation
         records = workspaces.records().items() if workspaces else ()
         return [
             (path, one) for path, one in records if (one.seat, one.conversation) in logs | shared
@@ -95,6 +103,7 @@ class CheckoutEraser(Eraser):
         return workspaces is not None and await workspaces.has_own_work(path, record)
 
     def _delete_sessions(self, places: list[str], sessions: list[tuple[str, str]]) -> None:
+        """Delete these places, and each other file that names a session, given as (seat, id)."""
         for place in places:
             remove_tree(self._homes / place)
         sessions = [(handle, id) for handle, id in sessions if len(id) >= MIN_SESSION_ID]
@@ -107,7 +116,8 @@ class CheckoutEraser(Eraser):
         return [*self._homes.glob(f"{handle}/*"), *self._homes.glob(f"{handle}~*/*")]
 
 
-def _session_in(row: object) -> str:
+def _session_note_in(row: object) -> str:
+    """Return the text in which this row of a log names a program's session, or ''."""
     if isinstance(row, Start):
         return row.notes.get(PROGRAM_SESSION, "")
     return row.text if isinstance(row, Note) and row.key == PROGRAM_SESSION else ""

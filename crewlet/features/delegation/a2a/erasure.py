@@ -19,15 +19,15 @@ class QuestionEraser(Eraser):
     async def find(self, scope: Scope) -> Iterable[Part]:
         """Return the conversation's questions to colleagues, from their stored rows.
 
-        The events alone are not enough: an open question may outlast those of the turn that asked
-        it.
+        The events alone are not enough: a question may still be open after the events of the turn
+        that asked it have expired.
         """
         parts = []
         for one in await ROWS.values(self._store):
             is_own = scope.is_own(one.asker, one.asked_in) or scope.is_root(one.root)
             if is_own or one.turn_id in scope.turns:
                 parts += parts_of_question(one.id, one.asker, one.target)
-                if one.closed_at is None:
+                if one.closed_at is None:  # the asker's tasks still wait for the answer
                     parts += [Part("open", one.asker, task.id) for task in one.tasks]
         return parts
 

@@ -1,7 +1,8 @@
 """Finds lessons and episodes in a text that a model was handed, and takes erased ones out. No I/O.
 
-A *copy* is known by its form, which stored logs have too: so this follows `in_turn.lines_of`,
-`episodes.described` and their headings, and must go on reading their earlier forms.
+A *copy* is a lesson or an episode as it was shown to a model. Only its wording identifies it. So
+the patterns here follow `in_turn.lines_of`, `episodes.described` and their headings, and must also
+match the wording of earlier releases, which stored logs still have.
 
 A copy stays only if it is known not to be the erased conversation's. Looking for the erased texts
 would miss the copy of an episode or a lesson that the seat has dropped since.
@@ -31,6 +32,7 @@ _SOURCE: Final = r" \((?:from .*?|your own|an old note)(?:, .*?)?\)"
 _LESSON: Final = re.compile(rf"(.*){_SOURCE}")
 _EPISODE: Final = re.compile(r"# Turn of [\d-]{10} [\d:]{5} UTC(?: (.+)\n)?")
 _KEYS: Final = re.compile(r"(There is no lesson .*?\. Your lessons: )(.*?)(\.?)")
+"""The result of `forget` for an unknown key, which lists the keys of the seat's lessons."""
 
 _CUT: Final = re.compile(r"(\n\[\d+ characters left out\]\n)")
 """Stands for the middle of a long result of a program's call."""
@@ -42,7 +44,10 @@ _LINE_END: Final = re.compile(
 
 
 class Survivors:
-    """The `lessons` and `episodes` that a seat keeps. `is_erased` takes a conversation's name."""
+    """The `lessons` and `episodes` that a seat keeps after an erasure. Only their copies may stay.
+
+    `is_erased` says whether a conversation's name is that of the erased one.
+    """
 
     def __init__(
         self,
@@ -52,27 +57,28 @@ class Survivors:
     ) -> None:
         lines = (f"- {row.key}: {one.text}" for row in lessons for one in row.versions)
         self._lessons = "\n".join(lines)
+        # `forget` lists "none" if there is no lesson. A key may itself contain the separator.
         self._keys = {"none", *(part for row in lessons for part in row.key.split(", "))}
         self._episodes = "\n".join(_on_one_line(described(one)) for one in episodes)
         self._is_erased = is_erased
 
     def only(self, text: str) -> str:
-        """Return the text without the copies of any others. A repeat changes nothing."""
-        whole = text.removesuffix(REMOVED)
-        ending = text[len(whole) :]
-        if _EPISODE.match(whole) or whole.startswith(GONE_EPISODE):
-            return self._of_episodes(whole) + ending
-        if keys := _KEYS.fullmatch(whole):
+        """Replace each copy whose lesson or episode does not survive. A repeat changes nothing."""
+        body = text.removesuffix(REMOVED)
+        ending = text[len(body) :]  # not empty if a compaction has shortened the text
+        if _EPISODE.match(body) or body.startswith(GONE_EPISODE):
+            return self._of_episodes(body) + ending
+        if keys := _KEYS.fullmatch(body):
             kept = (key if key in self._keys else GONE for key in keys[2].split(", "))
             return keys[1] + ", ".join(kept) + keys[3] + ending
-        if ending:
-            return self._of_lessons(_LINE_END.sub("\\1\n", whole)).replace("\n", " ") + ending
+        if ending:  # the compaction has joined the lines, so split them for the filter
+            return self._of_lessons(_LINE_END.sub("\\1\n", body)).replace("\n", " ") + ending
         return self._of_lessons(text)
 
     def _of_episodes(self, result: str) -> str:
         """Filter a result of `recall`, which has a paragraph for each episode."""
         pieces = _CUT.split(result)
-        for index in range(0, len(pieces), 2):
+        for index in range(0, len(pieces), 2):  # the odd pieces are the marks of cuts
             kept = (
                 one if self._stays(one) else GONE_EPISODE for one in pieces[index].split("\n\n")
             )
@@ -82,7 +88,7 @@ class Survivors:
     def _stays(self, episode: str) -> bool:
         """Whether the episode, or this piece of it, is of another conversation or still kept."""
         heading = _EPISODE.match(episode)
-        if heading and heading[1]:
+        if heading and heading[1]:  # the heading names the episode's conversation
             return not self._is_erased(heading[1])
         pieces = re.split(" (?=# Turn of )", _on_one_line(episode))
         return all(piece in self._episodes for piece in pieces)
@@ -95,15 +101,16 @@ class Survivors:
         in_list = False
         has_cut = False
         for index, line in enumerate(lines):
-            # A cut may have taken the heading, and the start of a line.
+            # A lesson is an entry below a heading. After a cut, which may have taken the heading
+            # and the start of a line, it is any line that ends with a lesson's source.
             if (in_list and line.startswith("- ")) or (has_cut and _LESSON.fullmatch(line)):
-                lines[index] = line if self._has(line) else f"- {GONE}"
+                lines[index] = line if self._shows_survivor(line) else f"- {GONE}"
             else:
                 in_list = _HEADING.fullmatch(line) is not None
                 has_cut = has_cut or _CUT.fullmatch(f"\n{line}\n") is not None
         return "\n".join(lines)
 
-    def _has(self, line: str) -> bool:
+    def _shows_survivor(self, line: str) -> bool:
         """Whether this line, which may be cut at either end, shows a lesson that is kept."""
         lesson = _LESSON.fullmatch(line)
         return (lesson[1] if lesson else line) in self._lessons

@@ -1,7 +1,8 @@
 """Deletes the lessons and episodes that have come from an erased conversation, for any seat.
 
 A turn logs the lessons and episodes that it is handed. Such a *copy* in another conversation's log
-goes too, and so does the session of an agent program that may have one.
+goes too, and so does the session of an agent program that may have one. The erasure's `Scope` lists
+a log with a copy under the kind `reader`. The stored lesson or episode is the copy's *source*.
 """
 
 from __future__ import annotations
@@ -35,6 +36,7 @@ class MemoryEraser(Eraser):
         self._episodes = episodes
         self._searches: WeakKeyDictionary[Scope, dict[tuple[str, int], LogSearch]]
         self._searches = WeakKeyDictionary()
+        """Each erasure's searches of logs, by seat and by the number of erased sources."""
 
     @property
     def _logs(self) -> Transcripts:
@@ -43,6 +45,7 @@ class MemoryEraser(Eraser):
         return logs_of(agents)
 
     def _seats(self, scope: Scope) -> list[str]:
+        """Return the seats that have worked for the conversation, and all that have a memory."""
         return sorted({*scope.seats, *self._host.company().remembering})
 
     async def _memory(self, handle: str) -> tuple[list[Lesson], list[Episode]]:
@@ -66,10 +69,11 @@ class MemoryEraser(Eraser):
             return []
         # No row shows which lessons a program was told, so any of its sessions may have one.
         edit = _editor(scope, handle, lessons, episodes, drops_session=bool(taught))
-        # What an earlier search has passed over counts as a copy if more sources were found since.
-        sources = len(taught) + sum(_is_from(scope, handle, one) for one in episodes)
+        # A search reads no row twice. So a new search begins whenever the number of erased sources
+        # changes: a row that the last one has passed over may have a copy of a new source.
+        source_count = len(taught) + sum(_is_from(scope, handle, one) for one in episodes)
         search = self._searches.setdefault(scope, {}).setdefault(
-            (handle, sources), LogSearch(self._logs.keeping.store, handle)
+            (handle, source_count), LogSearch(self._logs.keeping.store, handle)
         )
         names = await search.having(lambda rows: edit(rows) != rows)
         others = (name for name in names if Part("log", handle, name) not in scope.parts)
@@ -131,12 +135,15 @@ def _editor(
         [one for one in episodes if not _is_from(scope, handle, one)],
         partial(scope.is_own, handle),
     )
+    # Notes are a log's stored values. These ones are made empty.
     notes = [recalled_note(scope.conversation), *([PROGRAM_SESSION] if drops_session else [])]
-    signs = re.compile(b"|".join([copies.SIGNS, *map(str.encode, notes)]))
+    may_change = re.compile(b"|".join([copies.SIGNS, *map(str.encode, notes)]))
 
     def edit(span: Span) -> Span:
         rows = map(bytes, span.rows)
-        new = (edited(one, survivors.only, notes) if signs.search(one) else one for one in rows)
+        new = (
+            edited(one, survivors.only, notes) if may_change.search(one) else one for one in rows
+        )
         return replace(span, rows=raw(new))
 
     return edit
@@ -146,19 +153,21 @@ def without(scope: Scope, lesson: Lesson) -> Lesson:
     """Return the lesson without the versions that the erased conversation has made.
 
     One kind of version is a *removal*, which ends the lesson and quotes its text. It is kept
-    without that text, because an earlier version would otherwise be active again.
+    without the erased text, because an earlier version would otherwise be active again.
     """
-    texts = {one.text for one in lesson.versions if _is_own(scope, lesson, one) and _writes(one)}
+    own = (one for one in lesson.versions if _is_own(scope, lesson, one))
+    texts = {one.text for one in own if _has_own_text(one)}
 
     def goes(one: Version) -> bool:
         """Whether the version is the conversation's, or a removal that quotes its text."""
-        return _is_own(scope, lesson, one) or (not _writes(one) and one.text in texts)
+        return _is_own(scope, lesson, one) or (not _has_own_text(one) and one.text in texts)
 
     versions = []
     for one in lesson.versions:
         if not goes(one):
             versions.append(one)
         elif one.state == "removed" and not one.draft and versions:
+            # The removal now quotes the last version that stays.
             versions.append(replace(one, text=versions[-1].text, quote=""))
     proposal = lesson.proposal
     if proposal is not None and goes(proposal):
@@ -166,18 +175,18 @@ def without(scope: Scope, lesson: Lesson) -> Lesson:
     return replace(lesson, versions=tuple(versions), proposal=proposal)
 
 
-def _writes(one: Version) -> bool:
+def _has_own_text(one: Version) -> bool:
     """Whether the version brings a text of its own, unlike a removal or a proposal of one."""
     return one.draft or not (one.removes or one.state == "removed")
 
 
 def _is_own(scope: Scope, lesson: Lesson, one: Version) -> bool:
-    """Whether the conversation wrote the version, or is a source of this draft of a skill."""
-    is_source = (name in scope.turns or scope.is_root(name) for name in one.made_from)
-    return _is_from(scope, lesson.handle, one) or any(is_source)
+    """Whether the conversation wrote the version, or this skill's draft was made from it."""
+    made_from_it = (name in scope.turns or scope.is_root(name) for name in one.made_from)
+    return _is_from(scope, lesson.handle, one) or any(made_from_it)
 
 
 def _is_from(scope: Scope, handle: str, one: Version | Episode) -> bool:
-    """Whether a turn of the conversation wrote it, or a colleague's turn on its question."""
+    """Whether `one` comes from the conversation, or from a colleague's turn on its question."""
     is_own = scope.is_own(handle, one.conversation) or scope.is_root(one.root)
     return is_own or one.turn_id in scope.turns

@@ -43,8 +43,9 @@ class LandingEraser(Eraser):
         for table in self.tables:
             for row in await table.rows(self._store):
                 if _has_worked_on(scope, row.value) or redacted(row.value) != row.value:
-                    with_its_age = table_of(row.value) if table is ROWS else table
-                    await with_its_age.redact(self._store, row.key, redacted)
+                    # A row without an item may expire, and must still do so after this write.
+                    view = table_of(row.value) if table is ROWS else table
+                    await view.redact(self._store, row.key, redacted)
 
     async def erase_here(self, scope: Scope) -> None:
         for keeper in self._keepers.all():
@@ -55,9 +56,9 @@ class LandingEraser(Eraser):
 def without_text(scope: Scope, row: Landing) -> Landing:
     """Return the row without the conversation's texts.
 
-    If the conversation did the work, that is the agent's answer, the check's output and all quoted
-    objections. If it only filed or asked for the work, it is the objections that were written in
-    it.
+    If the conversation did the work, the row loses the agent's answer, the check's output and the
+    text of all objections (`words`). If the conversation only filed or asked for the work, the row
+    loses the text of the objections that were written in that conversation.
     """
     is_own = _has_worked_on(scope, row)
     words = row.words and tuple(
@@ -78,6 +79,7 @@ def without_text(scope: Scope, row: Landing) -> Landing:
 
 
 def _has_worked_on(scope: Scope, row: Landing) -> bool:
+    """Whether the branch is the work of the conversation, or of a colleague that it has asked."""
     origin = row.source.origin
     is_own = scope.is_own(row.seat, row.source.conversation) or scope.is_root(origin.root)
     return is_own or origin.turn_id in scope.turns

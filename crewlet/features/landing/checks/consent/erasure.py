@@ -1,4 +1,8 @@
-"""Makes the erasure of a conversation hold the unmerged work that has come from it."""
+"""Makes the erasure of a conversation hold the unmerged work that has come from it.
+
+A *mark* is the stored record that a person has acted in a conversation. Before a merge, the node
+reads the marks of each conversation that has led to the work.
+"""
 
 from __future__ import annotations
 
@@ -13,14 +17,17 @@ from crewlet.framework.feature import Host
 from crewlet.storage.event_store.scope import Scope
 
 ADMIN: Final = "an admin"
-"""No person's name, so that no `automerge` ends the mark: it may stand for another's objection."""
+"""The author of the mark, in place of the name of the person who erases.
+
+That person's `automerge` must not end the mark, which may stand for another person's objection.
+"""
 
 
 class MarkErasure(Eraser):
-    """Stores the erasure as words in its conversation.
+    """Marks the erased conversation as if a person had written in it, so its work needs a yes.
 
-    A message gets its own mark only when the seat takes it. So "do not merge" to a paused lead
-    would be deleted with the inbox, and the work would merge.
+    A message gets its own mark only when the seat takes it. Without this mark, "do not merge" to a
+    paused lead would be deleted from the inbox, and the work would merge.
     """
 
     def __init__(self, host: Host, recorder: Recorder) -> None:
@@ -29,7 +36,8 @@ class MarkErasure(Eraser):
 
     async def erase(self, scope: Scope) -> None:
         has_merges = any(spec.merges for spec in self._host.company().workspaces.values())
-        if has_merges and scope.handle:  # a purged item holds its descendants by being gone
+        # Without a handle, an item is purged. A missing item already holds the work that it led to.
+        if has_merges and scope.handle:
             mark = Mark(effect="words", by=ADMIN, at=scope.at, operation="task.erase")
             with suppress(UnreadableRow):  # such a row holds the work by itself
                 await self._recorder.mark(scope.handle, scope.conversation, mark)

@@ -1,7 +1,8 @@
 """Finds the items on which the node may have quoted a conversation.
 
-What a person writes in a chat holds the work that has come from it. So the node quotes it in that
-work's requests, and gives it to the agent as an instruction. An erasure lists these items.
+What a person writes in a chat holds the work that has come from it. So the node quotes those words
+in the requests to merge that work, and gives them to the agent as an instruction. An erasure cannot
+remove those quotations, so its result lists the items.
 """
 
 from __future__ import annotations
@@ -21,22 +22,25 @@ async def items_quoting(host: Host, seat: str, conversation: str) -> list[str]:
     Raises LogRefusal and StoreUnavailable.
     """
     row = await IN_CONVERSATIONS.get(host.store, conversation_key(seat, conversation))
+    # A *mark* records a person's act in the conversation. That of a message has an `event_id`.
     if row is None or not any(mark.event_id for mark in row.marks):
         return []  # no person has written there since work came from it
 
     read_trail = Holds(host, "", exact=False).trail
 
     async def descends(roots: list[Origin]) -> bool:
+        """Whether the lineage that begins at `roots` includes the conversation."""
         places = Places(host, read_trail)
-        await places.pieces(roots)
+        await places.pieces(roots)  # called for its walk, which fills `places.conversations`
         reached = {(one.seat, one.conversation) for one in places.conversations.values()}
         return (seat, conversation) in reached
 
     keys = set()
-    # An agent is given instructions before its item has a branch.
+    # First all open items, because an agent is given instructions before its item has a branch.
     for key in await open_filings(host.state_logs):
         if await descends([Origin(seat="", conversation=f"{TRACKER}:{key}", at=row.at)]):
             keys.add(key)
+    # Then each item that has or had a branch, which may be closed by now.
     for landing in await COPIES.values(host.store):
         if not keys.issuperset(landing.keys) and await descends(roots_of(landing)):
             keys.update(landing.keys)
