@@ -1,5 +1,6 @@
 """A person's objection holds wherever they make it, and a yes can be given in advance."""
 
+import json
 import sys
 
 import pytest
@@ -325,6 +326,20 @@ def test_what_ends_automerge(asking, ending):
         "no": lambda: shop.call("workspace.refuse", key=key),
         "off": lambda: shop.call("workspace.automerge", key=key, off=True),
     }.get(ending, bool)()
+    shop.call("seat.resume", handle="dev")
+    assert crew.outcome()
+
+
+@pytest.mark.certifies(3014)
+def test_automerge_ends_when_its_giver_is_no_approver_any_more(asking):
+    crew, shop = asking, asking.shop
+    shop.call("seat.pause", handle="dev")
+    key = crew.file("dev")
+    ada_says(shop, key, LINE)
+    shop.wait(lambda: shop.call("workspace.consent", key=key)[0]["automerge"])
+    company = json.loads((shop.folder / "company.yaml").read_text())
+    shop.call("apply", text=json.dumps(company | {"approvers": ["bob"]}))
+    shop.wait(lambda: not shop.call("workspace.consent", key=key)[0]["automerge"])
     shop.call("seat.resume", handle="dev")
     assert crew.outcome()
 
