@@ -117,7 +117,8 @@ class Survey:
                 # later events that name the lesson. The next search starts from the beginning.
                 self._position = 0
                 self.events.clear()
-        for handle in self.scope.seats:
+        told_of_failures = self._host.tasks.company().dead_letters_to
+        for handle in filter(None, {*self.scope.seats, told_of_failures}):
             async for message in self._waiting(topics.inbox_of(handle)):
                 if self._is_erased(handle, message):
                     self.scope.add(Part("open", handle, message.id))
@@ -196,9 +197,10 @@ class Survey:
         """Whether a waiting message must go.
 
         A task that was sent after the erasure began stays. A message that continues erased work,
-        such as a colleague's reply, goes whenever it was sent.
+        such as a colleague's reply or the notice of its dead letter, goes whenever it was sent.
         """
-        is_new_work = message.type in (types.TASK_ASSIGNED, types.EXTERNAL_NOTIFICATION)
+        is_task = message.type in (types.TASK_ASSIGNED, types.EXTERNAL_NOTIFICATION)
+        is_new_work = is_task and not message.root
         is_known = not is_new_work or message.id in self.scope.messages
         return is_known and serves(self.scope, handle, message)
 

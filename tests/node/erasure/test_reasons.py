@@ -42,3 +42,20 @@ def test_the_reason_of_each_outcome_goes(outcome, monkeypatch):
         assert await desk.traces(arguments) == ([], set())
 
     desks.play(test)
+
+
+def test_the_notice_of_a_dead_letter_goes_while_it_waits(monkeypatch):
+    monkeypatch.setattr(desks, "COMPANY", desks.COMPANY + "dead_letters: {to: lead}\n")
+
+    async def test(desk):
+        await desk.verb("seat.pause", handle="lead")
+        await desk.node.send("code", f"refuse {MARK}", conversation="ada", id="a")
+        await desk.until(lambda: desk.verb("inbox.peek", handle="lead"))
+        arguments = await traces.arguments_for(desk.node, desks.SEATS)
+
+        assert (await desk.node.erase("code", "ada", within_s=120)).state == "done"
+        await desk.verb("seat.resume", handle="lead")
+        await asyncio.sleep(60)
+        assert await desk.traces(arguments) == ([], set())
+
+    desks.play(test)
