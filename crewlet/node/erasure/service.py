@@ -170,8 +170,9 @@ class Erasures:
         if row.stage == "waiting":
             await self._erase_here(row, scope)
             return
-        # The stage is `running`. A node stops its own work before it leads or takes over.
-        if self._node not in row.quiet and await self._stop_work(row, scope):
+        # The stage is `running`. A node stops its own work before it leads or takes over. It does
+        # so in each round, because it may have restarted since the row listed it as quiet.
+        if await self._stop_work(row, scope) and self._node not in row.quiet:
             await self._store.change(row, partial(_quiet_on, self._node))
         elif row.leader == self._node:
             await self._lead(row, scope, await self.host.alive())
