@@ -17,20 +17,13 @@ from actors.fleet.lease import Fenced
 from actors.retry import retry_until_answered
 from crewlet.broker.queue.decode import event_of
 from crewlet.errors import StoreUnavailable
-from crewlet.turns.context import (
-    asked_for,
-    conversation_in,
-    fence_of,
-    is_for_chat,
-    root_of,
-    tasks_in,
-)
+from crewlet.turns.context import asked_for, conversation_in, fence_of, is_for_chat, tasks_in
 from crewlet.turns.contract.turn import Suspend, Turn
 from crewlet.turns.messages.outsiders import serves_outsider
 from crewlet.turns.pending import PendingTurn
 from crewlet.turns.runs.events import triggers_of
 from crewlet.turns.runs.runs import Opened
-from crewlet.turns.runs.state_machine import Origin
+from crewlet.turns.runs.state_machine import Origin, conflict_of
 from crewlet.turns.services import Services
 
 TRIES: Final = 30
@@ -72,22 +65,10 @@ class TurnSuspender:
         self._clock = services.clock
 
     def refusal(self, turn: Turn, wait: Suspend) -> str:
-        """Return why the turn may not wait for this run, or '' if it may.
-
-        One turn resumes all tasks of a run. If they were of two conversations, each would get the
-        other's answer, and an erasure of one would end the other's task.
-        """
-        handle = turn.seat.handle
-        for run in self._services.runs.of(handle):
-            if run.run_id != wait.run_id or run.request is not None or run.over:
-                continue
-            conversation = run.origin.conversation_identity
-            root = f"{handle}/{conversation}" if conversation else run.origin.root
-            if root != root_of(turn):
-                return (
-                    f"run {run.run_id!r} belongs to another conversation; "
-                    "give each task's Suspend a run_id of its own"
-                )
+        """Return why the turn may not wait for this run, or '' if it may."""
+        for run in self._services.runs.of(turn.seat.handle):
+            if run.run_id == wait.run_id and run.request is None and not run.over:
+                return conflict_of(run, run_origin(turn, self._services.node_id, "", ()))
         return ""
 
     async def suspend(self, work: PendingTurn, turn: Turn, wait: Suspend) -> Ack | Defer:
