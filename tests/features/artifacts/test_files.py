@@ -111,7 +111,7 @@ def test_what_can_be_read_in_two_ways_needs_an_option_or_another_column():
 @pytest.mark.parametrize(
     ("data", "why"),
     [
-        (b"", "no header"),
+        (b"", "is empty"),
         (b"name,b\nlong text\0,2\n", "line 2: the file has a NUL"),
         (b"PK\x03\x04", "save the sheet as CSV"),
         (b'a,b\n1,"x\n2,y\n', "line 2: a quote is not closed"),
