@@ -4,13 +4,28 @@ An id may name a request, a lesson, a dead letter or an item, and each takes ano
 node. An item's key is the hard case: it may mean a request to merge, a question, a branch that
 has passed its check but has no open request, or only an item in review.
 
-Three kinds of JSON object occur here. A `row` is an entry of the person's inbox, `work` describes
-one branch (`workspace.branches`), and a `review` is what `crewlet review` shows of a branch. `data`
-is the node's data folder. The public functions return the rows to print, or raise Failed.
-
 A *request* is the node's stored question to a person, such as "merge this?", with an id such as
-`approval-3f9c2a71d0`. A *decision* is the text `yes`, `no` or `no: REASON`. The states of a branch
-are defined in `landing.checks.machine.row`.
+`approval-3f9c2a71d0`. A *decision* is the text `yes`, `no` or `no: REASON`.
+
+`crewlet refuse ENG-7` takes this path:
+
+1. `say_no` stores the no on the item. If nothing waits there, that is all.
+2. `decide` finds the item's row in the inbox, and `settle` acts by the row's kind.
+3. For the kind `review`, `_decide_item` refuses the item's branches, or sends the item back.
+4. If the branch has a request, that calls `decide` once more, now with the request's id. Its row
+   has the kind `approval`, which `settle` answers, so the calls end there.
+
+Three kinds of JSON object occur here. A `row` is an entry of the person's inbox, a `review` is what
+`crewlet review` shows of a branch, and `work` describes one branch (`workspace.branches`):
+
+- `merges`: its seat's `workspace.merge` is not `off`.
+- `mergeable`: a yes would merge it now. `approved`: it has a yes, and the merge is still to come.
+- `state` is `pushed` (with its agent), `failed` (in its check or merge), `held` (by a question or a
+  blocker, for example), `approved` (about to be merged), `submitted` (to its pull request),
+  `merged` or `withdrawn` (its item was closed or reassigned). `landing.checks.machine.row` has all.
+
+`data` is the node's data folder. `StateCall(data, True, {})` is a client of the tracker that writes
+when it is called, and has no options. The public functions return rows to print, or raise Failed.
 """
 
 from __future__ import annotations
@@ -35,8 +50,13 @@ from crewlet.cli.decisions.text import words_lines
 from crewlet.cli.work.code import branches_of
 from crewlet.common.wording import argument
 
-_DECIDED: Final = ("approval", "loop", "lesson", "review", "question", "asked")
-"""The kinds of row that `approve` and `refuse` take."""
+_YES_OR_NO_KINDS: Final = ("approval", "loop", "lesson", "review", "question", "asked")
+"""The kinds of row that `approve` and `refuse` take.
+
+Three are requests: an `approval` of a tool call or a merge, an agent's `question`, and whether
+agents in a `loop` may go on. `asked` is an item with a question in a comment, `review` is an item
+in review, and `lesson` is a proposed lesson.
+"""
 
 
 def say_yes(id: str, data: Path) -> list[Row]:
@@ -54,7 +74,7 @@ def decide_merge(review: Row, text: str, data: Path, *, automerge: bool = False)
         said = {"handle": review["seat"], "run_id": review["request"], "text": text}
         return _act(data, "run.answer", said | _flag(automerge))
     if text != "yes":
-        return _review(review["key"], text, data, automerge=automerge)
+        return _decide_item(review["key"], text, data, automerge=automerge)
     yes = {"handle": review["seat"], "of": review["key"], "commit": review["commit"], "text": text}
     return _act(data, "workspace.decide", yes)
 
@@ -73,7 +93,7 @@ def say_no(id: str, reason: str, data: Path, *, automerge: bool = False) -> list
     text = f"no: {reason}" if reason else "no"
     if not ITEM_KEY.fullmatch(id):
         return decide(id, text, data, automerge=automerge)
-    stored = _act(data, "workspace.refuse", {"key": id}) if _may_merge(id, data) else []
+    stored = _act(data, "workspace.refuse", {"key": id}) if _can_store_no(id, data) else []
     if not stored or _awaits_verdict(row_of(id, data), reason, data):
         return decide(id, text, data, automerge=automerge)
     if reason:
@@ -89,8 +109,8 @@ def _flag(automerge: bool) -> dict[str, bool]:
     return {"automerge": True} if automerge else {}
 
 
-def _may_merge(key: str, data: Path) -> bool:
-    """Whether the item is open, and any seat of the company has its work merged by the node."""
+def _can_store_no(key: str, data: Path) -> bool:
+    """Whether a no could stop a merge: the item is open, and the node merges any seat's work."""
     with suppress(Failed):  # the caller's next call to the node reports the error
         (consent,) = _act(data, "workspace.consent", {"key": key})
         return bool(consent["may_merge"])
@@ -103,10 +123,10 @@ def _awaits_verdict(row: Row, reason: str, data: Path) -> bool:
     That is a question or a request, a pushed branch, or an item in review that the `reason` sends
     back.
     """
-    if row["kind"] in _DECIDED and row["kind"] != "review":
+    if row["kind"] in _YES_OR_NO_KINDS and row["kind"] != "review":
         return True
     item = StateCall(data, True, {}).read("work.show", {"key": row["id"], "comments": 1})
-    has_work = any(one["request"] or _may_land(one) for one in branches_of(data, row["id"]))
+    has_work = any(one["request"] or _is_pending(one) for one in branches_of(data, row["id"]))
     return has_work or bool(reason and item["state"] == "review")
 
 
@@ -125,7 +145,7 @@ def decide(id: str, text: str, data: Path, *, automerge: bool = False) -> list[R
         return decided
     if text != "yes" and row["kind"] in ("asked", "question") and _stop_merge(id, data):
         note(f"the work on {id.upper()} is now merged only after a new yes")
-    if row["kind"] not in _DECIDED:
+    if row["kind"] not in _YES_OR_NO_KINDS:
         way = f"use `crewlet answer {argument(id)} TEXT`"
         raise Failed(f"no request {id[:64]!r} waits for a yes or no; {way}", REFUSED)
     if row.get("options") and not _choice(row, text):
@@ -145,8 +165,8 @@ def row_of(id: str, data: Path) -> Row:
     found = [row for row in requests if row["id"] == id]
     if not found:
         on_item = (row for row in requests if row["conversation"] == f"tracker:{key}")
-        found = [row for row in needs(data) if row["id"] in (id, key)]
-        found = found[:1] or [row for row in on_item if row["kind"] == "question"]
+        in_inbox = [row for row in needs(data) if row["id"] in (id, key)]
+        found = in_inbox[:1] or [row for row in on_item if row["kind"] == "question"]
     if len(found) > 1:
         raise Failed("several seats have this id; use `crewlet run answer HANDLE ID`", REFUSED)
     if found:
@@ -178,7 +198,8 @@ def settle(row: Row, text: str, data: Path, *, automerge: bool = False) -> list[
 
     `row` describes it. Its `kind` decides what `text` means, and which verb of the node is called.
     For a `failed` message, for example, a yes replays it and a no drops it. For an `unassigned`
-    item, `text` is the assignee. Raises Failed if an answer cannot settle it.
+    item, `text` is the assignee. A `held` row is a seat that takes no messages, not a held branch.
+    Raises Failed if an answer cannot settle it.
     """
     id = row["id"]
     flag = _flag(automerge)
@@ -207,7 +228,7 @@ def settle(row: Row, text: str, data: Path, *, automerge: bool = False) -> list[
             write("work.comment", {"key": id, "text": text, **choice, **flag})
             return _done(id, "answered")
         case "review":
-            return _review(id, _as_verdict(text), data, automerge=automerge)
+            return _decide_item(id, _as_verdict(text), data, automerge=automerge)
         case "unassigned":
             write("work.set", {"key": id, "assignee": text, **flag})
             return _done(id, f"assigned to {text}")
@@ -265,13 +286,13 @@ def _unasked_work(id: str, data: Path) -> list[Row]:
         # While a request waits, the key means that request, and not a branch that was set aside.
         if any(one["request"] for one in branches):
             branches = [one for one in branches if not (one["mergeable"] and _is_set_aside(one))]
-        found = (one for one in branches if not one["request"])
-        return [one for one in found if one["mergeable"] or one["approved"] or _may_land(one)]
+        unasked = (one for one in branches if not one["request"])
+        return [one for one in unasked if one["mergeable"] or one["approved"] or _is_pending(one)]
     return []
 
 
-def _may_land(work: Row) -> bool:
-    """Whether the branch may yet be merged: it is open, has changes, and `merge` is on."""
+def _is_pending(work: Row) -> bool:
+    """Whether the node may yet merge the branch's changes, even if they have not passed so far."""
     is_open = work["state"] not in ("", "merged", "withdrawn")
     return bool(is_open and work["merges"] and work["files"])
 
@@ -308,34 +329,35 @@ def _decide_work(
     branches. A no goes to all that are not withdrawn. If there is such a branch, the no also goes
     to the branches that do have a request.
     """
-    found = [one for one in _unasked_work(id, data) if state in ("", one["state"])]
+    unasked = [one for one in _unasked_work(id, data) if state in ("", one["state"])]
     if text == "yes":
-        current = _most_current(found)
+        current = _most_current(unasked)
         ready = [one for one in current if one["mergeable"] or one["approved"] or _is_on_forge(one)]
-        found = ready[:1]
-    elif found := [one for one in found if one["state"] != "withdrawn"]:
-        found += [one for one in branches_of(data, id) if one["request"]]
-    decisions = [{**_decision(id, work, text), **_flag(automerge)} for work in found]
+        chosen = ready[:1]
+    elif chosen := [one for one in unasked if one["state"] != "withdrawn"]:
+        chosen += [one for one in branches_of(data, id) if one["request"]]
+    decisions = [{**_decision(id, work, text), **_flag(automerge)} for work in chosen]
     return [row for one in decisions for row in _act(data, "workspace.decide", one)]
 
 
 def _stop_merge(id: str, data: Path) -> bool:
     """Refuse the item's branches that could still merge by themselves. True if there were any.
 
-    A person who says no to a question on an item does not expect its work to be merged.
+    A person who says no to a question on an item does not expect its work to be merged. That
+    includes a `failed` branch: if the base was at fault, the node checks it again and may merge it.
     """
     states = ("failed", "approved", "submitted")
-    found = [one for one in _unasked_work(id, data) if one["state"] in states]
-    for work in found:
+    under_way = [one for one in _unasked_work(id, data) if one["state"] in states]
+    for work in under_way:
         list(ask(data, "workspace.decide", _decision(id, work, "no")))  # `ask` is lazy
-    return bool(found)
+    return bool(under_way)
 
 
 def _decision(id: str, work: Row, text: str) -> Row:
     return {"handle": work["seat"], "of": id, "commit": work["head"], "text": text}
 
 
-def _review(key: str, text: str, data: Path, *, automerge: bool = False) -> list[Row]:
+def _decide_item(key: str, text: str, data: Path, *, automerge: bool = False) -> list[Row]:
     """Apply the decision to an item's branches. Without any, accept the item or send it back."""
     if decided := _decide_work(key, text, data, automerge=automerge):
         return decided
@@ -390,16 +412,16 @@ def _approve_by_key(key: str, data: Path) -> list[Row]:
     raises Failed with the objections and the id to use.
     """
     waiting = [row["id"] for row in map(json.loads, ask(data, "todo")) if _is_about(row, key)]
-    found = [one for one in reviews(data, key) if one["request"]]
-    ids = list(dict.fromkeys([*(one["request"] for one in found), *waiting]))
+    to_merge = [one for one in reviews(data, key) if one["request"]]
+    ids = list(dict.fromkeys([*(one["request"] for one in to_merge), *waiting]))
     commands = " or ".join(f"`crewlet approve {argument(id)}`" for id in ids)
     if not ids:
         raise _no_request(key)
     if len(ids) > 1:
         raise Failed(f"several requests wait for {key}; name one: {commands}", REFUSED)
-    if not found:
+    if not to_merge:
         raise Failed(f"no merge of its own waits for {key}; run {commands}", REFUSED)
-    (review,) = found
+    (review,) = to_merge
     commit = review["commit"][:7]
     if unseen := [one for one in review["words"] if not one["is_yours"]]:
         lines = [f"{key} is not merged, because of these words:", *words_lines(unseen)]

@@ -12,6 +12,7 @@ Words that all files here use:
 - *Words* are any act of a person that is neither a yes nor harmless. They end a yes.
 - The *lineage* is each item and conversation that the work descends from. Words there count too.
 - A *hold* is what passed work waits for. A *doubt* is a reason why only a person may merge it.
+- An *obstacle* is the text in a check's verdict that says why passed work was not merged.
 - `auto` and `ask` are values of `workspace.merge`. `automerge` is a person's yes in advance.
 - The *lander* moves landings on outside turns. The *follower* does that for pull requests.
 

@@ -1,8 +1,14 @@
 """Updates a landing after the node has read what people did around its work. No I/O.
 
-consent.py has judged those acts. New objections are noted on the landing, the stored state of the
-branch. If a person has since set `automerge` or approved the goal, an open request to merge is
-withdrawn, and the work goes on by itself.
+New objections are stored on the landing, the state of the branch. If a person has since set
+`automerge` or approved the goal, the request to merge is withdrawn, because no yes is needed.
+
+A `Consent` is what consent.py concludes from those acts: the objections, and who set `automerge`.
+`Consented` is the input that brings it here, and `consented` is the rule for that input. Neither
+means that a person has said yes.
+
+The functions from transitions.py test nothing. Each returns a changed copy of the landing, and is
+named for the result: `submitted(row)` is the row once it is left to its pull request.
 """
 
 from __future__ import annotations
@@ -30,28 +36,29 @@ ASKING: Final = ("waiting", "declined")
 
 
 def consented(row: Landing, given: Consented) -> Landing:
-    """Note the objections that still count, and withdraw a request that is no longer needed.
+    """Store the objections that still count, and withdraw a request that is no longer needed.
 
-    No request is withdrawn if `given.merge`, the seat's `workspace.merge`, is empty. If
-    `given.shown_at` is set, a person is being shown the objections at that time.
+    - `given.merge` is the seat's `workspace.merge`. The caller leaves it empty to withdraw nothing,
+      as while a running turn can still change the work.
+    - `given.shown_at` is set if a person is saying yes right now, and is shown the objections.
     """
     consent = given.consent
     if row.state in ENDED or (consent.awaits_yes and given.shown_at is None):
-        # An approver's yes may wait in the mailbox. If the request were replaced now, that yes
-        # would be older than the new request, and would not count.
+        # `awaits_yes`: an approver's yes is unread in the seat's mailbox. A new objection would
+        # replace the request, and that earlier yes would not count. So store nothing yet, unless
+        # another yes is being given now, which must be checked against each objection.
         return row
-    row = with_consent(row, consent)
+    row = with_consent(row, consent)  # stores the objections, and who set `automerge`
     if given.shown_at is not None:
-        row = quoted(row, given.shown_at)
-    return _reconsidered(row, given) if given.merge else row
+        row = quoted(row, given.shown_at)  # marks the objections as shown
+    return _without_needless_request(row, given) if given.merge else row
 
 
-def _reconsidered(row: Landing, given: Consented) -> Landing:
+def _without_needless_request(row: Landing, given: Consented) -> Landing:
     """Withdraw the request to merge if the work no longer needs a person's yes.
 
-    The work then goes to its pull request, or back to the lander for its check and merge. If the
-    agent has instructions to read, it is woken first. A request that asks a person to merge despite
-    a problem with CI (a `waiver`) always stays.
+    A request ends when the landing leaves `waiting`, so each of the first three cases withdraws it.
+    A request to merge despite a problem with CI (a `waiver`) always stays.
     """
     if row.state not in ASKING or row.check is None or head_of(row).waiver:
         return row
@@ -59,15 +66,21 @@ def _reconsidered(row: Landing, given: Consented) -> Landing:
         case Merge() if row.has_pull:
             return submitted(row)
         case Merge():
+            # The base may have moved since the pass. This hold waits for no person: the lander
+            # checks the work on the current base, and then merges it.
             return replace(entered(row, "held"), hold=Hold("check", "its check"))
-        case Tell() as tell:
+        case Tell() as tell:  # wake the agent, which must first read people's instructions
             return telling(row, tell)
         case _:
             return row
 
 
 def _facts(row: Landing, merge: str, consent: Consent) -> Facts:
-    """Return the input for `ruling`. A pull request's stored mode takes the place of `merge`."""
+    """Return the input for `ruling`, which decides whether the work may merge.
+
+    A pull request has its own stored `merge`. It may also have a `doubt`: a reason why only a
+    person may merge its commits.
+    """
     assert row.check is not None
     doubt = pull_of(row).compared.doubt if row.has_pull else ""
     merge = pull_of(row).merge if row.has_pull else merge
@@ -79,6 +92,7 @@ def what_still_asks(row: Landing, consent: Consent) -> str:
     if row.state not in ASKING or row.check is None:
         return ""
     ruled = ruling(with_consent(row, consent), _facts(row, "auto", consent))
-    if isinstance(ruled, Offer):
+    if isinstance(ruled, Offer):  # the ruling is to ask a person
         return ruled.why or row.check.doubt or sentences.ASKED_BEFORE
+    # `obstacle` says why the passed work was not merged, which here is the problem with CI.
     return row.check.obstacle if head_of(row).waiver else ""
