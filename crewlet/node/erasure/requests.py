@@ -14,6 +14,7 @@ from crewlet.broker.erasing import Erasing
 from crewlet.broker.queue.decode import CHAT
 from crewlet.common.task_arguments import check_conversation
 from crewlet.common.task_status import Erasure
+from crewlet.common.wording import argument
 from crewlet.errors import NodeRefused
 from crewlet.events.ids import new_token
 from crewlet.node.erasure.host import ErasureHost
@@ -32,10 +33,8 @@ def key_of_chat(conversation: str) -> str:
     """
     check_conversation(conversation)
     if conversation.startswith(f"{TRACKER}:"):
-        key = conversation.partition(":")[2]
-        raise NodeRefused(
-            f"{conversation} is the conversation of an item: `crewlet work purge {key}` erases both"
-        )
+        purge = f"`crewlet work purge {argument(conversation.partition(':')[2])}`"
+        raise NodeRefused(f"{conversation} is the conversation of an item: {purge} erases both")
     return CHAT + conversation.removeprefix(CHAT)
 
 

@@ -12,6 +12,7 @@ from functools import partial
 from msgspec.structs import replace
 
 from crewlet.common.task_status import Kept
+from crewlet.common.wording import argument
 from crewlet.features.landing.checks.keeper import Keepers
 from crewlet.features.landing.checks.machine.row import Landing, Post, Wake
 from crewlet.features.landing.checks.store import COPIES, MERGED, ROWS, table_of
@@ -35,7 +36,7 @@ class LandingEraser(Eraser):
         kept = [Kept(f"the commits of {row.branch} in {row.repo}") for row in rows if row.head]
         if scope.handle:  # without one it is an item's conversation, and not a chat
             keys = await items_quoting(self._host, scope.handle, scope.conversation)
-            kept += [Kept(f"the item {key}", f"crewlet work purge {key}") for key in keys]
+            kept += [Kept(f"the item {key}", f"crewlet work purge {argument(key)}") for key in keys]
         return kept
 
     async def erase(self, scope: Scope) -> None:
