@@ -42,6 +42,16 @@ def test_an_item_says_each_fact_once_from_the_request_to_the_merge(shop):
     assert sum(id in one for one in shop.comments(key)) == 1
 
 
+def test_an_item_asks_once_about_work_that_no_test_has_checked():
+    with embedded({"dev": {**ASK, "check": "if [ -e Makefile ]; then make test; fi"}}) as shop:
+        key = offered(shop)
+        shop.wait(lambda: len(shop.comments(key)) == 2)
+        said = "\n".join(shop.comments(key))
+        facts = ("ran nothing", "a.txt +1", "crewlet approve approval-")
+        assert {fact: said.count(fact) for fact in facts} == dict.fromkeys(facts, 1)
+        assert f"`Not checked: no test ran on {shop.verdicts(key)[0]['head'][:7]}.`" in said
+
+
 @pytest.mark.certifies(951)
 def test_work_can_be_merged_after_a_no(shop):
     key = offered(shop)

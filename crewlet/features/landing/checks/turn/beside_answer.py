@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from crewlet.common.wording import CHECK_FAILED, argument
 from crewlet.features.landing.checks.machine.row import Landing
-from crewlet.features.landing.checks.machine.verdict import Finding
+from crewlet.features.landing.checks.machine.verdict import NOT_CHECKED, Finding
 
 
 def whole(row: Landing, found: Finding, pushed: str) -> str:
@@ -27,6 +27,8 @@ def short(row: Landing, found: Finding, pushed: str) -> str:
     """
     if row.state == "waiting" and found.reported == "passed":
         return f"Check passed on {found.head[:7]}."
+    if row.state == "waiting" and found.reported == NOT_CHECKED:
+        return f"Not checked: no test ran on {found.head[:7]}."
     is_left_to_person = row.state == "failed" and row.mender == "person"
     if is_left_to_person and found.verdict == "failed":
         return _lines(f"{CHECK_FAILED} on {found.head[:7]}.", pushed, _next_step(row))
