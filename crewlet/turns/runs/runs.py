@@ -52,6 +52,7 @@ from crewlet.turns.runs.state_machine import (
     RunNotice,
     RunReply,
     RunState,
+    RunTaken,
     Suspended,
     Taken,
     Told,
@@ -298,8 +299,8 @@ class Runs:
     ) -> Opened:
         """Write the run's row and hold the seat. The options are those of `Suspend`.
 
-        Raises Fenced if a later owner of the seat wrote the row. After StoreUnavailable the result
-        is unknown and a retry is safe.
+        Raises RunTaken, and Fenced if a later owner of the seat wrote the row. After
+        StoreUnavailable the result is unknown and a retry is safe.
         """
         now = self._clock.now()
         fails_at = None if timeout_s is None else now + timedelta(seconds=timeout_s)
@@ -312,6 +313,8 @@ class Runs:
         else:
             try:
                 stored = await self._active.change(handle, run_id, given)
+            except RunTaken:
+                raise
             except IllegalInput as error:
                 raise StoreUnavailable(str(error)) from error
         if stored.run.request is None:

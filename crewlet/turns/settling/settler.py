@@ -64,6 +64,7 @@ from crewlet.turns.hooks import CompletedTurn
 from crewlet.turns.inquiries.of_turn import TurnInquiries
 from crewlet.turns.ledger.store import Result
 from crewlet.turns.pending import PendingTurn
+from crewlet.turns.runs.state_machine import RunTaken
 from crewlet.turns.services import Services
 from crewlet.turns.settling.completion import CompletionRecorder
 from crewlet.turns.settling.suspend import TurnSuspender
@@ -135,9 +136,6 @@ class TurnSettler:
             case Answered():
                 ack = Ack(outcome.answer)
                 return settlement_of(await self._complete(attempt, ack, outcome.shown))
-            case Suspend() if refusal := self._suspender.refusal(attempt.turn, outcome):
-                await self._ended(attempt, Abandon(refusal))
-                return await self._abandon(attempt, refusal)
             case Suspend():
                 return await self._suspend(attempt, outcome)
             case Abandon():
@@ -313,9 +311,15 @@ class TurnSettler:
 
     async def _suspend(self, attempt: Attempt, outcome: Suspend) -> Settlement:
         """Open a long run. Replies stay pending until the turn resumes after the run."""
-        if attempt.context.state.session is not None:
+        has_session = attempt.context.state.session is not None
+        if has_session:
             await self._ended(attempt, outcome, goes_on=True)
-        settled = await self._suspender.suspend(attempt.work, attempt.turn, outcome)
+        try:
+            settled = await self._suspender.suspend(attempt.work, attempt.turn, outcome)
+        except RunTaken as taken:
+            if not has_session:  # the hooks run only once
+                await self._ended(attempt, Abandon(str(taken)))
+            return await self._abandon(attempt, str(taken))
         if not isinstance(settled, Ack):
             return settlement_of(settled)
         await self._follow(attempt)  # so that answers to the run's questions reach the seat

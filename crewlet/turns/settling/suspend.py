@@ -23,7 +23,7 @@ from crewlet.turns.messages.outsiders import serves_outsider
 from crewlet.turns.pending import PendingTurn
 from crewlet.turns.runs.events import triggers_of
 from crewlet.turns.runs.runs import Opened
-from crewlet.turns.runs.state_machine import Origin, conflict_of
+from crewlet.turns.runs.state_machine import Origin
 from crewlet.turns.services import Services
 
 TRIES: Final = 30
@@ -64,17 +64,10 @@ class TurnSuspender:
         self._services = services
         self._clock = services.clock
 
-    def refusal(self, turn: Turn, wait: Suspend) -> str:
-        """Return why the turn may not wait for this run, or '' if it may."""
-        for run in self._services.runs.of(turn.seat.handle):
-            if run.run_id == wait.run_id and run.request is None and not run.over:
-                return conflict_of(run, run_origin(turn, self._services.node_id, "", ()))
-        return ""
-
     async def suspend(self, work: PendingTurn, turn: Turn, wait: Suspend) -> Ack | Defer:
         """Return Ack once the row is written, the seat is held and the triggers are recorded.
 
-        Raises Fenced if another node owns the seat, after withdrawing the row.
+        Raises Fenced if another node owns the seat, after withdrawing the row. Raises RunTaken.
         """
         opened: Opened | None = None
 

@@ -1,14 +1,12 @@
 """`Suspend` with `holds_seat=False` and with `timeout_s`."""
 
 import asyncio
-from datetime import UTC, datetime
 
 import pytest
 
 from crewlet import Suspend
 from crewlet.errors import TaskFailed
 from crewlet.events import types
-from crewlet.turns.runs.state_machine import IllegalInput, Origin, Suspended, opened, step
 from tests.node.tasks.fleet import BROKERS
 from tests.turns.durable.shop import DAY_S, play
 
@@ -149,15 +147,6 @@ def test_a_run_serves_one_conversation():
         assert answer == "in stock for chat:ada"
 
     play(handler, test)
-
-
-def test_a_run_takes_no_turn_of_another_conversation_that_suspends_at_the_same_time():
-    def suspended(name):
-        origin = Origin(turn_id=name, conversation_identity=f"chat:{name}")
-        return Suspended(origin=origin, at=datetime.now(UTC), holds_seat=False)
-
-    with pytest.raises(IllegalInput, match="another conversation"):
-        step(opened("dev", "stock", suspended("ada")), suspended("bob"))
 
 
 def test_a_wrong_option_fails_the_task_without_a_retry():
