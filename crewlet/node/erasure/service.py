@@ -172,8 +172,9 @@ class Erasures:
             return
         # The stage is `running`. A node stops its own work before it leads or takes over. It does
         # so in each round, because it may have restarted since the row listed it as quiet.
-        if await self._stop_work(row, scope) and self._node not in row.quiet:
-            await self._store.change(row, partial(_quiet_on, self._node))
+        is_quiet = await self._stop_work(row, scope)
+        if is_quiet != (self._node in row.quiet):
+            await self._store.change(row, partial(_with_quiet, self._node, is_quiet))
         elif row.leader == self._node:
             await self._lead(row, scope, await self.host.alive())
         elif row.leader not in await self.host.alive():
@@ -299,9 +300,10 @@ def _log_keys(scope: Scope) -> set[str]:
     return {key_of(handle, name) for handle, name in scope.of("log", "reader", "moved")}
 
 
-def _quiet_on(node: str, row: Progress) -> Progress:
-    """Return the row with `node` added to the nodes that have stopped their work."""
-    return structs.replace(row, quiet=tuple(sorted({*row.quiet, node})))
+def _with_quiet(node: str, is_quiet: bool, row: Progress) -> Progress:
+    """Return the row with `node` in, or out of, the nodes that have stopped their work."""
+    quiet = {*row.quiet, node} if is_quiet else {*row.quiet} - {node}
+    return structs.replace(row, quiet=tuple(sorted(quiet)))
 
 
 def _is_for(scope: Scope, work: PendingTurn) -> bool:
