@@ -44,7 +44,6 @@ class Act(Struct, frozen=True, kw_only=True):
       words of another user.
     - `failed_ci`: a push of `agent` has failed CI, which wakes that agent.
     - `namesake_of`: the agent whose handle equals the login of `person`, if there is one.
-    - `is_notice`: the node has posted it for `agent`. Only crewlet's own tracker records that.
     """
 
     id: str
@@ -56,7 +55,6 @@ class Act(Struct, frozen=True, kw_only=True):
     operator: str = ""
     failed_ci: bool = False
     namesake_of: str = ""
-    is_notice: bool = False
 
 
 def act_of(event: Event, company: Company, *, if_said: bool = False) -> Act | None:
@@ -119,7 +117,6 @@ def _native_act(found: Notification, seat: SeatLike | None) -> Act:
         said=_said(found),
         operator=found.sender.removeprefix("operator:") if has_no_seat else "",
         namesake_of=str(found.metadata.get(native.NAMESAKE_OF, "")),
-        is_notice=native.IS_NOTICE in found.metadata,
     )
 
 

@@ -39,9 +39,6 @@ It is 1, or, if the filing of another item woke that agent, one more than that i
 BY_MACHINE: Final = "by_machine"
 """In an event's metadata: a machine, an assistant or a guest wrote it, so it teaches nothing."""
 
-IS_NOTICE: Final = "is_notice"
-"""In an event's metadata: the node has posted this comment for a seat, such as its request."""
-
 NAMESAKE_OF: Final = "namesake_of"
 """In an event's metadata: the agent whose handle is the author's login. Such a login may be in
 that agent's hands, so its comment never merges that agent's work."""

@@ -14,7 +14,6 @@ from crewlet.sources.native import (
     ASK_PERSON,
     BY_MACHINE,
     FILED_IN_A_ROW,
-    IS_NOTICE,
     NAMESAKE_OF,
     OUTSIDERS_SEAT,
     TRACKER,
@@ -76,8 +75,6 @@ def _metadata(wake: Wake, by: Author, company: Company) -> Mapping[str, str | tu
         metadata = {**metadata, NAMESAKE_OF: name}
     if by.role == SEAT and wake.event_type == "item.created":
         metadata = {**metadata, FILED_IN_A_ROW: str(by.filed_in_a_row + 1)}
-    if by.role == SEAT and not by.turn and wake.event_type == "comment.created":
-        metadata = {**metadata, IS_NOTICE: "yes"}
     if by.guest or (by.assistant and by.seat):
         return {name: value for name, value in metadata.items() if name != "said"}
     seat = by.seat or str(wake.metadata.get("assignee", ""))  # the node writes without a seat
