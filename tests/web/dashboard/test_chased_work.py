@@ -19,6 +19,10 @@ def test_the_chase_of_work_that_was_set_back_has_a_button_to_merge(open_tab):
         main = tab.go("/")
         main.get_by_text("What should happen to it?").wait_for()
         tab.shot("merge-chased")
-        main.get_by_role("button", name="Merge", exact=True).click()
+        merge = main.get_by_role("button", name="Merge", exact=True)
+        merge.click()  # the row has not shown Ada the no, which came from the terminal's user
+        tab.page.get_by_text("words that you were not shown").wait_for()
+        assert not shop.has("dev", "a.txt")
+        merge.click()
         shop.reaches(key, "done")
         assert shop.has("dev", "a.txt")
