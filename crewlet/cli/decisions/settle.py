@@ -32,7 +32,7 @@ from __future__ import annotations
 
 import json
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -162,10 +162,10 @@ def row_of(id: str, data: Path) -> Row:
     """Find the waiting row that the id names. An item's key also names a question on it."""
     key = id.upper()
     requests: list[Row] = [json.loads(row) for row in ask(data, "todo")]
-    found: Sequence[Row] = [row for row in requests if row["id"] == id]
+    found = [row for row in requests if row["id"] == id]
     if not found:
         on_item = (row for row in requests if row["conversation"] == f"tracker:{key}")
-        in_inbox = [row for row in needs(data) if row["id"] in (id, key)]
+        in_inbox: list[Row] = [row for row in needs(data) if row["id"] in (id, key)]
         found = in_inbox[:1] or [row for row in on_item if row["kind"] == "question"]
     if len(found) > 1:
         raise Failed("several seats have this id; use `crewlet run answer HANDLE ID`", REFUSED)
