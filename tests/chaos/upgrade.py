@@ -17,7 +17,7 @@ FAILPOINT = "upgrade_after_step:1=kill"
 MAKE_STREAMS = """
 import asyncio, sys
 from crewlet.broker.jetstream.client import JetStreamBroker
-from crewlet.broker.jetstream.wire.dial import Address
+from crewlet.broker.jetstream.dial import Address
 
 async def main(*urls):
     broker = JetStreamBroker(Address(urls, name="release"), replicas=len(urls), patience_s=60)
