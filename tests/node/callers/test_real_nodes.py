@@ -120,8 +120,8 @@ def test_a_check_that_failed_before_the_question_still_fails_the_command():
 
         running.plans[task] = plan
         sent = running.command("send", "dev", task, "--wait")
-    assert (sent.returncode, sent.stdout) == (1, b"Nobody knows.\n"), sent.stderr
-    assert b"Check failed" in sent.stderr
+    assert (sent.returncode, sent.stdout) == (1, b""), sent.stderr
+    assert b"Nobody knows." in sent.stderr and b"Check failed" in sent.stderr
 
 
 @pytest.mark.long
