@@ -127,6 +127,8 @@ class Parts:
     """Filled by `with_log`."""
     listeners: tuple[Callable[[str, Event], None], ...] = ()
     """Called with the topic and each event that this node has published. They must not block."""
+    before_delay: tuple[Callable[[str, Event], Awaitable[None]], ...] = ()
+    """Called with the seat and a task before this node stores the task for later."""
     follow: tuple[Callable[[Company], Awaitable[None]], ...] = ()
     """Called with the company before the first turn, and with each later revision."""
     chores: tuple[Chore, ...] = ()

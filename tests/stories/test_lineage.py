@@ -6,6 +6,7 @@ import sys
 import pytest
 
 from crewlet.features.landing.checks.consent import watch
+from crewlet.features.landing.checks.marks.recorder import Recorder
 from crewlet.features.landing.checks.marks.store import IN_CONVERSATIONS, ON_ITEMS
 from tests.features.landing.checks.crew import KINDS, crewed
 from tests.stories.test_comments import ada_says
@@ -102,6 +103,81 @@ def test_a_chats_next_message_is_a_task_only_once_the_earlier_work_has_ended(cre
     assert "has written" not in crew.outcome()
     tell_lead("ENG-3", "c.txt")
     assert "has written" in crew.outcome()
+
+
+def delay(crew, seat, **more):
+    """Send the task `later` to a chat, for tomorrow."""
+    crew.plan("ENG-1" if seat == "lead" else "")
+    text = "do file:dev" if seat == "lead" else "Add a file"
+    task = {"text": text, "conversation": "plans", "id": "later", "delay_s": 86_400, **more}
+    crew.shop.call("send", handle=seat, **task)
+
+
+def say_meanwhile(crew, seat, text):
+    """The seat reads the text, and does no work for it."""
+    script, crew.script = crew.script, "true"
+    crew.shop.call("send", handle=seat, text=text, conversation="plans")
+    crew.shop.wait(lambda: not crew.shop.call("inbox.peek", handle=seat))
+    crew.script = script
+
+
+def make_due(crew, seat):
+    crew.shop.call("task.reschedule", handle=seat, id="later", delay_s=0)
+
+
+@pytest.mark.parametrize("kind", ["python"])
+@pytest.mark.parametrize("seat", [pytest.param("lead", marks=pytest.mark.quick), "dev"])
+@pytest.mark.certifies(3001, 3002)
+def test_words_hold_the_work_of_a_delayed_task_that_was_sent_before_them(crew, seat):
+    delay(crew, seat)
+    say_meanwhile(crew, seat, STOP)
+    make_due(crew, seat)
+    assert STOP in crew.outcome()
+
+
+@pytest.mark.certifies(3001)
+def test_words_hold_a_task_that_another_node_has_delayed(crew, monkeypatch):
+    crew.shop.call("send", handle="lead", text="Hello", conversation="plans")
+    crew.shop.wait(lambda: not crew.shop.call("inbox.peek", handle="lead"))
+    elsewhere = Recorder(crew.shop.host)
+    monkeypatch.setattr(crew.shop.node.parts.timers, "before_delay", [elsewhere.before_delay])
+    delay(crew, "lead")
+    say_meanwhile(crew, "lead", STOP)
+    say_meanwhile(crew, "lead", "Hello")
+    make_due(crew, "lead")
+    assert "has written" in crew.outcome()
+    assert len(marks_of(crew.shop)) == 4
+
+
+@pytest.mark.parametrize("seat", ["lead", "dev"])
+@pytest.mark.certifies(3000, 3002)
+def test_a_delayed_task_is_no_objection_to_its_own_work_nor_are_earlier_words(crew, seat):
+    crew.shop.call("send", handle="lead", text=STOP, conversation="plans")
+    delay(crew, seat)
+    make_due(crew, seat)
+    assert crew.outcome() == ""
+
+
+@pytest.mark.certifies(3001)
+def test_a_delayed_objection_holds_work_that_was_ordered_before_it_was_due(crew):
+    delay(crew, "lead", text=STOP)
+    with crew.gated():
+        crew.shop.call("send", handle="lead", text="do file:dev", conversation="plans")
+        crew.begun()
+        make_due(crew, "lead")
+        crew.shop.wait(
+            lambda: crew.shop.call("task.show", handle="lead", id="later")[0]["state"] == "done"
+        )
+    assert STOP in crew.outcome()
+
+
+def test_a_delayed_task_asks_if_the_record_of_its_chat_is_gone(crew):
+    delay(crew, "lead")
+    store = crew.shop.host.store
+    (row,) = crew.shop.on_node(IN_CONVERSATIONS.rows(store))
+    crew.shop.on_node(IN_CONVERSATIONS.discard(store, row.key, row.revision))
+    make_due(crew, "lead")
+    assert "all words in chat:plans of lead" in crew.outcome()
 
 
 @each_kind

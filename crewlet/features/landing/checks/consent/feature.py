@@ -36,6 +36,7 @@ def has_merges(company: Company, handle: str = "") -> bool:
 
 async def setup(host: Host) -> Parts:
     recorder = Recorder(host)
+    host.closers.push_async_callback(recorder.stop)
     lineages = Lineages(host, recorder)
     hooks = TurnHooks(answers=(recorder.take_messages,), wrap=(recorder.wrap,))
     sweeper = Singleton(
@@ -44,6 +45,7 @@ async def setup(host: Host) -> Parts:
     return Parts(
         verbs=VERBS.bound(host),
         hooks=hooks.only_for(has_merges),
+        before_delay=(recorder.before_delay,),
         singletons=(sweeper,),
         erasers=(MarkErasure(host, recorder),),
         provides=(lineages, recorder),

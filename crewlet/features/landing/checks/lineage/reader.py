@@ -258,7 +258,7 @@ class LineageReader:
         """
         if mark.effect == "automerge":
             return mark.at >= place.since and await self._covers(mark, place.name)
-        return mark.effect != "yes" and mark.at > place.since
+        return mark.effect != "yes" and mark.follows(place.since)
 
     async def _waiting_in(
         self, place: ConversationPlace, where: str, *, is_own: bool

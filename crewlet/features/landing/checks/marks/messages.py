@@ -11,7 +11,7 @@ from typing import Final
 
 from crewlet.company import Company
 from crewlet.events import Event, types
-from crewlet.events.bodies.tasks import Giver
+from crewlet.events.bodies.tasks import Giver, sent_at_of
 from crewlet.features.approvals.grammar import read_comment
 from crewlet.features.approvals.names import hides_other_mention, own_names, own_names_in
 from crewlet.features.landing.checks.machine.consent import Effect
@@ -96,7 +96,8 @@ def _of_notification(event: Event, seat: str, company: Company) -> list[Mark]:
 
 
 def _mark(event: Event, effect: Effect, by: str) -> Mark:
-    return Mark(effect=effect, by=by, at=event.timestamp, event_id=event.id)
+    sent_at = sent_at_of(event)
+    return Mark(effect=effect, by=by, at=event.timestamp, event_id=event.id, sent_at=sent_at)
 
 
 def text_of(event: Event) -> str:

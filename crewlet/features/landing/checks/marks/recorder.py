@@ -5,13 +5,14 @@ seat sees its turns and messages, so it stores them here: an *origin* when a tur
 asks a colleague, and a *mark* when a person writes. Both belong to a *place*: an item, a
 conversation, or a task outside any conversation. An item's place has the name `TRACKER:KEY`.
 
-A conversation gets a stored row of marks only when it needs one: work descends from it, a person
-sets `automerge` there, or a person acts on one of its turns. The seat's node remembers which
-conversations have a row, so a message in any other costs no call to the store.
+A conversation gets a stored row of marks only when it needs one: work descends from it, a task is
+delayed in it, a person sets `automerge` there, or a person acts on one of its turns. The seat's
+node remembers which conversations have a row, so a message in any other costs no call to the store.
 """
 
 from __future__ import annotations
 
+import asyncio
 from collections import defaultdict
 from collections.abc import Callable, Sequence
 from contextlib import suppress
@@ -26,6 +27,7 @@ from actors.fleet.lease import Fence
 from crewlet.agents.conversation.origins import origin_of
 from crewlet.agents.turn_workspace import open_workspace
 from crewlet.agents.workspaces.service import conversation_of
+from crewlet.broker.coordination.store import Entry, Watch
 from crewlet.broker.coordination.unreadable import UnreadableRow
 from crewlet.broker.queue.decode import conversation_identity, event_of
 from crewlet.errors import StoreUnavailable
@@ -104,6 +106,12 @@ class Recorder:
         self.news = 0
         self._host = host
         self._seats: dict[str, _Seat] = {}
+        self._watch: Watch | None = None
+        self._watching = asyncio.Lock()
+
+    async def stop(self) -> None:
+        if self._watch is not None:
+            await self._watch.close()
 
     # -- messages -----------------------------------------------------------------------
 
@@ -140,23 +148,43 @@ class Recorder:
         company = self._host.company()
         marks = [one for event in events for one in marks_in(event, handle, company)]
         marks = [one for one in marks if one.effect != "yes"]  # it answers only one request
-        seat = self._seats.get(handle)
-        if seat is None or seat.fence != fence:  # another node may have had the seat meanwhile
-            keys = await IN_CONVERSATIONS.keys(self._host.store, f"{handle}.")
-            seat = self._seats[handle] = _Seat(fence, set(keys))
+        seat = await self._seat(handle, fence)
         key = conversation_key(handle, conversation)
-        if any(one.effect == "automerge" for one in marks):
-            await self.mark(handle, conversation, *marks)
-        elif marks and key in seat.keys:
+        delayed = [one for one in marks if one.sent_at]
+        if delayed or (marks and key in seat.keys):
             await self._add_if_row_exists(seat, key, marks)
+        if delayed and key not in seat.keys:  # what people wrote while the task waited is lost
+            cut_at = delayed[-1].at
+            await self._change(handle, conversation, lambda row: replace(row, cut_at=cut_at))
+        if key not in seat.keys and any(one.effect == "automerge" for one in marks):
+            await self.mark(handle, conversation, *marks)
         if marks and key not in seat.keys:
             seat.unkept.pop(key, None)  # so that the dict stays in order of use, the oldest first
             seat.unkept[key] = marks
             if len(seat.unkept) > tasks.MAX_TASKS:
                 del seat.unkept[next(iter(seat.unkept))]
 
+    async def _seat(self, handle: str, fence: Fence | None) -> _Seat:
+        store = self._host.store
+        async with self._watching:
+            if self._watch is None:
+                prefix = IN_CONVERSATIONS.stored_key()
+                self._watch = await store.watch(IN_CONVERSATIONS.bucket, prefix, self._hear)
+        seat = self._seats.get(handle)
+        if seat is None or seat.fence != fence:  # another node may have had the seat meanwhile
+            seat = _Seat(fence, set(await IN_CONVERSATIONS.keys(store, f"{handle}.")))
+            self._seats[handle] = seat
+        return seat
+
+    def _hear(self, entry: Entry) -> None:
+        """Note a new row. Any node makes one when it delays a task."""
+        key = IN_CONVERSATIONS.key_in(entry.key)
+        if key and not entry.gone and (seat := self._seats.get(key.partition(".")[0])):
+            seat.keys.add(key)
+
     async def _add_if_row_exists(self, seat: _Seat, key: str, marks: Sequence[Mark]) -> None:
-        """Add marks to the conversation's row, but create no row if it is gone."""
+        """Add these marks and those in memory to the conversation's row, but create no row."""
+        marks = [*seat.unkept.get(key, ()), *marks]
 
         def added(row: Marks | None) -> Marks | None:
             return row and row.adding(*marks)
@@ -165,6 +193,16 @@ class Recorder:
         self.news += 1
         if changed.value is None:  # the sweep of old rows has erased it
             seat.keys.discard(key)
+        else:
+            seat.keys.add(key)
+            seat.unkept.pop(key, None)
+
+    async def before_delay(self, handle: str, task: Event) -> None:
+        """Give a delayed task's conversation a row, for what people write until the task is due."""
+        has_merges = any(spec.merges for spec in self._host.company().workspaces.values())
+        if has_merges and (conversation := conversation_identity(task)):
+            with suppress(UnreadableRow):  # such a row holds the work by itself
+                await self._change(handle, conversation, lambda row: row)
 
     def has_marks(self, handle: str, conversation: str) -> bool:
         """Whether the conversation may have a row of marks. It is True if this node cannot tell."""

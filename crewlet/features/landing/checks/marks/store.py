@@ -57,6 +57,7 @@ class Mark(Struct, frozen=True, kw_only=True, omit_defaults=True):
       tracker's log, or right after it.
     - `giver` is the person who set `automerge`, with their rights. It is None in other marks.
     - `is_comment`: that `automerge` was the last line of the comment at `position`.
+    - `sent_at` is when a delayed task was sent. Its `at` is when it was due.
     """
 
     effect: Effect
@@ -67,6 +68,11 @@ class Mark(Struct, frozen=True, kw_only=True, omit_defaults=True):
     position: int = 0
     giver: Giver | None = None
     is_comment: bool = False
+    sent_at: datetime | None = None
+
+    def follows(self, task_time: datetime) -> bool:
+        """Whether it came after the task of that time, and is not that task itself."""
+        return self.at > task_time and self.sent_at != task_time
 
 
 class OpenTask(Struct, frozen=True, kw_only=True, omit_defaults=True):
