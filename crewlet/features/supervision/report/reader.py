@@ -229,7 +229,19 @@ class Reader:
         """Return the open items, and the facts about their seats if those can be read."""
         found = await self._part("items", survey.open_items(self._host)) or OpenItems([])
         self.report.coverage.omitted += found.omitted
-        return found.items, await self._part("seats", survey.facts_about(self._host, found.items))
+        facts = await self._part("seats", survey.facts_about(self._host, found.items))
+        items = await self._part("items", self._without_finished_reviews(found.items))
+        return items or (), facts
+
+    async def _without_finished_reviews(self, items: Sequence[OpenItem]) -> Sequence[OpenItem]:
+        """Drop the items in review that have been closed since they were read.
+
+        The facts no longer have the branch of such an item, so it would seem to need a person.
+        """
+        in_review = {one.id for one in items if one.item.state == "review"}
+        still_open = (await survey.open_items(self._host)).items if in_review else ()
+        closed = in_review.difference(one.id for one in still_open)
+        return [one for one in items if one.id not in closed]
 
     def _add_waiting(self, progress: OpenItem, facts: rules.Facts) -> None:
         """List an open item that needs no person under `working` or `stuck`."""

@@ -18,6 +18,7 @@ from crewlet.features.landing.checks.machine.evidence import Work
 from crewlet.features.landing.checks.machine.row import Item, Landing
 from crewlet.features.landing.checks.machine.verdict import Finding
 from crewlet.features.landing.checks.store import LandingStore
+from crewlet.features.landing.stalls import survey
 from crewlet.features.maintenance.retention.keepers import NodeRetention
 from crewlet.features.monitoring.alarms import feature as alarms
 from crewlet.features.outbound.hook import post_notice
@@ -38,6 +39,21 @@ EVERY_FIVE = 'notify: {url: "${HOOK}", report: "*/5 * * * *"}\n'
 
 def worded(report):
     return text.notice(msgspec.convert(report, CompanyReport))
+
+
+def test_an_item_that_is_merged_while_the_report_is_read_needs_no_review(monkeypatch):
+    facts_about = survey.facts_about
+
+    async def test(night):
+        async def after_the_merge(host, items):
+            await night.set(state="done")
+            return await facts_about(host, items)
+
+        await night.new(assignee="code", state="review")
+        monkeypatch.setattr(survey, "facts_about", after_the_merge)
+        assert await night.needs() == []
+
+    play(test)
 
 
 def down(request):
