@@ -40,6 +40,8 @@ from crewlet.node.erasure.survey import Survey, has_run, serves
 from crewlet.node.tasks.ending import HOST
 from crewlet.storage.event_store.scope import Scope, mentions_in
 from crewlet.turns.pending import PendingTurn, StopRequest
+from crewlet.turns.runs.state_machine import Run
+from crewlet.turns.runs.store import ROWS as RUNS
 
 AGAIN_S: Final = 0.25
 """How often a node tries its next step, such as to see whether a stopped turn has ended."""
@@ -128,10 +130,19 @@ class Erasures:
         """
         tasks = self.host.tasks
         return any(
-            run.process and not run.over and not tasks.turns.is_running(run.origin.turn_id)
+            _is_other_program(run, scopes) and not tasks.turns.is_running(run.origin.turn_id)
             for run in tasks.runs.of(handle)
-            if not any(has_run(scope, run) for scope in scopes)
         )
+
+    async def _has_other_program(self, row: Progress) -> bool:
+        """Whether another conversation's agent program has yet to end its turn on a held seat.
+
+        This reads the store, because after a restart no node may have the seat yet.
+        """
+        tasks, scopes = self.host.tasks, self._open_scopes()
+        runs = await RUNS.values(tasks.store) if row.held else ()
+        held = {handle for handle in row.held if tasks.company().seat(handle)}
+        return any(run.handle in held and _is_other_program(run, scopes) for run in runs)
 
     def has_erased(self, turn_completed: Event) -> bool:
         """Whether this finished turn is or is being erased, so that no lesson may be drawn."""
@@ -207,8 +218,6 @@ class Erasures:
             return False  # a reflection may still store a lesson from an erased turn
         if any(work.seat.handle in row.held for work in self.turns):
             return False
-        if any(self._awaits_adoption(handle, self._open_scopes()) for handle in row.held):
-            return False
         # Stop the background packing of these logs, which would write erased rows back.
         return self._transcripts.freeze(_log_keys(scope))
 
@@ -219,7 +228,7 @@ class Erasures:
         nodes had stopped their work before this search began, and it finds nothing new. New parts
         are stored instead. That clears `quiet`, so that each node stops its work on them too.
         """
-        is_quiet = set(alive) <= set(row.quiet)
+        is_quiet = set(alive) <= set(row.quiet) and not await self._has_other_program(row)
         survey = self._survey_of(row, scope)
         if survey.pages == row.pages and not is_quiet:
             return  # these parts were searched already; search again once all nodes have stopped
@@ -304,6 +313,11 @@ def _with_quiet(node: str, is_quiet: bool, row: Progress) -> Progress:
     """Return the row with `node` in, or out of, the nodes that have stopped their work."""
     quiet = {*row.quiet, node} if is_quiet else {*row.quiet} - {node}
     return structs.replace(row, quiet=tuple(sorted(quiet)))
+
+
+def _is_other_program(run: Run, erased: Sequence[Scope]) -> bool:
+    """Whether this is an agent program's unfinished run, in a conversation that is not erased."""
+    return bool(run.process) and not run.over and not any(has_run(one, run) for one in erased)
 
 
 def _is_for(scope: Scope, work: PendingTurn) -> bool:

@@ -2,11 +2,14 @@
 
 # ruff: noqa: F811 - fixtures of other modules
 import asyncio
+import itertools
 
 import pytest
 
 from crewlet.features.knowledge.learning.episodes import EPISODES
 from crewlet.node.erasure.row import ROWS
+from crewlet.node.erasure.service import Erasures
+from crewlet.turns.runs.runs import Runs
 from tests.agents.programs.company import until
 from tests.agents.programs.test_program_turns import after, company  # noqa: F401
 from tests.node.erasure import traces
@@ -42,7 +45,29 @@ def test_the_next_turn_begins_a_session_without_the_copy(company, source, tmp_pa
     asyncio.run(main())
 
 
-def test_a_program_that_has_outlasted_its_node_ends_its_turn_before_the_erasing(company, tmp_path):
+def take_seats_late(monkeypatch):
+    """A node takes no seat until it has led an erasure through a few rounds, or has erased."""
+    has_led, rounds = asyncio.Event(), itertools.count()
+    recover, lead = Runs.recover, Erasures._lead
+
+    async def recover_late(*args):
+        await has_led.wait()
+        await recover(*args)
+
+    async def lead_and_count(erasures, *args):
+        await lead(erasures, *args)
+        (row,) = await ROWS.values(erasures.host.tasks.store)
+        if row.stage != "running" or next(rounds) == 2:
+            has_led.set()
+
+    monkeypatch.setattr(Runs, "recover", recover_late)
+    monkeypatch.setattr(Erasures, "_lead", lead_and_count)
+
+
+@pytest.mark.parametrize("is_late", [False, True])
+def test_a_program_that_has_outlasted_its_node_ends_its_turn_before_the_erasing(
+    company, tmp_path, is_late, monkeypatch
+):
     waits = f"touch {tmp_path}/waiting; while [ ! -e {tmp_path}/go ]; do sleep 0.05; done"
 
     async def main():
@@ -53,8 +78,13 @@ def test_a_program_that_has_outlasted_its_node_ends_its_turn_before_the_erasing(
             try:
                 assert (await acme.node.erase("dev", "ada", within_s=0.1)).state == "running"
                 await until(lambda: is_held(acme.node))
+                if is_late:
+                    take_seats_late(monkeypatch)
                 await acme.moved("n1")
                 await until(lambda: asyncio.sleep(0, acme.node.turns.running("dev")))
+                assert [row.stage for row in await ROWS.values(acme.node.broker.store)] == [
+                    "running"
+                ]
             finally:
                 (tmp_path / "go").touch()
             await acme.node.request("dev", "Who am I?", conversation="bob")
