@@ -47,6 +47,7 @@ from crewlet.turns.contract.outcomes import (
     OverBudget,
     PostDelayed,
     TimedOut,
+    Unusable,
     nak,
     raised,
 )
@@ -311,14 +312,12 @@ class TurnSettler:
 
     async def _suspend(self, attempt: Attempt, outcome: Suspend) -> Settlement:
         """Open a long run. Replies stay pending until the turn resumes after the run."""
-        has_session = attempt.context.state.session is not None
-        if has_session:
+        if attempt.context.state.session is not None:
             await self._ended(attempt, outcome, goes_on=True)
         try:
             settled = await self._suspender.suspend(attempt.work, attempt.turn, outcome)
         except RunTaken as taken:
-            if not has_session:  # the hooks run only once
-                await self._ended(attempt, Abandon(str(taken)))
+            await self._ended(attempt, Unusable(str(taken)))
             return await self._abandon(attempt, str(taken))
         if not isinstance(settled, Ack):
             return settlement_of(settled)

@@ -7,6 +7,7 @@ import pytest
 from crewlet import Suspend
 from crewlet.errors import TaskFailed
 from crewlet.events import types
+from tests.node.operated import Operated
 from tests.node.tasks.fleet import BROKERS
 from tests.turns.durable.shop import DAY_S, play
 
@@ -142,6 +143,10 @@ def test_a_run_serves_one_conversation():
         await asyncio.sleep(5)
         with pytest.raises(TaskFailed, match="run 'stock' belongs to another conversation"):
             await shop.far.request("dev", "b", id="b", conversation="bob", timeout_s=30)
+        await shop.far.send("dev", "c", conversation="cy")
+        await asyncio.sleep(5)
+        (report,) = await Operated(shop.far).ask("report", history=False)
+        assert "belongs to another conversation" in str(report["needs_you"])
         await shop.far.runs.completed("dev", "stock")
         answer = await shop.far.request("dev", "a", id="a", conversation="ada")
         assert answer == "in stock for chat:ada"
