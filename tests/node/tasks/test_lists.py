@@ -7,6 +7,7 @@ import pytest
 
 from crewlet.errors import NodeRefused, StoreUnavailable
 from crewlet.events.ids import named_id
+from crewlet.node.tasks.listing import TaskList
 from crewlet.node.tasks.retry import NO_LETTER, NOT_FAILED
 from crewlet.node.tasks.rows import TaskRows
 from crewlet.node.tasks.state import NO_SUCH_TASK, NOT_DELAYED
@@ -148,6 +149,26 @@ def test_a_dead_letter_runs_once_more_however_often_it_is_retried(broker, tmp_pa
         assert row["dropped"] and (await fleet.far.retry("dev", "a")).note == NO_LETTER
 
     play(test, broker, tmp_path)
+
+
+@pytest.mark.parametrize(("after", "rest"), [("b", "c"), ("c", "")])
+def test_a_task_that_is_retried_while_a_page_is_read_is_listed_once(monkeypatch, after, rest):
+    read = TaskList._retried
+
+    async def test(fleet):
+        async def then_retry(listing):
+            found = await read(listing)
+            await fleet.far.retry("dev", "a")
+            return found
+
+        await dead(fleet, "ab")
+        await fleet.verb("seat.pause", handle="dev")
+        await send(fleet, "x", "c")
+        assert await ids(fleet) == "abc"
+        monkeypatch.setattr(TaskList, "_retried", then_retry)
+        assert await ids(fleet, after=after) == rest
+
+    play(test, ids=("n1",))
 
 
 @pytest.mark.certifies(2709)
