@@ -92,7 +92,10 @@ def test_a_colleagues_work_for_a_cancelled_task_needs_a_yes(
         (offer,) = offers(shop)
         assert "a task of lead that was cancelled" in offer["fix"]
         if merge == "auto":
-            client.request("lead", job("wanted"), id="b", **where)
+            client.request("lead", job("wanted"), id="b")
             assert on_main(shop) == {"wanted"}
         decide(shop, offer)
         shop.wait(lambda: "unwanted" in on_main(shop))
+        if conversation:  # until now, a message there would have counted as words
+            client.request("lead", job("later"), id="c", **where)
+            shop.wait(lambda: "later" in on_main(shop))
