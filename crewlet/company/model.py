@@ -180,6 +180,11 @@ class Company(Struct, frozen=True, kw_only=True, dict=True):
     # Indexes, built on first use: every routed event looks seats up, and there may be 10,000.
 
     @cached_property
+    def has_merges(self) -> bool:
+        """Whether any seat merges its work."""
+        return any(one.merges for one in self.workspaces.values())
+
+    @cached_property
     def reviewers(self) -> frozenset[str]:
         """The handles that a `workspace.reviewer` names."""
         return frozenset(one.reviewer for one in self.workspaces.values() if one.reviewer)

@@ -65,7 +65,7 @@ def _has_any_workspace(company: Company, handle: str) -> bool:
 
 def _may_send_help_back(company: Company, handle: str) -> bool:
     """Whether a person could send back work that a seat has done for a colleague's item."""
-    return bool(company.projects) and any(spec.merges for spec in company.workspaces.values())
+    return bool(company.projects) and company.has_merges
 
 
 def _what_merges(own: Sequence[Landing], key: str, merge: str, *, has_hint: bool) -> list[str]:

@@ -35,9 +35,8 @@ class MarkErasure(Eraser):
         self._recorder = recorder
 
     async def erase(self, scope: Scope) -> None:
-        has_merges = any(spec.merges for spec in self._host.company().workspaces.values())
         # Without a handle, an item is purged. A missing item already holds the work that it led to.
-        if has_merges and scope.handle:
+        if self._host.company().has_merges and scope.handle:
             mark = Mark(effect="words", by=ADMIN, at=scope.at, operation="task.erase")
             with suppress(UnreadableRow):  # such a row holds the work by itself
                 await self._recorder.mark(scope.handle, scope.conversation, mark)

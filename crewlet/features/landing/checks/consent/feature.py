@@ -31,7 +31,7 @@ def has_merges(company: Company, handle: str = "") -> bool:
     `handle` is ignored, so the hooks run for all seats: a seat that never merges can still file an
     item for one that does.
     """
-    return any(spec.merges for spec in company.workspaces.values())
+    return company.has_merges
 
 
 async def setup(host: Host) -> Parts:

@@ -66,13 +66,10 @@ class Lineages(Consents):
             )
 
     async def touch_run(self, run: Run, operation: str, by: str) -> None:
-        if self._has_merges() and declared.of_operation(operation) != "harmless":
+        if self._host.company().has_merges and declared.of_operation(operation) != "harmless":
             await self.recorder.mark(
                 run.handle, await self._place_of(run), self._words(operation, by)
             )
-
-    def _has_merges(self) -> bool:
-        return any(spec.merges for spec in self._host.company().workspaces.values())
 
     def _words(self, operation: str, by: str, event_id: str = "") -> Mark:
         """Return the mark for a possible objection that a person has just made."""
@@ -84,7 +81,7 @@ class Lineages(Consents):
         if merge_of(run):  # a request to merge
             if verdict.answer != "yes":
                 await self.refuse(run.handle, [await self._place_of(run)], verdict.by, verdict.at)
-        elif self._has_merges() and _needs_mark(run, verdict):
+        elif self._host.company().has_merges and _needs_mark(run, verdict):
             event_id = verdict_event_id(run) if verdict.text else ""
             mark = replace(self._words("run.answer", verdict.by, event_id), at=verdict.at)
             await self.recorder.mark(run.handle, await self._place_of(run), mark)

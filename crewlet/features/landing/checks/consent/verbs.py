@@ -118,12 +118,11 @@ async def consent(host: Host, args: OfItem, caller: Caller) -> Rows:
     except LogRefusal as error:
         raise refused(error) from None
     refused_by = tuple(dict.fromkeys(one.by for one in found.words if one.is_no))
-    has_merges = any(spec.merges for spec in host.company().workspaces.values())
     yield ItemConsent(
         key=item.key,
         automerge=found.automerge,
         refused_by=refused_by,
-        may_merge=has_merges and item.state not in CLOSED,
+        may_merge=host.company().has_merges and item.state not in CLOSED,
     )
 
 

@@ -199,8 +199,7 @@ class Recorder:
 
     async def before_delay(self, handle: str, task: Event) -> None:
         """Give a delayed task's conversation a row, for what people write until the task is due."""
-        has_merges = any(spec.merges for spec in self._host.company().workspaces.values())
-        if has_merges and (conversation := conversation_identity(task)):
+        if self._host.company().has_merges and (conversation := conversation_identity(task)):
             with suppress(UnreadableRow):  # such a row holds the work by itself
                 await self._change(handle, conversation, lambda row: row)
 
