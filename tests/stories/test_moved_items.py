@@ -109,6 +109,15 @@ def test_a_goal_that_waits_for_its_own_part_holds_no_other(shop):
     assert outcome(shop, shop.file("dev", *work(A), parent=goal)) == ""
 
 
+@pytest.mark.certifies(3000, 3005)
+def test_a_goals_own_part_holds_no_other_after_an_agent_has_regrouped_it(shop):
+    goal = shop.file("ada")
+    group, blocker = shop.file("ada", parent=goal), shop.file("ada", parent=goal)
+    shop.write("work.set", key=goal, blocked_by={"add": [blocker]})
+    lead_does(shop, update(blocker, parent=group))
+    assert outcome(shop, shop.file("dev", *work(A), parent=goal)) == ""
+
+
 @pytest.mark.certifies(3005)
 @pytest.mark.parametrize("becomes", ["part", "goal"])
 def test_an_agent_cannot_lift_a_blocker_by_making_it_a_part_or_the_goal(shop, becomes):

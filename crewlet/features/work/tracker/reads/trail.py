@@ -11,9 +11,9 @@ was made in an agent's turn. People's acts have none.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from datetime import datetime
-from itertools import zip_longest
+from itertools import takewhile, zip_longest
 from typing import Final
 
 from msgspec import Struct
@@ -226,20 +226,32 @@ def _blockers(tables: Tables, item: Item) -> Iterator[Blocking]:
             assignees=(blocker.assignee, *(one.new for one in assigned_by_people[-1:])),
             closing=None if blocker.open else states[-1],
             unlinking=unlinkings[id],
-            is_part=_is_below(tables, blocker, item, linked_at.get(id, 0)),
+            is_part=_is_part(tables, blocker, item, linked_at.get(id, 0)),
         )
 
 
-def _is_below(tables: Tables, item: Item, goal: Item, position: int) -> bool:
-    """Whether `item` is a part of `goal` at any depth, without an agent's move after `position`."""
-    while item.parent:
-        moves = _acts(tables, item, "field = 'parent'")[-1:]
-        if any(one.turn and one.position > position for one in moves):
-            return False
-        if item.parent == goal.id:
-            return True
-        item = by_id(tables, item.parent)
-    return False
+def _is_part(tables: Tables, item: Item, goal: Item, position: int) -> bool:
+    """Whether `item` is below `goal`, and would be so without agents' moves after `position`."""
+
+    def parent_now(one: Item) -> Item | None:
+        return by_id(tables, one.parent) if one.parent else None
+
+    def parent_without_moves(one: Item) -> Item | None:
+        moves = reversed(_acts(tables, one, "field = 'parent'"))
+        undone = list(takewhile(lambda act: act.turn and act.position > position, moves))
+        if not undone:
+            return parent_now(one)
+        return find(tables, undone[-1].old) if undone[-1].old else None
+
+    return _is_below(item, goal, parent_now) and _is_below(item, goal, parent_without_moves)
+
+
+def _is_below(item: Item, goal: Item, parent_of: Callable[[Item], Item | None]) -> bool:
+    seen = set()  # parents from different times can form a circle
+    while (parent := parent_of(item)) is not None and parent.id not in seen:
+        seen.add(parent.id)
+        item = parent
+    return goal.id in seen
 
 
 class Names(Arguments, kw_only=True):
