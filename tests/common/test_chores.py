@@ -5,7 +5,9 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from itertools import pairwise
 
 import pytest
+from structlog.testing import capture_logs
 
+from actors.ports import Unavailable
 from actors.system import LoopClock, run_virtual
 from crewlet.common import redaction
 from crewlet.common.chores import Chore, Chores, try_each
@@ -156,3 +158,21 @@ def test_one_bad_item_does_not_keep_the_others_waiting():
     with pytest.raises(KeyError, match="first"):
         run_virtual(lambda: try_each(steps))
     assert [len(step.times) for step in steps] == [1, 1, 1]
+
+
+@pytest.mark.parametrize(
+    ("cause", "levels"),
+    [(Unavailable("no answer"), [["info"], ["info", "warning"]]), (None, [["warning"]] * 2)],
+)
+def test_a_broker_that_does_not_answer_is_worth_a_warning_only_after_an_election(cause, levels):
+    error = StoreUnavailable("x")
+    error.__cause__ = cause
+
+    async def main():
+        with capture_logs() as logs:
+            async with running(Chore("sweep", Rounds(error), 10)):
+                for expected in levels:
+                    await asyncio.sleep(25)
+                    assert [one["log_level"] for one in logs] == expected
+
+    run_virtual(main)

@@ -131,10 +131,8 @@ class Fleet(Team):
         self.move("dev", member)
 
     def warnings(self):
-        """Without the timeouts of calls that meet the election after a member has stopped."""
         logs = "".join(log.read_text() for log in sorted(self.folder.glob("*-new.log")))
-        lines = re.findall(r"(?im)^.*\b(?:warning|error|critical|traceback)\b.*", logs)
-        return [line for line in lines if "the broker did not answer" not in line]
+        return re.findall(r"(?im)^.*\b(?:warning|error|critical|traceback)\b(?!=).*", logs)
 
 
 @pytest.fixture
