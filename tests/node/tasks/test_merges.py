@@ -54,6 +54,11 @@ def test_the_work_of_a_cancelled_task_needs_a_yes(relay, waits_for):
         shop.wait(lambda: "later" in on_main(shop))
 
 
+def merges(shop):
+    events = shop.call("events", type="work_checked")
+    return sum(one["verdict"] == "merged" for one in events)
+
+
 def waits_for(shop, client, id, colleague):
     shop.wait(lambda: client.status("lead", id).progress == f"waits for {colleague}")
 
@@ -97,5 +102,6 @@ def test_a_colleagues_work_for_a_cancelled_task_needs_a_yes(
         decide(shop, offer)
         shop.wait(lambda: "unwanted" in on_main(shop))
         if conversation:  # until now, a message there would have counted as words
+            shop.wait(lambda: merges(shop) == 2)
             client.request("lead", job("later"), id="c", **where)
             shop.wait(lambda: "later" in on_main(shop))
