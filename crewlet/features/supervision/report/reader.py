@@ -231,7 +231,7 @@ class Reader:
         self.report.coverage.omitted += found.omitted
         facts = await self._part("seats", survey.facts_about(self._host, found.items))
         items = await self._part("items", self._without_finished_reviews(found.items))
-        return items or (), facts
+        return found.items if items is None else items, facts
 
     async def _without_finished_reviews(self, items: Sequence[OpenItem]) -> Sequence[OpenItem]:
         """Drop the items in review that have been closed since they were read.
