@@ -194,7 +194,9 @@ class ErasureStore:
             await self.change(seen, partial(structs.replace, erasing=True))
         if not (found := await rivals()):
             row = await ROWS.get(self._store, seen.key)
-            return row is not None and row.erasing and _version(row) == _version(seen)
+            if row is None or not row.erasing or _version(row) != _version(seen):
+                return False
+            return set(seen.quiet) <= set(row.quiet)  # a restarted node may be at work again
         if min(found) < seen.key:
             await self.change(seen, partial(structs.replace, erasing=False))
         return False

@@ -134,15 +134,18 @@ class Erasures:
             for run in tasks.runs.of(handle)
         )
 
-    async def _has_other_program(self, row: Progress) -> bool:
-        """Whether another conversation's agent program has yet to end its turn on a held seat.
+    async def _has_other_program(self, row: Progress, alive: Sequence[str]) -> bool:
+        """Whether another conversation's agent program on a running node serves a held seat.
 
-        This reads the store, because after a restart no node may have the seat yet.
+        This reads the store, because a node that has restarted may not have the seat yet.
         """
         tasks, scopes = self.host.tasks, self._open_scopes()
         runs = await RUNS.values(tasks.store) if row.held else ()
         held = {handle for handle in row.held if tasks.company().seat(handle)}
-        return any(run.handle in held and _is_other_program(run, scopes) for run in runs)
+        return any(
+            run.handle in held and run.node in alive and _is_other_program(run, scopes)
+            for run in runs
+        )
 
     def has_erased(self, turn_completed: Event) -> bool:
         """Whether this finished turn is or is being erased, so that no lesson may be drawn."""
@@ -218,6 +221,8 @@ class Erasures:
             return False  # a reflection may still store a lesson from an erased turn
         if any(work.seat.handle in row.held for work in self.turns):
             return False
+        if any(self._awaits_adoption(handle, self._open_scopes()) for handle in row.held):
+            return False
         # Stop the background packing of these logs, which would write erased rows back.
         return self._transcripts.freeze(_log_keys(scope))
 
@@ -228,7 +233,7 @@ class Erasures:
         nodes had stopped their work before this search began, and it finds nothing new. New parts
         are stored instead. That clears `quiet`, so that each node stops its work on them too.
         """
-        is_quiet = set(alive) <= set(row.quiet) and not await self._has_other_program(row)
+        is_quiet = set(alive) <= set(row.quiet) and not await self._has_other_program(row, alive)
         survey = self._survey_of(row, scope)
         if survey.pages == row.pages and not is_quiet:
             return  # these parts were searched already; search again once all nodes have stopped
