@@ -121,6 +121,10 @@ def say_meanwhile(crew, seat, text):
     crew.script = script
 
 
+def is_done(crew, id):
+    return crew.shop.call("task.show", handle="lead", id=id)[0]["state"] == "done"
+
+
 def make_due(crew, seat):
     crew.shop.call("task.reschedule", handle=seat, id="later", delay_s=0)
 
@@ -165,17 +169,36 @@ def test_a_delayed_objection_holds_work_that_was_ordered_before_it_was_due(crew)
         crew.shop.call("send", handle="lead", text="do file:dev", conversation="plans")
         crew.begun()
         make_due(crew, "lead")
-        crew.shop.wait(
-            lambda: crew.shop.call("task.show", handle="lead", id="later")[0]["state"] == "done"
-        )
+        crew.shop.wait(lambda: is_done(crew, "later"))
     assert STOP in crew.outcome()
 
 
-def test_a_delayed_task_asks_if_the_record_of_its_chat_is_gone(crew):
+@pytest.mark.certifies(3000, 3002)
+def test_an_earlier_delayed_task_is_no_objection_to_a_later_one(crew):
+    delay(crew, "lead", id="sooner", text="Prepare the file")
+    delay(crew, "lead")
+    crew.shop.call("task.reschedule", handle="lead", id="sooner", delay_s=0)
+    crew.shop.wait(lambda: is_done(crew, "sooner"))
+    make_due(crew, "lead")
+    assert crew.outcome() == ""
+
+
+@pytest.mark.certifies(3011)
+def test_automerge_in_a_chat_does_not_cover_a_task_that_is_not_yet_due(asking):
+    delay(asking, "lead")
+    asking.shop.call("send", handle="lead", text="Go", conversation="plans", automerge=True)
+    make_due(asking, "lead")
+    assert asking.outcome()
+
+
+@pytest.mark.parametrize("has_new_record", [False, True])
+def test_a_delayed_task_asks_if_the_record_of_its_chat_is_gone(crew, has_new_record):
     delay(crew, "lead")
     store = crew.shop.host.store
     (row,) = crew.shop.on_node(IN_CONVERSATIONS.rows(store))
     crew.shop.on_node(IN_CONVERSATIONS.discard(store, row.key, row.revision))
+    if has_new_record:
+        delay(crew, "lead", id="another")
     make_due(crew, "lead")
     assert "all words in chat:plans of lead" in crew.outcome()
 

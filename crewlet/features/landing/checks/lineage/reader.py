@@ -223,15 +223,12 @@ class LineageReader:
         marks = list(stored.marks)
         if is_own and place.conversation == row.chat:
             marks += self._marks_on_branch()
+        found = [(mark, _touch(mark, place.name, where, is_own=is_own)) for mark in marks] + waiting
         touches = {}  # by what, who and when, so that an act from two sources counts once
-        for mark in marks:
-            touches[mark.effect, mark.by, mark.at] = _touch(mark, place.name, where, is_own=is_own)
-        for mark, touch in waiting:
-            marks.append(mark)
-            touches[mark.effect, mark.by, mark.at] = touch
-        for mark in marks:
-            if not await self._counts(mark, place):
-                touches.pop((mark.effect, mark.by, mark.at), None)
+        for mark, touch in found:
+            act = mark.effect, mark.by, mark.at
+            if act in touches or await self._counts(mark, place):
+                touches[act] = touch
         for id, at in place.messages:
             if await has_cancelled(self._host.store, place.seat, [id], at):
                 self._doubts.append(f"It was done for a task of {place.seat} that was cancelled")

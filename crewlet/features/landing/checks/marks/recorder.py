@@ -32,6 +32,7 @@ from crewlet.broker.coordination.unreadable import UnreadableRow
 from crewlet.broker.queue.decode import conversation_identity, event_of
 from crewlet.errors import StoreUnavailable
 from crewlet.events import Event
+from crewlet.events.bodies.tasks import sent_at_of
 from crewlet.events.ids import is_named
 from crewlet.features.landing.checks.machine.consent import Consent
 from crewlet.features.landing.checks.machine.row import NEVER, Landing
@@ -84,13 +85,11 @@ class Running:
 class _Seat:
     """What this node remembers of a seat's conversations, while it holds the lease `fence`.
 
-    - `keys` are the store keys of the conversations that have a row of marks.
-    - `unkept` has the marks of the latest messages in conversations without a row. They are stored
-      if the conversation gets one, as when the turn on those messages files an item.
+    `unkept` has the marks of the latest messages in conversations without a row. They are stored if
+    the conversation gets one, as when the turn on those messages files an item.
     """
 
     fence: Fence | None
-    keys: set[str]
     unkept: dict[str, list[Mark]] = field(default_factory=dict)
 
 
@@ -106,6 +105,8 @@ class Recorder:
         self.news = 0
         self._host = host
         self._seats: dict[str, _Seat] = {}
+        self._keys: set[str] = set()
+        """The store keys of the conversations that have a row of marks."""
         self._watch: Watch | None = None
         self._watching = asyncio.Lock()
 
@@ -150,15 +151,19 @@ class Recorder:
         marks = [one for one in marks if one.effect != "yes"]  # it answers only one request
         seat = await self._seat(handle, fence)
         key = conversation_key(handle, conversation)
-        delayed = [one for one in marks if one.sent_at]
-        if delayed or (marks and key in seat.keys):
+        delays = [(sent_at, one.timestamp) for one in events if (sent_at := sent_at_of(one))]
+
+        def added(row: Marks) -> Marks:
+            row = row.adding(*marks)
+            for sent_at, due_at in delays:
+                row = row.before_delayed(sent_at, due_at)
+            return row
+
+        if delays or any(one.effect == "automerge" for one in marks):
+            await self._change(handle, conversation, added)
+        elif marks and key in self._keys:
             await self._add_if_row_exists(seat, key, marks)
-        if delayed and key not in seat.keys:  # what people wrote while the task waited is lost
-            cut_at = delayed[-1].at
-            await self._change(handle, conversation, lambda row: replace(row, cut_at=cut_at))
-        if key not in seat.keys and any(one.effect == "automerge" for one in marks):
-            await self.mark(handle, conversation, *marks)
-        if marks and key not in seat.keys:
+        if marks and key not in self._keys:
             seat.unkept.pop(key, None)  # so that the dict stays in order of use, the oldest first
             seat.unkept[key] = marks
             if len(seat.unkept) > tasks.MAX_TASKS:
@@ -172,15 +177,17 @@ class Recorder:
                 self._watch = await store.watch(IN_CONVERSATIONS.bucket, prefix, self._hear)
         seat = self._seats.get(handle)
         if seat is None or seat.fence != fence:  # another node may have had the seat meanwhile
-            seat = _Seat(fence, set(await IN_CONVERSATIONS.keys(store, f"{handle}.")))
-            self._seats[handle] = seat
+            self._keys.update(await IN_CONVERSATIONS.keys(store, f"{handle}."))
+            seat = self._seats[handle] = _Seat(fence)
         return seat
 
     def _hear(self, entry: Entry) -> None:
-        """Note a new row. Any node makes one when it delays a task."""
-        key = IN_CONVERSATIONS.key_in(entry.key)
-        if key and not entry.gone and (seat := self._seats.get(key.partition(".")[0])):
-            seat.keys.add(key)
+        """Note a new or an erased row. Any node makes one when it delays a task."""
+        if key := IN_CONVERSATIONS.key_in(entry.key):
+            if entry.gone:
+                self._keys.discard(key)
+            else:
+                self._keys.add(key)
 
     async def _add_if_row_exists(self, seat: _Seat, key: str, marks: Sequence[Mark]) -> None:
         """Add these marks and those in memory to the conversation's row, but create no row."""
@@ -192,21 +199,23 @@ class Recorder:
         changed = await IN_CONVERSATIONS.change(self._host.store, key, added, None)
         self.news += 1
         if changed.value is None:  # the sweep of old rows has erased it
-            seat.keys.discard(key)
+            self._keys.discard(key)
         else:
-            seat.keys.add(key)
             seat.unkept.pop(key, None)
 
     async def before_delay(self, handle: str, task: Event) -> None:
         """Give a delayed task's conversation a row, for what people write until the task is due."""
         if self._host.company().has_merges and (conversation := conversation_identity(task)):
+            sent_at = sent_at_of(task) or task.timestamp
             with suppress(UnreadableRow):  # such a row holds the work by itself
-                await self._change(handle, conversation, lambda row: row)
+                await self._change(
+                    handle, conversation, lambda row: replace(row, began=min(row.began, sent_at))
+                )
 
     def has_marks(self, handle: str, conversation: str) -> bool:
         """Whether the conversation may have a row of marks. It is True if this node cannot tell."""
         seat = self._seats.get(handle)
-        return seat is None or conversation_key(handle, conversation) in seat.keys
+        return seat is None or conversation_key(handle, conversation) in self._keys
 
     # -- acts ---------------------------------------------------------------------------
 
@@ -236,10 +245,11 @@ class Recorder:
         def changed(row: Marks) -> Marks:
             return replace(change(row.adding(*unkept)), at=self._host.clock.now())
 
-        await IN_CONVERSATIONS.change(self._host.store, key, changed, Marks())
+        new = Marks(began=self._host.clock.now())
+        await IN_CONVERSATIONS.change(self._host.store, key, changed, new)
         self.news += 1
+        self._keys.add(key)
         if seat is not None:
-            seat.keys.add(key)
             seat.unkept.pop(key, None)
 
     # -- turns --------------------------------------------------------------------------

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import Final
 
 from msgspec import Struct
@@ -58,6 +58,7 @@ class Mark(Struct, frozen=True, kw_only=True, omit_defaults=True):
     - `giver` is the person who set `automerge`, with their rights. It is None in other marks.
     - `is_comment`: that `automerge` was the last line of the comment at `position`.
     - `sent_at` is when a delayed task was sent. Its `at` is when it was due.
+    - `overtook` is when the last delayed task was due that was sent before this act.
     """
 
     effect: Effect
@@ -69,10 +70,11 @@ class Mark(Struct, frozen=True, kw_only=True, omit_defaults=True):
     giver: Giver | None = None
     is_comment: bool = False
     sent_at: datetime | None = None
+    overtook: datetime | None = None
 
     def follows(self, task_time: datetime) -> bool:
-        """Whether it came after the task of that time, and is not that task itself."""
-        return self.at > task_time and self.sent_at != task_time
+        """Whether it came after the task of that time, or while that task was delayed."""
+        return self.at > task_time or (self.overtook is not None and self.overtook >= task_time)
 
 
 class OpenTask(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -91,12 +93,14 @@ class Marks(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     `cut_at` is set if there were more than MAX_MARKS: marks up to that time are lost. `at` is the
     time from which lineage/sweep.py counts the row's age. An ordinary message does not renew it.
+    `began` is when the row was made.
     """
 
     marks: tuple[Mark, ...] = ()
     tasks: tuple[OpenTask, ...] = ()
     cut_at: datetime | None = None
     at: datetime = NEVER
+    began: datetime = NEVER
 
     def adding(self, *new: Mark) -> Marks:
         """Return the row with these marks added, within MAX_OF_WRITER and MAX_MARKS."""
@@ -108,6 +112,22 @@ class Marks(Struct, frozen=True, kw_only=True, omit_defaults=True):
                 kept.append(one)
         cut_at = kept[MAX_MARKS].at if len(kept) > MAX_MARKS else self.cut_at
         return replace(self, marks=tuple(reversed(kept[:MAX_MARKS])), cut_at=cut_at)
+
+    def before_delayed(self, sent_at: datetime, due_at: datetime) -> Marks:
+        """Return the row in which all that people did while a task was delayed follows that task.
+
+        If the row does not reach back to the task's sending, its marks count as cut.
+        """
+        marks = tuple(
+            replace(one, overtook=max(due_at, one.overtook or due_at))
+            if sent_at < (one.sent_at or one.at) and one.at <= due_at
+            else one
+            for one in self.marks
+        )
+        cut_at = self.cut_at
+        if max(self.began, cut_at or NEVER) > sent_at:
+            cut_at = max(due_at + timedelta.resolution, cut_at or NEVER)
+        return replace(self, marks=marks, cut_at=cut_at)
 
 
 _BUCKET: Final = Bucket("lineage", log=OWNERSHIP)

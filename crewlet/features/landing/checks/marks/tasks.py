@@ -34,10 +34,9 @@ def time_of(turn: Turn, still_open: Sequence[OpenTask]) -> datetime | None:
     """Return the time of the turn's task: its first message, or an earlier open task.
 
     An event that only continues earlier work, such as a colleague's reply, is no such message. The
-    result is None if the turn has only such events, and no task is open. A delayed task counts from
-    when it was sent, so that what people wrote while it waited can hold its work.
+    result is None if the turn has only such events, and no task is open.
     """
-    messages = (one.sent_at or one.timestamp for one in turn.events if one.type not in FOLLOW_UPS)
+    messages = (one.timestamp for one in turn.events if one.type not in FOLLOW_UPS)
     return min((*messages, *(one.since for one in still_open)), default=None)
 
 

@@ -62,5 +62,5 @@ async def in_mailbox(host: Host, row: Landing) -> list[Remark]:
         Remark(by=one.by, position=0, at=second_of(one.at), read_at=one.at, event_id=one.event_id)
         for event in events
         for one in marks_in(event, row.seat, host.company())
-        if one.effect in ("words", "no") and one.follows(row.asked_at)
+        if one.effect in ("words", "no") and one.at > row.asked_at
     ]

@@ -163,8 +163,7 @@ async def _with_chat(
     # If the turn's only event is the message that ordered the work, none can be an objection.
     if messages == [asked_at] and len(turn.events) == 1:
         return started
-    in_chat = replace(row, chat=chat, asked_at=asked_at or row.asked_at)
-    said = await chats.in_mailbox(keeper.host, in_chat)
+    said = await chats.in_mailbox(keeper.host, replace(row, chat=chat))
     return replace(started, said=tuple(said))
 
 
