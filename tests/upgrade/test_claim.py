@@ -89,6 +89,23 @@ def test_of_three_nodes_one_runs_the_steps_in_order_and_the_others_show_its_prog
     assert any("step 2 of 2: b" in line.get("progress", "") for line in logs)
 
 
+def test_a_node_that_comes_to_claim_just_after_the_last_step_announces_no_migration(monkeypatch):
+    take = Claim.take
+
+    async def take_late(claim, steps):
+        await asyncio.sleep(100 if claim._row.node == "n2" else 0)
+        return await take(claim, steps)
+
+    async def main():
+        fleet = await Fleet().made_old()
+        assert await asyncio.gather(fleet.start("n1"), fleet.start("n2")) == [60] * 2
+
+    monkeypatch.setattr(Claim, "take", take_late)
+    with capture_logs() as logs:
+        run_virtual(main)
+    assert [line["event"] for line in logs].count("migration_started") == 1
+
+
 @pytest.mark.parametrize(
     ("successor", "waits"),
     [({}, True), ({"seal": "other"}, True), ({"seal": "folder"}, False), ({"alone": True}, False)],

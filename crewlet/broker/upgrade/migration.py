@@ -117,6 +117,8 @@ class Migration:
         await self._refuse_older_nodes()
         while await claim.take(self._names):
             with suppress(ClaimLost):
+                if not await self.is_needed():  # another node has finished it meanwhile
+                    return await claim.release()
                 return await self._migrate(claim)
         return None
 
