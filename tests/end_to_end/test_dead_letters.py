@@ -167,7 +167,7 @@ def test_many_are_replayed_or_dropped_in_one_go(tmp_path: Path, url: str) -> Non
         missing = crewlet(company.data, "dlq", "show", ids[0])
         assert missing.returncode != 0 and ids[0] in missing.stderr
         some = _json(company, "dlq", "replay", ids[0], ids[1], code=4)
-        assert [row["replayed"] for row in some] == [False, True]
+        assert {row["id"]: row["replayed"] for row in some} == {ids[0]: False, ids[1]: True}
         rest = _json(company, "dlq", "replay", "--all", "--dry-run")
         assert {row["id"] for row in rest} == set(ids[2:])
         assert _json(company, "dlq", "drop", "--all", "--yes")
