@@ -83,7 +83,7 @@ def work_a_night(shop):
     (sent,) = shop.call("send", handle="dev", text=task)
     shop.call("answer", event_id=sent["event_id"])
     question = shop.task(call("a2a_ask", handle="qa", brief=shop.task("Yes.")), "Qa agrees.")
-    shop.call("send", handle="dev", text=question)
+    shop.call("send", handle="dev", text=question, conversation="plans")
     shop.call("send", handle="ops", text="fail")
     shop.write("page.new", space="docs", title="Deploys", body="On Mondays.")
     shop.write("page.set", page="docs/Deploys", body="On Tuesdays.", if_match=1)
@@ -135,11 +135,13 @@ def _arguments_of_reads(shop, began, sent, dead):
         "seat.episodes seat.log seat.prompt seat.show task.ls tools.ls": dev,
         "skill.show": {"name": "review"},
         "stalls.seats": {"handles": list(SEATS)},
+        "task.history": dev | {"conversation": "plans"},
         "task.show": dev | {"id": "tomorrow"},
         "task.stream": dev | {"id": "unknown"},
         "tools.show": dev | {"tool": "billing__get_customer"},
         "turn.position": dev | {"turn_id": turn["turn_id"]},
         "work.history work.show workspace.branches": {"key": "ENG-2"},
+        "workspace.consent workspace.parts_diff": {"key": "ENG-2"},
         "workspace.diff": dev | {"of": "ENG-2"},
     }
     return {verb: args for verbs, args in table.items() for verb in verbs.split()}
