@@ -19,6 +19,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Sequence
+from datetime import datetime
 from functools import partial
 from typing import Final
 
@@ -135,17 +136,15 @@ class Erasures:
         )
 
     async def _has_other_program(self, row: Progress, alive: Sequence[str]) -> bool:
-        """Whether another conversation's agent program on a running node serves a held seat.
+        """Whether another conversation's agent program may yet end its turn on a held seat.
 
         This reads the store, because a node that has restarted may not have the seat yet.
         """
         tasks, scopes = self.host.tasks, self._open_scopes()
         runs = await RUNS.values(tasks.store) if row.held else ()
         held = {handle for handle in row.held if tasks.company().seat(handle)}
-        return any(
-            run.handle in held and run.node in alive and _is_other_program(run, scopes)
-            for run in runs
-        )
+        programs = (run for run in runs if run.handle in held and _is_other_program(run, scopes))
+        return any(run.node in alive or _is_awaited(run, tasks.clock.now()) for run in programs)
 
     def has_erased(self, turn_completed: Event) -> bool:
         """Whether this finished turn is or is being erased, so that no lesson may be drawn."""
@@ -221,7 +220,9 @@ class Erasures:
             return False  # a reflection may still store a lesson from an erased turn
         if any(work.seat.handle in row.held for work in self.turns):
             return False
-        if any(self._awaits_adoption(handle, self._open_scopes()) for handle in row.held):
+        # What this node knows of the runs of a seat that has moved on is out of date.
+        own = (handle for handle in row.held if tasks.owner_of(handle) == self._node)
+        if any(self._awaits_adoption(handle, self._open_scopes()) for handle in own):
             return False
         # Stop the background packing of these logs, which would write erased rows back.
         return self._transcripts.freeze(_log_keys(scope))
@@ -323,6 +324,12 @@ def _with_quiet(node: str, is_quiet: bool, row: Progress) -> Progress:
 def _is_other_program(run: Run, erased: Sequence[Scope]) -> bool:
     """Whether this is an agent program's unfinished run, in a conversation that is not erased."""
     return bool(run.process) and not run.over and not any(has_run(one, run) for one in erased)
+
+
+def _is_awaited(run: Run, now: datetime) -> bool:
+    """Whether the node of a program's run has stopped, and is expected back."""
+    until = run.process and run.process.awaited_until
+    return until is not None and now < until
 
 
 def _is_for(scope: Scope, work: PendingTurn) -> bool:

@@ -11,6 +11,7 @@ from crewlet.agents.conversation.transcripts.service import logs_of
 from crewlet.features.knowledge.learning.episodes import EPISODES
 from crewlet.node.erasure.row import ERASURES
 from crewlet.testing import Step
+from crewlet.turns.runs.state_machine import Origin, Process, Run
 from tests.node.callers.office import ask, reply
 from tests.node.erasure import traces
 from tests.node.erasure.desk import SEATS, play
@@ -334,3 +335,21 @@ def killed_at(number, monkeypatch):
 def test_the_other_log_outlasts_a_kill_at_each_write(every, monkeypatch):
     numbers = itertools.count(every, every)
     assert next(one for one in numbers if not killed_at(one, monkeypatch)) > 20
+
+
+def test_a_node_that_had_the_seat_during_a_programs_run_delays_no_erasure(monkeypatch):
+    async def test(desk):
+        await ada_teaches(desk)
+        (former,) = (one for id, one in desk.nodes.items() if id != one.fleet.owner_of("lead"))
+        now = former.clock.now()
+        run = Run(
+            handle="lead",
+            run_id="ended-elsewhere",
+            origin=Origin(turn_id="turn-1", conversation_identity="chat:bob"),
+            opened_at=now,
+            process=Process(program="claude", deadline=now),
+        )
+        monkeypatch.setattr(former.runs, "of", lambda handle: [run] * (handle == "lead"))
+        assert (await desk.node.erase("lead", "ada", within_s=60)).state == "done"
+
+    play(test, ids=("n1", "n2"))
