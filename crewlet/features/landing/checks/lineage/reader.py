@@ -218,7 +218,7 @@ class LineageReader:
         # When a turn files or asks for work, the node stores a row of marks for its conversation.
         must_exist = place.is_origin and not is_task
         stored = await self._marks(IN_CONVERSATIONS, key, where, must_exist=must_exist)
-        if stored.cut_at is not None and stored.cut_at > place.since:
+        if stored.lacks_marks_after(place.since):
             self._note_unreadable(f"all words {where}")
         marks = list(stored.marks)
         if is_own and place.conversation == row.chat:

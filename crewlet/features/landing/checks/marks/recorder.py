@@ -358,7 +358,9 @@ class Recorder:
 
         def opened(row: Marks) -> Marks:
             still_open = tasks.adding(row.tasks, turn.turn_id, origin.since, channels)
-            return replace(row.adding(*marks), tasks=still_open)
+            known = {one.event_id for one in row.marks if one.event_id}
+            new = (one for one in marks if one.event_id not in known)
+            return replace(row.adding(*new), tasks=still_open)
 
         with suppress(UnreadableRow):
             await self._change(origin.seat, origin.conversation, opened)

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
-from datetime import datetime, timedelta
+from datetime import datetime
 from typing import Final
 
 from msgspec import Struct
@@ -93,7 +93,8 @@ class Marks(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     `cut_at` is set if there were more than MAX_MARKS: marks up to that time are lost. `at` is the
     time from which lineage/sweep.py counts the row's age. An ordinary message does not renew it.
-    `began` is when the row was made.
+    `began` is when the row was made. `missed_until` is when the last delayed task was due that had
+    been sent before the row began or was cut.
     """
 
     marks: tuple[Mark, ...] = ()
@@ -101,14 +102,28 @@ class Marks(Struct, frozen=True, kw_only=True, omit_defaults=True):
     cut_at: datetime | None = None
     at: datetime = NEVER
     began: datetime = NEVER
+    missed_until: datetime | None = None
+
+    def lacks_marks_after(self, task_time: datetime) -> bool:
+        """Whether acts that follow the task of that time may be missing."""
+        is_cut = self.cut_at is not None and self.cut_at > task_time
+        return is_cut or (self.missed_until is not None and self.missed_until >= task_time)
 
     def adding(self, *new: Mark) -> Marks:
-        """Return the row with these marks added, within MAX_OF_WRITER and MAX_MARKS."""
+        """Return the row with these marks added, within MAX_OF_WRITER and MAX_MARKS.
+
+        The words that a writer has sent last are kept too. Their own delayed tasks, which arrive
+        later, must not push them out.
+        """
+        marks = sorted({*self.marks, *new}, key=lambda one: (one.at, one.effect), reverse=True)
+        words = (one for one in marks if one.effect == "words")
+        sent_last = {one.by: one for one in sorted(words, key=lambda one: one.sent_at or one.at)}
         counts = Counter[tuple[str, str]]()
         kept = []
-        for one in sorted({*self.marks, *new}, key=lambda one: (one.at, one.effect), reverse=True):
+        for one in marks:
             counts[one.by, one.effect] += 1
-            if counts[one.by, one.effect] <= (MAX_OF_WRITER if one.effect == "words" else 1):
+            most = MAX_OF_WRITER if one.effect == "words" else 1
+            if counts[one.by, one.effect] <= most or one is sent_last.get(one.by):
                 kept.append(one)
         cut_at = kept[MAX_MARKS].at if len(kept) > MAX_MARKS else self.cut_at
         return replace(self, marks=tuple(reversed(kept[:MAX_MARKS])), cut_at=cut_at)
@@ -116,7 +131,7 @@ class Marks(Struct, frozen=True, kw_only=True, omit_defaults=True):
     def before_delayed(self, sent_at: datetime, due_at: datetime) -> Marks:
         """Return the row in which all that people did while a task was delayed follows that task.
 
-        If the row does not reach back to the task's sending, its marks count as cut.
+        If the row does not reach back to the task's sending, `missed_until` says so.
         """
         marks = tuple(
             replace(one, overtook=max(due_at, one.overtook or due_at))
@@ -124,10 +139,10 @@ class Marks(Struct, frozen=True, kw_only=True, omit_defaults=True):
             else one
             for one in self.marks
         )
-        cut_at = self.cut_at
-        if max(self.began, cut_at or NEVER) > sent_at:
-            cut_at = max(due_at + timedelta.resolution, cut_at or NEVER)
-        return replace(self, marks=marks, cut_at=cut_at)
+        missed_until = self.missed_until
+        if max(self.began, self.cut_at or NEVER) > sent_at:
+            missed_until = max(due_at, missed_until or due_at)
+        return replace(self, marks=marks, missed_until=missed_until)
 
 
 _BUCKET: Final = Bucket("lineage", log=OWNERSHIP)

@@ -1,0 +1,34 @@
+"""Which of a chat's stored acts hold the work of a delayed task."""
+
+from datetime import UTC, datetime, timedelta
+
+import pytest
+
+from crewlet.features.landing.checks.marks.store import MAX_OF_WRITER, Mark, Marks
+
+pytestmark = pytest.mark.certifies(3000, 3001, 3002)
+
+
+def day(number):
+    return datetime(2027, 1, 1, tzinfo=UTC) + timedelta(days=number)
+
+
+def due(row, sent, at):
+    """Return the row after a delayed task of Ada's has arrived."""
+    task = Mark(effect="words", by="ada", at=day(at), sent_at=day(sent))
+    return row.adding(task).before_delayed(day(sent), day(at))
+
+
+@pytest.mark.parametrize("sent_at", [None, day(0.5)])
+def test_a_stop_holds_each_task_that_was_delayed_before_it(sent_at):
+    row = Marks(began=day(0)).adding(Mark(effect="words", by="ada", at=day(1), sent_at=sent_at))
+    for number in range(2, 3 * MAX_OF_WRITER):
+        row = due(row, number / 1000, number)
+        assert [one.at for one in row.marks if one.follows(day(number))] == [day(1)]
+    assert len(row.marks) == MAX_OF_WRITER + 1
+
+
+def test_only_a_task_that_is_older_than_the_row_may_have_missed_words():
+    row = due(Marks(began=day(1)), sent=0, at=2)
+    assert row.lacks_marks_after(day(2))
+    assert not due(row, sent=1, at=3).lacks_marks_after(day(3))
