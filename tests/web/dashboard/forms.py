@@ -112,7 +112,7 @@ def asking_run(seat, page):
 
     def start(node):
         run = f"build-{seat}"
-        node.call("send", handle=seat, text=run)
+        node.call("send", handle=seat, text=run, id=run)  # a second task would answer the question
         until(lambda: any(row["run_id"] == run for row in node.call("run.ls")), 60)
         node.call("run.ask", handle=seat, run_id=run, text="Which?")
         return f"{page}={run}"
@@ -123,6 +123,11 @@ def asking_run(seat, page):
 def run_answer(node, route):
     run = route.partition("=")[2]
     return node.call("run.take", handle=run.removeprefix("build-"), run_id=run)
+
+
+def running_seat(node):
+    node.call("seat.resume", handle="spare")
+    return "/seats/spare"
 
 
 def lesson(node):
@@ -210,7 +215,7 @@ FORMS = {
     "task": Form(
         "seat.js Acts", at("/seats/dev"), ("Send a task",), "Task", ("Send a task",), tasks),
     "pause": Form(
-        "seat.js Pause", at("/seats/spare"), ("Pause",), "Why (optional)", ("Pause",),
+        "seat.js Pause", running_seat, ("Pause",), "Why (optional)", ("Pause",),
         lambda node, route: node.call("seat.show", handle="spare"), once=True),
     "hold": Form(
         "seat.js Acts", at("/seats/idle"), ("Hold",), "Reason", ("Hold",),
