@@ -69,7 +69,6 @@ async def bob_goes_on(desk):
     assert MARK not in str([one.messages for one in desk.requests])
 
 
-@pytest.mark.quick
 @BROKERS
 def test_a_lesson_and_an_episode_go_from_the_conversation_that_has_read_them(broker, tmp_path):
     async def test(desk):

@@ -145,7 +145,7 @@ def test_a_run_that_held_the_seat_is_gone_and_its_result_resumes_nothing():
     play(test, ids=("n1", "n2"))
 
 
-@pytest.mark.parametrize("colleague", ["paused", "at work"])
+@pytest.mark.parametrize("colleague", [pytest.param("paused", marks=pytest.mark.slow), "at work"])
 @pytest.mark.certifies(3377)
 def test_an_open_question_ends_and_its_answer_wakes_no_one(colleague):
     async def test(desk):
