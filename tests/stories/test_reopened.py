@@ -44,7 +44,9 @@ def test_auto_asks_if_the_agent_merges_its_old_commits_with_the_base(team):
     team.ci(key)
     team.wait(lambda: team.waiting(key) or team.work(key)["state"] == "merged")
     assert reopening.settings(team) == "timeout=1 retries=3 level=info"
-    assert team.waiting(key)[0]["check"].count("may have undone its changes to app.txt") == 1
+    why = team.waiting(key)[0]["check"]
+    assert why.count("may have undone its changes to app.txt") == 1
+    assert "It may lack a part of the agent's change" in why  # the reopening alone would ask too
 
 
 @pytest.mark.certifies(1553)
