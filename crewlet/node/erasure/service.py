@@ -328,7 +328,7 @@ def _is_other_program(run: Run, erased: Sequence[Scope]) -> bool:
 
 def _is_awaited(run: Run, now: datetime) -> bool:
     """Whether the node of a program's run has stopped, and is expected back."""
-    until = run.process and run.process.awaited_until
+    until = run.process.awaited_until if run.process else None
     return until is not None and now < until
 
 
