@@ -194,7 +194,8 @@ def a_hanging_check_keeps_its_place(patch: Patches) -> None:
 @TIER.fault(f"{KEEPER}only_the_merged_row_of_an_item_is_kept_for_good", lines=(957,))
 def a_verdict_expires(patch: Patches) -> None:
     """An item loses its evidence after 30 days."""
-    patch.set(store, "LANDINGS", replace(store.LANDINGS, age_s=30 * 86_400.0))
+    patch.set(store, "ROWS", store.ROWS.aged(30 * 86_400.0))
+    patch.set(store, "COPIES", store.COPIES.aged(30 * 86_400.0))
 
 
 REVIEW = "tests/features/landing/checks/test_reviewer_rules.py::test_"
