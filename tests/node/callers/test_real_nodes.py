@@ -115,13 +115,13 @@ def test_a_check_that_failed_before_the_question_still_fails_the_command():
 
         def plan(asked):
             if "No idea." in str(asked.messages):
-                return "Nobody knows."
+                return "Lead has no advice."
             return steps.pop(0) if steps else Answer(calls=[*shop.FINISH.calls, *question.calls])
 
         running.plans[task] = plan
         sent = running.command("send", "dev", task, "--wait")
     assert (sent.returncode, sent.stdout) == (1, b""), sent.stderr
-    assert b"Nobody knows." in sent.stderr and b"Check failed" in sent.stderr
+    assert b"Lead has no advice." in sent.stderr and b"Check failed" in sent.stderr
 
 
 @pytest.mark.long
