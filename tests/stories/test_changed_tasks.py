@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.features.landing.checks.shop import call, work
+from tests.features.landing.checks.shop import call, claim, work
 from tests.features.landing.forge.team import working
 from tests.stories.test_pull_requests import forge  # noqa: F401 - a fixture
 from tests.stories.test_wanted_work import A, meanwhile, reopen, shop, why_asked  # noqa: F401
@@ -112,3 +112,19 @@ def test_a_persons_drop_of_a_blocker_asks_nothing(shop):
     copy, key = chain(shop)
     shop.write("work.set", key=copy, state="dropped")
     assert shop.after(key)["state"] == "done"
+
+
+@pytest.mark.quick
+def test_a_request_quotes_each_of_two_changes_that_were_made_at_once(shop):
+    key = shop.file("asks", *work(A), *[claim(), "Noted."] * 2)
+    shop.wait(lambda: shop.waiting(key))
+    shop.write("work.set", key=key, title="Add a", body="Do not merge it yet")
+    shop.wait(lambda: "Do not merge" in str(shop.waiting(key)))
+    shop.write("work.comment", key=key, text="And wait for Bob")  # the row's words are read again
+    shop.wait(lambda: "wait for Bob" in str(shop.waiting(key)))
+    quotes = sorted(one.partition("UTC: ")[2] for one in shop.waiting(key)[0]["words"])
+    assert quotes == [
+        "(changed the description to) Do not merge it yet",
+        "(changed the title to) Add a",
+        "And wait for Bob",
+    ]

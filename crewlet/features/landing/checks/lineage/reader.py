@@ -77,12 +77,12 @@ async def read_consent(host: Host, row: Landing, *, exact: bool) -> Consent:
     confirmed write to the tracker; without, it may lag behind.
     """
     consent = consent_of(await LineageReader(host, row, exact=exact).read())
-    known = {one.key: one for one in row.words or ()}
     opened_at = await upgrade.shown_until(host, row)  # None, unless an old release has asked
     words = []
     for one in consent.words:
         shown_at = opened_at if opened_at and one.at < opened_at else None
-        words.append(known.get(one.key) or replace(await _with_text(host, one), shown_at=shown_at))
+        known = one.among(row.words)
+        words.append(known or replace(await _with_text(host, one), shown_at=shown_at))
     instructions = [await _with_text(host, one) for one in consent.instructions]
     lost = [one for one in instructions if not one.text and one.at > row.told_at]
     doubt = consent.doubt or _unreadable(f"what {one.by} wrote {one.where}" for one in lost)

@@ -17,7 +17,9 @@ from datetime import datetime
 from typing import Final, Literal, TypeAlias
 
 from msgspec import Struct
+from msgspec.structs import replace
 
+from crewlet.common.redaction import redacted_for_storage
 from crewlet.features.landing.checks.machine.yes import CLOCK_ERROR, Remark, Yes
 
 Effect: TypeAlias = Literal["words", "no", "yes", "automerge", "off"]
@@ -27,6 +29,8 @@ MAX_WORDS: Final = 30
 """How many objections are kept for one branch."""
 MAX_OF_WRITER: Final = 3
 """How many are kept of one person in one place, so that a flood from one hides no other's."""
+WORDS_CHARS: Final = 500
+"""How much of an objection's text a row keeps."""
 
 
 class Words(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -51,9 +55,22 @@ class Words(Struct, frozen=True, kw_only=True, omit_defaults=True):
     event_id: str = ""
     shown_at: datetime | None = None
 
-    @property
-    def key(self) -> tuple[str, str, datetime]:
-        return self.by, self.where, self.at
+    def stored(self) -> Words:
+        """Return the objection as a row keeps it."""
+        return replace(self, text=redacted_for_storage(self.text)[:WORDS_CHARS])
+
+    def among(self, stored: Sequence[Words] | None) -> Words | None:
+        """Return the stored objection that is the same act as this one, or None.
+
+        Only the text tells apart two changes in one write, or two posts in one second on a forge.
+        A text that is not known, or was erased, fits any.
+        """
+        for one in stored or ():
+            if (one.by, one.where, one.at) != (self.by, self.where, self.at):
+                continue
+            if not (one.text and self.text) or one.text in (self.text, self.stored().text):
+                return one
+        return None
 
 
 class Touch(Struct, frozen=True, kw_only=True):

@@ -13,7 +13,6 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from crewlet.common.redaction import redacted_for_storage
 from crewlet.common.wording import with_work
 from crewlet.features.approvals.approvals import run_id_of
 from crewlet.features.landing.checks.machine import sentences
@@ -43,9 +42,6 @@ from crewlet.sources.native import TRACKER
 
 ENDED_OUTPUT_CHARS: Final = 1000
 """How much of the check's output a merged or withdrawn row keeps."""
-
-WORDS_CHARS: Final = 500
-"""How much of an objection's text a row keeps."""
 
 MAX_OUTDATED: Final = 20
 """How many ids of replaced requests to merge a row remembers."""
@@ -121,11 +117,7 @@ def with_consent(row: Landing, consent: Consent) -> Landing:
 
     `renewed` then replaces that request, so that no one says yes without having seen the objection.
     """
-    known = {one.key: one for one in row.words or ()}
-    words = tuple(
-        known.get(one.key) or replace(one, text=redacted_for_storage(one.text)[:WORDS_CHARS])
-        for one in consent.words
-    )
+    words = tuple(one.among(row.words) or one.stored() for one in consent.words)
     # Without objections, `words` becomes empty, but stays None if it was None.
     new = replace(row, words=words or (row.words and ()), automerge=consent.automerge)
     if not row.request or row.request in row.outdated or all(one.shown_at for one in words):
