@@ -52,6 +52,9 @@ def test_a_pull_request_reads_like_a_colleagues(forge):
         team.wait(lambda: len(forge.requested(pull)) == 2)
         team.after_reads(pull, 1)
         assert "a new review by reviewer" in team.work(key)["waits_for"]
+        with pytest.raises(AssertionError, match="A second yes merges") as unseen:
+            team.text("approve", key)  # no request has shown the reviewer's words yet
+        assert all(words in str(unseen.value) for words in ('to "feat: add a"', "Write 3"))
         team.text("approve", key)
         forge.approve("reviewer", pull)
         team.wait(lambda: forge.standing(issue).startswith("**Merged.**"))
@@ -76,6 +79,9 @@ def test_the_title_follows_a_reworded_commit_until_a_person_edits_it(forge):
         forge.edit_issue("ada", pull, title="feat: add a")
         team.ci(key, "failure")
         team.ci(key)
+        (quote,) = team.wait(lambda: team.waiting(key))[0]["words"]  # the node's own title is none
+        assert 'Changed the title to "feat: add a"' in quote
+        team.say(key, "yes")
         team.until_state(key, "done")
         assert forge.git("git log -1 --format=%s origin/main") == f"feat: add a (#{pull})"
 
