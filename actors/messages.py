@@ -111,6 +111,7 @@ class FetchFailed(Struct, frozen=True):
     box: str
     ticket: int
     reason: str
+    is_brief: bool = False
 
 
 class RecallBox(Struct, frozen=True):

@@ -7,6 +7,7 @@ the message is too large) is logged and given up.
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import Awaitable, Callable
 from typing import Final
 
@@ -26,6 +27,18 @@ def always() -> bool:
     return True
 
 
+def is_brief(error: BaseException | None) -> bool:
+    """Whether the error, or one that caused it, fits a cluster's election (`Unavailable`)."""
+    if error is None:
+        return False
+    return getattr(error, "is_brief", False) is True or is_brief(error.__cause__)
+
+
+def level_of(error: BaseException | None, otherwise: int = logging.WARNING) -> int:
+    """The log level for a failure that loses nothing. An election needs no person."""
+    return logging.INFO if is_brief(error) else otherwise
+
+
 async def retry_until_accepted[T](
     call: Callable[[], Awaitable[T]], what: str, wanted: Callable[[], bool] = always
 ) -> T | None:
@@ -38,7 +51,7 @@ async def retry_until_accepted[T](
         try:
             return await call()
         except Unavailable as error:
-            log.warning("broker_call_retried", call=what, error=str(error))
+            log.log(level_of(error), "broker_call_retried", call=what, error=str(error))
         except BrokerError as error:
             log.error("broker_call_given_up", call=what, error=repr(error)[:200])
             return None

@@ -48,7 +48,7 @@ from actors.messages import (
     SettleBox,
 )
 from actors.ports import Attachment, BrokerError, LeasingBroker
-from actors.retry import retry_until_accepted
+from actors.retry import is_brief, retry_until_accepted
 from actors.system import Actor, Address, EffectEnded, handles
 
 SWEEP_S: Final = 5.0
@@ -413,7 +413,8 @@ class Gateway(Actor):
             return
         wanted = entry.wanted
         if ended.error is not None:
-            self.tell(entry.owner, FetchFailed(wanted.box, entry.ticket, str(ended.error)))
+            failed = FetchFailed(wanted.box, entry.ticket, str(ended.error), is_brief(ended.error))
+            self.tell(entry.owner, failed)
             return
         deliveries: Sequence[Delivery] = ended.value  # type: ignore[assignment]
         if deliveries:

@@ -16,6 +16,7 @@ from actors.fleet.messages import NodeInfo
 from actors.fleet.spec import FleetSpec
 from actors.machines import lease_renewal as machine
 from actors.ports import BrokerError
+from actors.retry import level_of
 from actors.system import Actor, Address, EffectEnded, handles
 
 log = structlog.get_logger(__name__)
@@ -136,7 +137,13 @@ class SessionKeeper(Actor):
             self._step(machine.Refused())
         elif error is not None:
             expected = isinstance(error, BrokerError)
-            log.warning("session_unanswered", node=self._node, error=str(error), known=expected)
+            log.log(
+                level_of(error),
+                "session_unanswered",
+                node=self._node,
+                error=str(error),
+                known=expected,
+            )
             self._step(machine.Unanswered())
         elif isinstance(ended.tag, _Wrote):
             assert isinstance(value, Lease)

@@ -6,6 +6,7 @@ instead of reading mailboxes.
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Coroutine
 from typing import Any, Final
 
@@ -21,6 +22,7 @@ from actors.messages import (
     SetUnconfirmed,
     StartConsumer,
 )
+from actors.retry import level_of
 from actors.system import Actor, Address, EffectEnded, handles
 
 AGAIN_S: Final = 5.0
@@ -86,7 +88,8 @@ class SingletonActor(Actor):
             self._report()
             return
         if ended.error is not None:
-            log.error("singleton_failed", name=self._plan.spec.name, error=repr(ended.error)[:200])
+            level, error = level_of(ended.error, logging.ERROR), repr(ended.error)[:200]
+            log.log(level, "singleton_failed", name=self._plan.spec.name, error=error)
         self.timer("again", AGAIN_S, _Again())
 
     @handles(DrainConsumer, urgent=True)

@@ -21,6 +21,7 @@ from crewlet.broker.health import Trouble
 from crewlet.broker.jetstream.client import JetStreamBroker, wait_for_cluster
 from crewlet.broker.jetstream.wire.connection import DOMAIN, NoResponders
 from crewlet.broker.jetstream.wire.credentials import address_of
+from crewlet.broker.jetstream.wire.silences import ELECTION_S
 from crewlet.broker.logs import LogRefused
 from crewlet.broker.port import CompanyBroker
 from crewlet.broker.replication import Replication
@@ -39,9 +40,6 @@ FOLDER: Final = "broker"
 CLUSTER_S: Final = 300.0
 """How long a node waits for its cluster to have a leader and room for all replicas. On the first
 boot this lasts until the last member has started."""
-
-ELECTION_S: Final = 30.0
-"""How long a start waits for a durable's leader. It leaves time for a repeated vote."""
 
 RESTORE_AGAIN_S: Final = 0.1
 

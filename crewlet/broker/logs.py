@@ -102,6 +102,9 @@ class LogMissing(LogRefused):
 class NoQuorum(LogError):
     """The broker answers, but did not confirm the call. An append may still be stored."""
 
+    is_brief = False
+    """As for `actors.ports.Unavailable`."""
+
 
 class LogUnreachable(LogError):
     """The broker does not answer. An append may still be stored."""

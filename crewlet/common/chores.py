@@ -18,7 +18,8 @@ import structlog
 from msgspec import Struct
 
 from actors.admin import Refused
-from actors.ports import BrokerError, Clock, Unavailable
+from actors.ports import BrokerError, Clock
+from actors.retry import is_brief
 from actors.tasks import cancel_and_wait
 from crewlet.common.redaction import redacted
 from crewlet.errors import CrewletError
@@ -32,9 +33,6 @@ LONGEST_RETRY_S: Final = 60.0
 
 REPEATED: Final = 3
 """Failed rounds in a row that make a chore count as failing."""
-
-ELECTION_S: Final = 30.0
-"""How long the broker may be silent without a warning, as when a cluster elects a new leader."""
 
 OUTAGE_S: Final = 300.0
 """How long a foreseen error must last before the chore counts as failing."""
@@ -165,12 +163,13 @@ class Chores:
         )
         if before is None:
             run.warned = ""
-        if is_unanswered(error) and self._lasted_s(failure) < ELECTION_S:
-            if before is None:
-                log.info("chore_postponed", chore=failure.chore, error=failure.error)
-        elif run.warned != failure.error:
-            run.warned = failure.error
-            _warn(failure, error)
+        if run.warned == failure.error or is_brief(error):
+            return failure
+        run.warned = failure.error
+        if failure.is_foreseen:
+            log.warning("chore_postponed", chore=failure.chore, error=failure.error)
+        else:
+            log.error("chore_failed", chore=failure.chore, error=failure.error, exc_info=error)
         return failure
 
     def _failure_of(self, run: _Run) -> Failure | None:
@@ -184,23 +183,8 @@ class Chores:
         return run.failure
 
     def _has_lasted(self, failure: Failure) -> bool:
-        is_long = self._lasted_s(failure) >= OUTAGE_S
-        return failure.rounds >= REPEATED and (not failure.is_foreseen or is_long)
-
-    def _lasted_s(self, failure: Failure) -> float:
-        return (self._clock.now() - failure.since).total_seconds()
-
-
-def is_unanswered(error: BaseException) -> bool:
-    """Whether the broker did not answer in time. That needs no person unless it lasts."""
-    return isinstance(error, Unavailable) or isinstance(error.__cause__, Unavailable)
-
-
-def _warn(failure: Failure, error: BaseException) -> None:
-    if failure.is_foreseen:
-        log.warning("chore_postponed", chore=failure.chore, error=failure.error)
-    else:
-        log.error("chore_failed", chore=failure.chore, error=failure.error, exc_info=error)
+        lasted_s = (self._clock.now() - failure.since).total_seconds()
+        return failure.rounds >= REPEATED and (not failure.is_foreseen or lasted_s >= OUTAGE_S)
 
 
 async def try_each(actions: Iterable[Callable[[], Awaitable[object]]]) -> None:

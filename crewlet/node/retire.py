@@ -25,6 +25,7 @@ from actors.fleet.lease import SEAT, Lease, LeaseStore, SeatLease
 from actors.fleet.local_seat import claimed_lease
 from actors.machines.lease_cache import LeaseCache
 from actors.ports import BrokerError
+from actors.retry import level_of
 from crewlet import topics
 from crewlet.broker.coordination.store import Conflict
 from crewlet.common.wording import counted
@@ -316,7 +317,12 @@ class Retirement:
         try:
             await self._leases.write(replace(seat_lease, released=True))
         except BrokerError as error:
-            log.warning("retired_seat_not_released", lease=seat_lease.resource, error=str(error))
+            log.log(
+                level_of(error),
+                "retired_seat_not_released",
+                lease=seat_lease.resource,
+                error=str(error),
+            )
 
     async def _release_leftovers(self, own_lease: SeatLease) -> None:
         """Release seat leases left by an earlier retirement.

@@ -16,6 +16,7 @@ from msgspec import Struct
 
 from actors.delivery import Defer, Nak, ReceivedMessage
 from actors.ports import BrokerError, Clock
+from actors.retry import level_of
 from crewlet import topics
 from crewlet.broker.queue import Publisher
 from crewlet.broker.queue.decode import alone, event_of
@@ -90,7 +91,7 @@ class OfferRunAnswers:
         try:
             taken = await self._offered(work)
         except StoreUnavailable as error:  # defer, so that the answer stays ahead of later messages
-            log.warning("answer_not_recorded", seat=work.seat.handle, error=str(error))
+            log.log(level_of(error), "answer_not_recorded", seat=work.seat.handle, error=str(error))
             return Defer(UNRECORDED, retry_after_s=ANSWER_RETRY_S)
         if taken is not None:
             work.finish([taken.id])

@@ -19,6 +19,7 @@ from msgspec import Struct
 
 from actors.machines.retry_policy import Backoff, backoff_s
 from actors.ports import BrokerError, TooLarge
+from actors.retry import level_of
 from crewlet.broker.coordination.store import Store
 from crewlet.company.secret import Secret
 from crewlet.errors import CrewletError, StoreUnavailable
@@ -200,7 +201,7 @@ class MattermostFeed:
         try:
             await self._position.advance(reached)
         except StoreUnavailable as error:  # the next post writes it; at worst posts are refetched
-            log.warning("mattermost_position_not_stored", error=str(error)[:200])
+            log.log(level_of(error), "mattermost_position_not_stored", error=str(error)[:200])
 
     async def _publish(self, key: str, frame: Payload) -> None:
         """Publish one frame, retrying without limit. Later frames wait in the socket."""
@@ -216,7 +217,12 @@ class MattermostFeed:
                 if isinstance(error, CrewletError) and error.blame == "caller":
                     self._gap(f"post {key} was refused: {error.code}")
                     return
-                log.warning("mattermost_publish_retry", error=str(error)[:200], wait_s=wait_s)
+                log.log(
+                    level_of(error),
+                    "mattermost_publish_retry",
+                    error=str(error)[:200],
+                    wait_s=wait_s,
+                )
                 await asyncio.sleep(wait_s)
             else:
                 log.debug("mattermost_post_published", duplicate=not new)

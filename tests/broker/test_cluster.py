@@ -13,11 +13,13 @@ import pytest
 
 from actors.delivery import Requeue
 from actors.ports import Unavailable
+from actors.retry import is_brief
 from crewlet.broker.coordination.store import CLAIMS, LEASES, Conflict
 from crewlet.broker.factory import open_broker
 from crewlet.broker.jetstream import client as patience
 from crewlet.broker.jetstream import names
 from crewlet.broker.jetstream.client import JetStreamBroker
+from crewlet.broker.jetstream.wire import silences
 from crewlet.broker.server import files as server_files
 from crewlet.broker.server.config import ServerPlan, configuration
 from crewlet.broker.server.embedded import EmbeddedServer
@@ -39,6 +41,7 @@ from tests.broker.real import (
     eventually,
     files_in,
     freeze,
+    frozen,
     send,
     serving,
     shared,
@@ -112,6 +115,31 @@ def test_a_pull_of_one_returns_the_requeued_head(runner: asyncio.Runner, cluster
                     assert (one.body, one.count) == (b"a", count)
                     await client.settle([(one, Requeue())])
                 assert bodies(list(await client.fetch(attachment, 2, 10.0))) == ["a", "b"]
+        finally:
+            await client.stop()
+
+    runner.run(play())
+
+
+@pytest.mark.real
+def test_a_write_without_a_majority_passes_for_an_election_only_at_first(
+    runner: asyncio.Runner, cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(silences, "ELECTION_S", 6.0)  # one write tries for 5 s
+
+    async def play() -> None:
+        client = cluster.client(0)
+        await client.start()
+        try:
+            await client.store.put(CLAIMS, "before", b"1")
+            briefs = []
+            async with frozen(*cluster.servers[1:]):
+                for key in ("first", "second"):
+                    with pytest.raises(StoreUnavailable) as failed:
+                        await client.store.put(CLAIMS, key, b"1")
+                    briefs.append(is_brief(failed.value))
+            assert briefs == [True, False]
+            await answered(lambda: client.ensure(box("after-the-silence")))
         finally:
             await client.stop()
 

@@ -160,19 +160,17 @@ def test_one_bad_item_does_not_keep_the_others_waiting():
     assert [len(step.times) for step in steps] == [1, 1, 1]
 
 
-@pytest.mark.parametrize(
-    ("cause", "levels"),
-    [(Unavailable("no answer"), [["info"], ["info", "warning"]]), (None, [["warning"]] * 2)],
-)
-def test_a_broker_that_does_not_answer_is_worth_a_warning_only_after_an_election(cause, levels):
-    error = StoreUnavailable("x")
-    error.__cause__ = cause
+def test_a_chore_warns_of_a_silent_broker_once_that_is_no_election():
+    error = Unavailable("no answer")
+    error.is_brief = True
 
     async def main():
         with capture_logs() as logs:
             async with running(Chore("sweep", Rounds(error), 10)):
-                for expected in levels:
-                    await asyncio.sleep(25)
-                    assert [one["log_level"] for one in logs] == expected
+                await asyncio.sleep(25)
+                assert logs == []
+                error.is_brief = False
+                await asyncio.sleep(25)
+                assert [one["log_level"] for one in logs] == ["warning"]
 
     run_virtual(main)

@@ -26,6 +26,7 @@ from crewlet.broker.jetstream.wire.api import (
     ApiError,
     Stored,
 )
+from crewlet.broker.jetstream.wire.silences import Silences
 from tests.guards.virtual import virtual
 
 DEV = topics.inbox_of("dev")
@@ -37,7 +38,7 @@ class Server:
     """One stream, with its API and its reader. `refusals` has the codes for the next requests."""
 
     def __init__(self, replicas=1):
-        self.connection = Mock(large_reads=0)
+        self.connection = Mock(large_reads=0, silences=Silences(lambda: False))
         self.replicas = replicas
         self.created = "first"
         self.now = datetime(2026, 6, 2, tzinfo=UTC)

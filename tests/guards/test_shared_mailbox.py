@@ -11,6 +11,7 @@ from actors.machines import retry_policy
 from actors.ports import Unavailable
 from crewlet.broker.jetstream import settle
 from crewlet.broker.jetstream.settle import DeliveryLog, Settler
+from crewlet.broker.jetstream.wire.silences import Silences
 from tests.guards.virtual import virtual
 
 ONE = Delivery(Mailbox("jobs", "workers"), b"", 1, 7, "receipt")
@@ -18,6 +19,8 @@ IN_2_S = b'-NAK {"delay":2000000000}'
 
 
 class Server(list):
+    silences = Silences(lambda: False)
+
     async def store(self, delivery, reason):
         await sleep(1)
         if reason == "no answer":

@@ -61,7 +61,8 @@ class HeaderReader:
         request = msgspec.json.encode({"batch": PAGE, "no_wait": True})
         try:
             connection.send(f"$JS.API.CONSUMER.MSG.NEXT.{stream}.{name}", request, inbox)
-            return await _collect(arrived, stream)
+            with connection.silences.watching(f"headers of {stream}"):
+                return await _collect(arrived, stream)
         finally:
             connection.drop(subscription)
 

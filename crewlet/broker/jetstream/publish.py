@@ -42,7 +42,8 @@ class DurablePublisher:
         # Only a seat's topic needs a mailbox. `mailbox_of` is None for all others.
         needs_no_lookup = self._seats.covers(topic) or mailbox_of(topic) is None
         if not (needs_no_lookup and self._topology.has(topic)):
-            within_s = await self._prepared(topic, within_s)
+            with self._api.connection.silences.watching(f"before {topic}"):
+                within_s = await self._prepared(topic, within_s)
         headers = {ID_HEADER: message_id} if message_id else None
         try:
             answer = await self._api.ask(topic, body, headers=headers, wait_s=within_s)

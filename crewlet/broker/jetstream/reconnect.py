@@ -14,6 +14,7 @@ import structlog
 
 from actors.delivery import Delivery, Mailbox, Verdict
 from actors.ports import Unavailable
+from actors.retry import level_of
 from crewlet.broker.jetstream.pull import Pull, Pulls
 from crewlet.broker.jetstream.settle import DeliveryLog
 from crewlet.broker.jetstream.shared_mailboxes import Mailboxes
@@ -159,7 +160,9 @@ class ReconnectRecovery:
         try:
             count = await self._mailboxes.reclaim(pull.mailbox, verdict_for)
         except (Unavailable, ApiError) as error:
-            log.warning("broker_repair_failed", mailbox=str(pull.mailbox), error=str(error))
+            log.log(
+                level_of(error), "broker_repair_failed", mailbox=str(pull.mailbox), error=str(error)
+            )
             return False
         delivered.connection = self._connections
         if count:

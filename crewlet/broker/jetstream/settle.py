@@ -71,7 +71,8 @@ class Settler:
 
     async def _confirmed(self, delivery: Delivery, payload: bytes) -> None:
         """Send a verdict and wait for the reply. Otherwise the next fetch could overtake a nak."""
-        await self._connection.request(delivery.receipt, payload, wait_s=CONFIRM_S)
+        with self._connection.silences.watching(delivery.receipt):
+            await self._connection.request(delivery.receipt, payload, wait_s=CONFIRM_S)
 
 
 def _payload_of(verdict: Verdict) -> bytes:

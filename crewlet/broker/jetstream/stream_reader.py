@@ -161,15 +161,18 @@ class History:
         request = _first_match(pattern, start) | {"batch": most, "max_bytes": max_bytes}
         subject = f"$JS.API.DIRECT.GET.{stream}"
         body = msgspec.json.encode(request)
-        with self._connection.request_many(subject, body, deliver, lambda: end(-1)):
+        with (
+            self._connection.silences.watching(subject),
+            self._connection.request_many(subject, body, deliver, lambda: end(-1)),
+        ):
             deadline = loop.call_later(wait_s, end, -1)
             try:
                 left = await done
             finally:
                 deadline.cancel()
-        if left < 0:
-            self._connection.check_live()
-            raise Unavailable(f"a read of {stream} was interrupted or not answered in time")
+            if left < 0:
+                self._connection.check_live()
+                raise Unavailable(f"a read of {stream} was interrupted or not answered in time")
         return page, left
 
 

@@ -16,6 +16,7 @@ from typing import Any, Final
 import structlog
 
 from actors.ports import NotLive, Unavailable
+from actors.retry import level_of
 from actors.tasks import cancel_and_wait
 from crewlet.broker.coordination.reported import Reported
 from crewlet.broker.coordination.store import Bucket, Entry, Heard
@@ -155,7 +156,12 @@ class JetStreamWatch:
                 await self._clear()
             except (ApiError, NotLive, StoreUnavailable, Unavailable) as error:
                 self._trouble = str(error)
-                log.warning("store_watch_failed", bucket=self._bucket.name, error=str(error))
+                log.log(
+                    level_of(error),
+                    "store_watch_failed",
+                    bucket=self._bucket.name,
+                    error=str(error),
+                )
                 await asyncio.sleep(random.uniform(*AGAIN_S))  # noqa: S311
 
     async def _make(self) -> None:
@@ -220,7 +226,7 @@ class JetStreamWatch:
         if receipt is None:
             self._heartbeat(one, message)
         elif receipt.turn != one.seen + 1:  # `turn` is the delivery's number
-            log.warning("store_watch_gap", bucket=self._bucket.name)
+            log.info("store_watch_gap", bucket=self._bucket.name)
             self._again()
         else:
             one.seen = receipt.turn
@@ -232,7 +238,7 @@ class JetStreamWatch:
         """A heartbeat comes when there is nothing to deliver, with the last delivery's number."""
         last = message.headers.get("Nats-Last-Consumer", "0")
         if status(message) != HEARTBEAT or last != str(one.seen):
-            log.warning("store_watch_gap", bucket=self._bucket.name)
+            log.info("store_watch_gap", bucket=self._bucket.name)
             self._again()
         elif one.present is not None:
             self._tell_all(one)

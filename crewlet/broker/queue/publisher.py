@@ -154,7 +154,7 @@ class Publisher:
     ) -> Receipt:
         """Repeat the publish under the same id until the broker answers or the time is up."""
         loop = asyncio.get_running_loop()
-        unknown = False
+        unknown: Unavailable | None = None
         waits = Backoff(RETRY_S, LONGEST_RETRY_S).waits()
         deadline = loop.time() + within_s
         left_s = within_s
@@ -164,21 +164,21 @@ class Publisher:
                 return await self._broker.publish(
                     topic, body, message_id=message_id, within_s=try_s
                 )
-            except Unavailable:
-                unknown = True
+            except Unavailable as error:
+                unknown = error
                 self._doubt(message_id)
             except asyncio.CancelledError:
                 self._doubt(message_id)
                 raise
             except NotLive:
-                if not unknown:
+                if unknown is None:
                     raise
                 # An earlier try may be stored, and the stopped client cannot find out.
                 raise PublishUnknown(message_id, topic, within_s) from None
             await asyncio.sleep(min(next(waits), deadline - loop.time()))
             left_s = deadline - loop.time()
             if left_s <= 0:
-                raise PublishUnknown(message_id, topic, within_s)
+                raise PublishUnknown(message_id, topic, within_s) from unknown
 
     def _doubt(self, message_id: str) -> None:
         self._in_doubt[message_id] = None

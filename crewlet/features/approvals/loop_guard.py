@@ -20,6 +20,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from actors.delivery import Defer, Nak
+from actors.retry import level_of
 from crewlet.broker.coordination.store import FOLLOWERS
 from crewlet.broker.coordination.table import StoreTable
 from crewlet.broker.coordination.unreadable import UnreadableRow
@@ -212,7 +213,7 @@ class LoopGuard:
                 run = found
             return await self._hold(work, run, conversation, wakes)
         except (StoreUnavailable, NoRun, IllegalInput) as error:
-            log.warning("loop_not_held", seat=work.seat.handle, error=str(error))
+            log.log(level_of(error), "loop_not_held", seat=work.seat.handle, error=str(error))
             return Defer(UNRECORDED, retry_after_s=AGAIN_S)
 
     async def _question(

@@ -11,6 +11,7 @@ import structlog
 from msgspec import Struct
 
 from actors.ports import BrokerError, Clock
+from actors.retry import level_of
 from crewlet import topics
 from crewlet.broker.queue import Publisher
 from crewlet.errors import CrewletError
@@ -87,7 +88,7 @@ class RevisionEvents:
                 topics.config(what), event, message_id=message_id, within_s=NUDGE_S
             )
         except (BrokerError, CrewletError) as error:
-            log.warning("nudge_not_sent", what=what, error=str(error))
+            log.log(level_of(error), "nudge_not_sent", what=what, error=str(error))
 
     def _event(self, kind: str, body: Struct | None) -> Event:
         return Event.new(kind, at=self._clock.now(), trace=Trace.current(), body=body)

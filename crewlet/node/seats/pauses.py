@@ -19,6 +19,7 @@ from actors.consumer.seat import INBOX
 from actors.machines import signals
 from actors.machines.signals import Hold, Lift
 from actors.ports import Clock
+from actors.retry import level_of
 from actors.runtime import SeatRuntime
 from crewlet.broker.coordination.store import PAUSES, Entry, Store
 from crewlet.broker.coordination.table import StoreTable
@@ -219,7 +220,7 @@ class PauseWatch:
             signal = Lift(PAUSED) if pause is None else Hold(PAUSED)
             before = await self._runtime().brake(handle, INBOX, signal)
         except (StoreUnavailable, TimeoutError) as error:
-            log.warning("pause_not_applied", seat=handle, error=str(error))
+            log.log(level_of(error), "pause_not_applied", seat=handle, error=str(error))
             return False
         if before is not None:  # the seat is on this node
             self._absent.discard(handle)
@@ -230,6 +231,6 @@ class PauseWatch:
             try:
                 await save_stops(self._store, handle, self._turns.all_of(handle))
             except StoreUnavailable as error:
-                log.warning("pause_not_applied", seat=handle, error=str(error))
+                log.log(level_of(error), "pause_not_applied", seat=handle, error=str(error))
                 return False
         return True

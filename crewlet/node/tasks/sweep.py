@@ -17,6 +17,7 @@ from typing import Final
 
 import structlog
 
+from actors.retry import level_of
 from crewlet.agents.conversation import origins
 from crewlet.agents.conversation.transcripts.sweeper import erase_ended_turns
 from crewlet.broker.coordination.store import CHANNELS, RUNS, Store
@@ -109,7 +110,7 @@ class Sweeps:
             if not self._has_looked:
                 await _sweep_if_overdue(self._host)
         except OUTAGES as error:
-            log.warning("sweep_postponed", error=str(error) or "it took too long")
+            log.log(level_of(error), "sweep_postponed", error=str(error) or "it took too long")
         except Exception:  # the stop must go on
             log.exception("sweep_failed")
 

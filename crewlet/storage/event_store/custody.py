@@ -20,6 +20,7 @@ import structlog
 
 from actors.delivery import Dead, Delivery, Done
 from actors.ports import Attachment, BrokerError, Clock
+from actors.retry import is_brief
 from crewlet import topics
 from crewlet.broker.coordination.store import CUSTODY, Store
 from crewlet.broker.coordination.table import TEXT, StoreTable
@@ -153,7 +154,7 @@ async def _until_done(step: Callable[[], Awaitable[None]]) -> None:
         try:
             return await step()
         except _FAILURES as error:
-            if type(error).__name__ != reported:
+            if type(error).__name__ != reported and not is_brief(error):
                 reported = type(error).__name__
                 log.warning("record_custody_postponed", error=str(error))
             await asyncio.sleep(RETRY_S)

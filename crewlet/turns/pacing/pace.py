@@ -22,6 +22,7 @@ import structlog
 
 from actors.delivery import Partition
 from actors.ports import Clock
+from actors.retry import level_of
 from crewlet.broker.coordination.store import OWNERSHIP, Bucket, Store
 from crewlet.broker.coordination.table import StoreTable
 from crewlet.broker.coordination.unreadable import UnreadableRow
@@ -170,7 +171,7 @@ class Pace:
             try:
                 await STARTS.put(self._store, handle, starts, check=False)
             except StoreUnavailable as error:  # the next start stores this one too
-                log.warning("turn_start_not_stored", seat=handle, error=str(error))
+                log.log(level_of(error), "turn_start_not_stored", seat=handle, error=str(error))
 
     def waits(self, handle: str) -> dict[str, str]:
         """Return what the seat's turns wait for, for `crewlet why`.

@@ -19,7 +19,7 @@ from msgspec.structs import replace
 from actors.delivery import Ack, Nak, Outcome, Partition
 from actors.fleet.lease import Fenced
 from actors.ports import BrokerError, Clock, NoMailbox
-from actors.retry import retry_until_answered
+from actors.retry import level_of, retry_until_answered
 from crewlet import topics
 from crewlet.broker.coordination.store import Conflict, Store
 from crewlet.broker.queue import Published, Publisher
@@ -240,8 +240,12 @@ class Runs:
             try:
                 await self._finisher.tell(stored)
             except _UNKNOWN as error:  # its control message will be redelivered
-                log.warning(
-                    "run_end_not_published", seat=run.handle, run=run.run_id, error=str(error)
+                log.log(
+                    level_of(error),
+                    "run_end_not_published",
+                    seat=run.handle,
+                    run=run.run_id,
+                    error=str(error),
                 )
 
     async def _is_superseded(self, run: Run) -> bool:
@@ -410,7 +414,13 @@ class Runs:
         try:
             await self.finish(run)
         except _UNKNOWN as error:  # crewlet.features.approvals.reminders tries again
-            log.warning("run_end_not_published", seat=run.handle, run=run.run_id, error=str(error))
+            log.log(
+                level_of(error),
+                "run_end_not_published",
+                seat=run.handle,
+                run=run.run_id,
+                error=str(error),
+            )
 
     async def finish(self, run: Run) -> None:
         """Publish the end of a run if it is over and that has not been done."""
@@ -485,7 +495,9 @@ class Runs:
                 _UNKNOWN,
                 tries=CONTROL_TRIES,
                 pause_s=AGAIN_S,
-                on_retry=lambda error: log.warning("run_control_retried", error=str(error)),
+                on_retry=lambda error: log.log(
+                    level_of(error), "run_control_retried", error=str(error)
+                ),
             )
         except NoRun as error:
             return Nak(str(error))

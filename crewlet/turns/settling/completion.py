@@ -16,7 +16,7 @@ from msgspec.structs import replace
 
 from actors.failpoints import reached
 from actors.fleet.lease import Fence, Fenced
-from actors.retry import retry_until_answered
+from actors.retry import level_of, retry_until_answered
 from crewlet.broker.queue.decode import event_of
 from crewlet.errors import StoreUnavailable
 from crewlet.events.ids import is_named
@@ -76,7 +76,7 @@ class CompletionRecorder:
         """Repeat a write while the store is unavailable. Return None after LEDGER_TRIES."""
 
         def failed(error: Exception) -> None:
-            log.warning("ledger_unwritable", turn=turn.turn_id, error=str(error))
+            log.log(level_of(error), "ledger_unwritable", turn=turn.turn_id, error=str(error))
 
         try:
             return await retry_until_answered(

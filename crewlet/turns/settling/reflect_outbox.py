@@ -23,7 +23,7 @@ from actors.consumer.leased_mailbox import is_leased
 from actors.delivery import Ack, Defer, FreeDefer, Nak, ReceivedMessage
 from actors.fleet.lease import SeatLease
 from actors.ports import BrokerError, NotLive
-from actors.retry import retry_until_answered
+from actors.retry import level_of, retry_until_answered
 from crewlet import topics
 from crewlet.broker.coordination.store import OWNERSHIP, Bucket, Store
 from crewlet.broker.coordination.table import Codec, StoreTable
@@ -102,7 +102,9 @@ class ReflectOutbox:
                 pause_s=LEDGER_RETRY_S,
             )
         except StoreUnavailable as error:
-            log.warning("reflection_not_kept", turn=attempt.turn.turn_id, error=str(error))
+            log.log(
+                level_of(error), "reflection_not_kept", turn=attempt.turn.turn_id, error=str(error)
+            )
             return settlement_of(Defer(NOT_KEPT))
         return None
 
@@ -204,7 +206,7 @@ async def _publish(store: Store | None, queue: Publisher, handle: str, event: Ev
     try:
         await queue.publish(topics.reflect(handle), event, within_s=PUBLISH_S)
     except (PublishUnknown, NotLive) as error:
-        log.warning("reflection_not_sent", seat=handle, id=event.id, error=str(error))
+        log.log(level_of(error), "reflection_not_sent", seat=handle, id=event.id, error=str(error))
         return False
     except (BrokerError, CrewletError) as error:
         log.error("turn_not_reflected", seat=handle, id=event.id, error=str(error))

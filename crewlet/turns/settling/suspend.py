@@ -14,7 +14,7 @@ import structlog
 from actors.delivery import Ack, Defer
 from actors.failpoints import reached
 from actors.fleet.lease import Fenced
-from actors.retry import retry_until_answered
+from actors.retry import level_of, retry_until_answered
 from crewlet.broker.queue.decode import event_of
 from crewlet.errors import StoreUnavailable
 from crewlet.turns.context import asked_for, conversation_in, fence_of, is_for_chat, tasks_in
@@ -78,7 +78,7 @@ class TurnSuspender:
             await self._record(work, turn)
 
         def failed(error: Exception) -> None:
-            log.warning("suspension_unwritable", turn=turn.turn_id, error=str(error))
+            log.log(level_of(error), "suspension_unwritable", turn=turn.turn_id, error=str(error))
 
         try:
             await retry_until_answered(

@@ -19,6 +19,7 @@ import msgspec
 import structlog
 
 from actors.ports import NotLive, Unavailable
+from actors.retry import is_brief
 from crewlet.broker.jetstream import names, receipts
 from crewlet.broker.jetstream.streams import SECOND
 from crewlet.broker.jetstream.wire.api import Api, ApiError
@@ -158,7 +159,7 @@ class Announcements:
             except NotLive:
                 return
             except (ApiError, Unavailable) as error:
-                if loop.time() >= warn_at:
+                if loop.time() >= warn_at and not is_brief(error):
                     warn_at = float("inf")
                     log.warning("announcements_interrupted", error=str(error))
                 failures += 1

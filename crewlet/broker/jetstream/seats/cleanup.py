@@ -19,6 +19,7 @@ import structlog
 from actors.delivery import Mailbox
 from actors.machines.mailbox_order import Removal
 from actors.ports import NotLive, Unavailable
+from actors.retry import is_brief
 from crewlet import topics
 from crewlet.broker.jetstream.seats.stream import SeatStream
 from crewlet.broker.jetstream.wire.api import ApiError
@@ -102,7 +103,7 @@ class SeatCleanup:
             self._task = asyncio.create_task(self._run())
 
     async def _run(self) -> None:
-        failed = False
+        failed = has_warned = False
         while self._settled or self._unowned:
             await asyncio.sleep(RETRY_S if failed else 0)
             work = [*map(self._remove_settled, self._settled)]
@@ -113,9 +114,10 @@ class SeatCleanup:
                     return
                 if not isinstance(error, ApiError | Unavailable):
                     raise error
-            if errors and not failed:
-                log.warning("seat_cleanup_retried", error=str(errors[0]))
-            failed = bool(errors)
+            lasting = [error for error in errors if not is_brief(error)]
+            if lasting and not has_warned:
+                log.warning("seat_cleanup_retried", error=str(lasting[0]))
+            failed, has_warned = bool(errors), bool(lasting)
 
     async def _search_until_done(self) -> None:
         with contextlib.suppress(NotLive):

@@ -69,12 +69,14 @@ class PacedReads:
 
     async def read(self, topic: str, read: Read, wait_s: float) -> Sequence[Stored]:
         """Run `read`. Raises Unavailable after `wait_s` in which no large message was arriving."""
-        if topic not in self._large:
-            async with self._some_at_a_time:
-                if topic not in self._large:
-                    return await self._read(topic, read, wait_s)
-        async with self._one_at_a_time:
-            return await self._read(topic, read, wait_s)
+        # Without its dots, each topic has a silence of its own, which no other's read ends.
+        with self._connection.silences.watching(topic.replace(".", " ")):
+            if topic not in self._large:
+                async with self._some_at_a_time:
+                    if topic not in self._large:
+                        return await self._read(topic, read, wait_s)
+            async with self._one_at_a_time:
+                return await self._read(topic, read, wait_s)
 
     async def _read(self, topic: str, read: Read, wait_s: float) -> Sequence[Stored]:
         at_start = self._connection.large_reads

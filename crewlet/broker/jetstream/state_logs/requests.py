@@ -104,6 +104,16 @@ class LogRequests:
         `refused` turns the server's refusal into a LogError. Halfway through `within_s` the server
         is pinged, so that a timeout can be reported as NoQuorum or as LogUnreachable.
         """
+        with self._connection.silences.watching(stream):
+            return await self._until_served(stream, attempt, within_s, refused)
+
+    async def _until_served[T](
+        self,
+        stream: str,
+        attempt: Callable[[float], Awaitable[T]],
+        within_s: float,
+        refused: Callable[[str, ApiError], LogError],
+    ) -> T:
         if not self._connection.connected:
             raise LogUnreachable("the node has no connection to the broker")
         loop = asyncio.get_running_loop()

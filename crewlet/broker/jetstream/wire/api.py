@@ -105,6 +105,12 @@ class Api:
     ) -> dict[str, Any]:
         """The decoded reply. A request that certainly had no effect (no responder, no leader) is
         repeated until the deadline."""
+        with self._connection.silences.watching(subject):
+            return await self._until_served(subject, body, headers, wait_s)
+
+    async def _until_served(
+        self, subject: str, body: bytes, headers: Mapping[str, str] | None, wait_s: float
+    ) -> dict[str, Any]:
         deadline = time.monotonic() + wait_s
         while True:
             left_s = max(0.001, deadline - time.monotonic())

@@ -41,6 +41,7 @@ from crewlet.broker.jetstream.wire.dial import (
 )
 from crewlet.broker.jetstream.wire.nats_client import TOO_MANY_SUBSCRIPTIONS, NatsClient
 from crewlet.broker.jetstream.wire.parser import CountingParser
+from crewlet.broker.jetstream.wire.silences import Silences
 from crewlet.broker.jetstream.wire.subscription import (
     Deliver,
     NatsMessage,
@@ -197,6 +198,7 @@ class NatsConnection:
         self._redialing: asyncio.Task[None] | None = None
         self._next = False  # whether a write is scheduled for the loop's next iteration
         self._soon: asyncio.TimerHandle | None = None  # the delayed write of `send_soon`
+        self.silences = Silences(self._is_in_cluster)
         self.reconnects = 0
         self.on_up: list[Hear] = []
         self.on_down: list[Hear] = []
@@ -461,6 +463,12 @@ class NatsConnection:
             self._push(client, command.unsub_cmd(route.sid, 0))
 
     # -- inside ----------------------------------------------------------------------------
+
+    def _is_in_cluster(self) -> bool:
+        """Whether the connection is up, to a member of a cluster or to a leaf of one."""
+        if self._client is None or not self.connected:
+            return False
+        return bool(self.domain or self._client._server_info.get("cluster"))
 
     def _current(self) -> NatsClient:
         self.check_live()

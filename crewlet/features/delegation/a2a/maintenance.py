@@ -21,6 +21,7 @@ from msgspec import Struct
 
 from actors.fleet.lease import SeatLease
 from actors.ports import BrokerError
+from actors.retry import level_of
 from crewlet import topics
 from crewlet.broker.coordination.store import CHANNELS, Entry, Watch
 from crewlet.broker.letter_reads import letter_heads
@@ -151,7 +152,12 @@ class ChannelMaintenance:
                     return  # another node may be the singleton by now
                 await self._maintain(one, facts)
             except (BrokerError, CrewletError) as error:
-                log.warning("channel_not_swept", channel=one.channel.id, error=format_error(error))
+                log.log(
+                    level_of(error),
+                    "channel_not_swept",
+                    channel=one.channel.id,
+                    error=format_error(error),
+                )
 
     async def _maintain(self, stored: StoredChannel, facts: Facts) -> None:
         """Do what `maintenance_rules.due` decides for one channel."""
@@ -231,7 +237,7 @@ class ChannelMaintenance:
         try:
             return await self._broker.store.watch(CHANNELS, "", on_entry)
         except StoreUnavailable as error:
-            log.warning("channels_not_watched", error=format_error(error))
+            log.log(level_of(error), "channels_not_watched", error=format_error(error))
             return None
 
     # -- dead letters -----------------------------------------------------------------
@@ -251,5 +257,5 @@ class ChannelMaintenance:
         try:
             return await self._broker.subscribe(topics.DEAD_LETTERS, on_dead_letter)
         except BrokerError as error:
-            log.warning("dead_letters_not_subscribed", error=format_error(error))
+            log.log(level_of(error), "dead_letters_not_subscribed", error=format_error(error))
             return None

@@ -23,11 +23,12 @@ import structlog
 
 from actors.fleet.lease import Fenced, SeatLease
 from actors.ports import BrokerError
+from actors.retry import level_of
 from actors.tasks import cancel_and_wait
 from crewlet.agents.job import Job
 from crewlet.agents.workspaces.git import GitFailed
 from crewlet.agents.workspaces.tree import Damaged
-from crewlet.common.chores import Chore, is_unanswered
+from crewlet.common.chores import Chore
 from crewlet.errors import CrewletError
 from crewlet.features.landing.checks import answers, upgrade
 from crewlet.features.landing.checks.by_hand import MergesByHand
@@ -327,9 +328,7 @@ class Lander:
             with suppress(inputs.Stale):
                 yield
         except _ERRORS as error:
-            # If the broker stays silent, the node's other chores warn of it.
-            write = log.info if is_unanswered(error) else log.warning
-            write("landing_not_tended", seat=self._seat, error=str(error))
+            log.log(level_of(error), "landing_not_tended", seat=self._seat, error=str(error))
 
 
 async def check_again(host: Host, merger: Merger, tips: Tips) -> None:

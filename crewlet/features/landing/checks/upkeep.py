@@ -15,6 +15,7 @@ from typing import Final
 
 import structlog
 
+from actors.retry import level_of
 from crewlet.agents.workspaces.bases import keep_base
 from crewlet.agents.workspaces.branches.merged import MergedWork
 from crewlet.agents.workspaces.clone import HEADS
@@ -137,4 +138,4 @@ def _logging(repo: str) -> Iterator[None]:
     try:
         yield
     except (CrewletError, GitFailed, OSError) as error:
-        log.warning("repository_upkeep_failed", repo=repo, error=str(error))
+        log.log(level_of(error), "repository_upkeep_failed", repo=repo, error=str(error))

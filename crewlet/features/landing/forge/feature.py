@@ -14,6 +14,7 @@ from actors.consumer.leased_mailbox import is_leased
 from actors.delivery import Defer, FreeDefer
 from actors.fleet.lease import SeatLease
 from actors.ports import BrokerError
+from actors.retry import level_of
 from crewlet.company import Company
 from crewlet.company.sections.forge import FORGES
 from crewlet.errors import CrewletError
@@ -122,7 +123,7 @@ async def _sweep(forges: Forges) -> None:
     try:
         await sweep(forges)
     except (CrewletError, BrokerError, Refused, TimeoutError) as error:
-        log.warning("forge_links_not_swept", error=str(error))
+        log.log(level_of(error), "forge_links_not_swept", error=str(error))
 
 
 def _hear(forges: Forges, topic: str, event: Event) -> None:

@@ -16,6 +16,7 @@ import structlog
 
 from actors.fleet.lease import SeatLease
 from actors.ports import BrokerError
+from actors.retry import level_of
 from crewlet import sources, topics
 from crewlet.common.chores import Chore
 from crewlet.company import Company
@@ -120,7 +121,7 @@ class VendorPoller:
                 if failure.retry_after_s:
                     return min(max(failure.retry_after_s, settings.every_s), 3600.0)
             except (CrewletError, BrokerError) as error:
-                log.warning("poll_not_stored", repo=repo, error=str(error))
+                log.log(level_of(error), "poll_not_stored", repo=repo, error=str(error))
             else:
                 self._caught_up[repo] = began
                 if failed:

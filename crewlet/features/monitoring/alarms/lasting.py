@@ -10,6 +10,7 @@ from typing import Final
 import structlog
 
 from actors.ports import Clock
+from actors.retry import is_brief
 from crewlet.features.monitoring.alarms.alarm import Alarm
 
 AFTER: Final = timedelta(minutes=5)
@@ -52,7 +53,8 @@ class Lasting:
         try:
             yield
         except Exception as error:
-            self.failed(str(error) or type(error).__name__)
+            if not is_brief(error):
+                self.failed(str(error) or type(error).__name__)
             raise
         self.ended()
 

@@ -24,6 +24,7 @@ from msgspec.structs import replace
 
 from actors.machines.retry_policy import Backoff
 from actors.ports import Clock
+from actors.retry import is_brief
 from actors.tasks import Tasks
 from crewlet.agents.ports import Amount, Quote, Reservation
 from crewlet.broker.coordination.store import Store
@@ -427,12 +428,14 @@ class Budgets:
 
     async def _write(self, budget: Budget, edit: Callable[[Account], bool]) -> None:
         """Edit an account, and keep trying for as long as the store is unavailable."""
+        has_warned = False
         for pause_s in Backoff(FIRST_PAUSE_S, STORE_S).waits():
             try:
                 await self._accounts.change(budget, edit)
                 return
             except StoreUnavailable as error:
-                if pause_s == FIRST_PAUSE_S:
+                if not has_warned and not is_brief(error):
+                    has_warned = True
                     log.warning("budget_correction_delayed", scope=budget.scope, error=str(error))
             await asyncio.sleep(pause_s)
 

@@ -21,6 +21,7 @@ from msgspec import Struct
 from actors.failpoints import reached
 from actors.fleet.lease import SeatLease
 from actors.ports import BrokerError, Clock, NoMailbox
+from actors.retry import level_of
 from crewlet import topics
 from crewlet.broker.coordination.store import Conflict, Store
 from crewlet.broker.queue import Publisher
@@ -152,7 +153,9 @@ class Scheduler:
             except Lapsed:
                 raise
             except (CrewletError, BrokerError) as error:
-                log.warning("schedule_not_fired", name=fire.entry.name, error=str(error))
+                log.log(
+                    level_of(error), "schedule_not_fired", name=fire.entry.name, error=str(error)
+                )
                 failed = error
         return _Fired(tuple(without), failed)
 

@@ -22,6 +22,7 @@ import structlog
 
 from actors.machines.retry_policy import Backoff
 from actors.ports import Clock
+from actors.retry import is_brief
 from actors.tasks import cancel_and_wait
 from crewlet import topics
 from crewlet.broker.logs import (
@@ -126,6 +127,7 @@ class Applier:
         # Each is empty, or says why the copy cannot go on. `_halted`: a gate cannot be read.
         # `_foreign`: the log continues another node's copy.
         self._wrong_stream = self._halted = self._foreign = self._problem = self._corrupt = ""
+        self._warned = ""
         self._failing_since: float | None = None
         self._busy_since: float | None = None
         self._silent_since: float | None = None
@@ -336,7 +338,10 @@ class Applier:
         """Log a new problem once. An error that a peer caused does not count towards `stalled`."""
         problem = str(error) or type(error).__name__
         of_peer = isinstance(error, CrewletError) and error.blame == "peer"
-        if problem != self._problem:
+        if not self._problem:
+            self._warned = ""
+        if problem != self._warned and not is_brief(error):
+            self._warned = problem
             expected = isinstance(error, (CrewletError, *fold.FAULTS))
             name = self._domain.name
             log.warning("state_log_retrying", domain=name, problem=problem, exc_info=not expected)

@@ -1,0 +1,59 @@
+"""An election is no reason for a warning, and an outage is."""
+
+import contextlib
+import logging
+from types import SimpleNamespace
+
+import pytest
+
+from actors.ports import Unavailable
+from actors.retry import level_of
+from crewlet.broker.jetstream.wire import silences
+from crewlet.broker.jetstream.wire.api import ApiError
+from crewlet.errors import StoreUnavailable
+
+LEASE, CLAIM = "$KV.crewlet_leases.", "$KV.crewlet_claims."
+CREATE = "$JS.API.CONSUMER.CREATE.KV_crewlet_leases."
+
+
+class Requests:
+    def __init__(self, monkeypatch, *, is_in_cluster=True):
+        self.now = 0.0
+        monkeypatch.setattr(silences, "time", SimpleNamespace(monotonic=lambda: self.now))
+        self.silences = silences.Silences(lambda: is_in_cluster)
+
+    def end(self, subject, error=None):
+        with contextlib.suppress(Exception), self.silences.watching(subject):
+            if error is not None:
+                raise error
+
+    def level_after(self, wait_s, subject):
+        """The level at which the store's caller logs that this request had no answer."""
+        self.now += wait_s
+        error = StoreUnavailable("no answer")
+        error.__cause__ = Unavailable("no answer")
+        self.end(subject, error.__cause__)
+        return logging.getLevelName(level_of(error))
+
+
+@pytest.mark.parametrize("start", [LEASE, CREATE, "$JS.API.STREAM.MSG.GET.CREWLET_AGENT."])
+def test_silence_is_a_warning_once_it_has_outlasted_an_election(monkeypatch, start):
+    requests = Requests(monkeypatch)
+    assert requests.level_after(0, f"{start}a") == "INFO"
+    assert requests.level_after(29, f"{start}b") == "INFO"
+    for other in (f"{CLAIM}a", "$JS.API.STREAM.MSG.GET.CREWLET_EVENTS"):
+        requests.end(other)
+    assert requests.level_after(1, f"{start}c") == "WARNING"
+    assert requests.level_after(3600, f"{start}d") == "WARNING"
+
+
+@pytest.mark.parametrize("answer", [None, ApiError(10071, "wrong last sequence")])
+def test_an_answer_ends_the_silence_so_the_next_election_is_brief_too(monkeypatch, answer):
+    requests = Requests(monkeypatch)
+    assert requests.level_after(0, f"{LEASE}a") == "INFO"
+    requests.end(f"{LEASE}b", answer)
+    assert requests.level_after(40, f"{LEASE}a") == "INFO"
+
+
+def test_a_single_server_has_no_elections(monkeypatch):
+    assert Requests(monkeypatch, is_in_cluster=False).level_after(0, f"{LEASE}a") == "WARNING"
