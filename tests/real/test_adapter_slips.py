@@ -25,6 +25,8 @@ CUT_CALL = {"name": "stock", "arguments": '{"item": "pl'}
 def test_the_released_program_with_slips_and_silence(commit, tmp_path):
     today = {**os.environ, "PYTHONPATH": str(ROOT)}
     env = environment(checkout(tmp_path, commit)) if commit else today
+    # Pydantic AI needs httpx to differ from httpx2, and the frameworks bring their own.
+    (tmp_path / "httpx.py").unlink(missing_ok=True)
     (folder,) = need("frameworks").glob("lib/*/site-packages")
     run_program("frameworks/slips", env, str(folder))
 

@@ -10,6 +10,7 @@ from actors.system.clock import SystemClock
 from crewlet.company.sections.forge import address_of
 from crewlet.features.landing.forge.vendors.connection import connect
 from crewlet.features.landing.polling.history import Histories
+from crewlet.features.landing.polling.other_posts import ENTRY
 from crewlet.features.outbound.failure import PostFailed
 from tests.features.landing.checks.shop import claim, work
 from tests.features.landing.forge.rig import SMALL_PAGE
@@ -28,14 +29,14 @@ paged = pytest.mark.parametrize("page", [SMALL_PAGE], ids=["paged"])
 
 
 def history(forge, number):
-    """Return each event as its action, or each post as its text."""
+    """Return each event as its action, or each post as its text, without the raw entries."""
 
     async def read():
         address = address_of("gitea", forge.clone_url)
         async with connect(address, forge.server.tokens["triage"], SystemClock()) as client:
             return await Histories(client.api, REPO, all_words=True).of(await client.issue(number))
 
-    payloads = (one.payload for one in asyncio.run(read()))
+    payloads = (one.payload for one in asyncio.run(read()) if one.event != ENTRY)
     return [
         (one.get("comment") or one.get("review") or {}).get("body", one["action"])
         for one in payloads
