@@ -17,10 +17,10 @@ CREATE = "$JS.API.CONSUMER.CREATE.KV_crewlet_leases."
 
 
 class Requests:
-    def __init__(self, monkeypatch, *, is_in_cluster=True):
+    def __init__(self, monkeypatch, *, has_elections=True):
         self.now = 0.0
         monkeypatch.setattr(silences, "time", SimpleNamespace(monotonic=lambda: self.now))
-        self.silences = silences.Silences(lambda: is_in_cluster)
+        self.silences = silences.Silences(lambda: has_elections)
 
     def end(self, subject, error=None):
         with contextlib.suppress(Exception), self.silences.watching(subject):
@@ -56,4 +56,4 @@ def test_an_answer_ends_the_silence_so_the_next_election_is_brief_too(monkeypatc
 
 
 def test_a_single_server_has_no_elections(monkeypatch):
-    assert Requests(monkeypatch, is_in_cluster=False).level_after(0, f"{LEASE}a") == "WARNING"
+    assert Requests(monkeypatch, has_elections=False).level_after(0, f"{LEASE}a") == "WARNING"

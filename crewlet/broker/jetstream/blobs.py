@@ -82,7 +82,7 @@ class JetStreamBlobs:
     async def _page(self, pattern: str, offset: int) -> tuple[list[str], int]:
         """Return a page of the stored subjects that match, and how many match in all."""
         request = {"subjects_filter": pattern, "offset": offset}
-        info = await self._requests.run(STREAM, partial(self._info, request), WAIT_S)
+        info = await self._requests.run("info", STREAM, partial(self._info, request), WAIT_S)
         return list(info["state"].get("subjects") or ()), info.get("total", 0)
 
     async def _info(self, request: dict[str, Any], left_s: float) -> dict[str, Any]:

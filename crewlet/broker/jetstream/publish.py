@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from contextlib import suppress
-from typing import Final
+from typing import Any, Final
 
 from actors.ports import NotLive, Receipt, StoredMessage, TooLarge, Unavailable
 from crewlet.broker.jetstream.pull import ID_HEADER
@@ -41,21 +41,26 @@ class DurablePublisher:
             )
         # Only a seat's topic needs a mailbox. `mailbox_of` is None for all others.
         needs_no_lookup = self._seats.covers(topic) or mailbox_of(topic) is None
-        if not (needs_no_lookup and self._topology.has(topic)):
-            with self._api.connection.silences.watching(f"before {topic}"):
+        with self._api.connection.silences.watching(topic):
+            if not (needs_no_lookup and self._topology.has(topic)):
                 within_s = await self._prepared(topic, within_s)
-        headers = {ID_HEADER: message_id} if message_id else None
-        try:
-            answer = await self._api.ask(topic, body, headers=headers, wait_s=within_s)
-        except NoResponders:
-            self._topology.forget_of(topic)  # the stream was deleted: the retry creates it again
-            raise
+            answer = await self._store(topic, body, message_id, within_s)
         receipt = Receipt(position=answer["seq"], duplicate=answer.get("duplicate", False))
         if mailbox_of(topic) is not None:
             self._seats.on_stored(topic, receipt.position)
             if not receipt.duplicate:
                 self._seats.on_published(topic, StoredMessage(receipt.position, message_id, body))
         return receipt
+
+    async def _store(
+        self, topic: str, body: bytes, message_id: str, within_s: float
+    ) -> dict[str, Any]:
+        headers = {ID_HEADER: message_id} if message_id else None
+        try:
+            return await self._api.ask(topic, body, headers=headers, wait_s=within_s)
+        except NoResponders:
+            self._topology.forget_of(topic)  # the stream was deleted: the retry creates it again
+            raise
 
     def broadcast(self, topic: str, body: bytes) -> None:
         """See `crewlet.broker.broadcasting.Broadcasting`."""

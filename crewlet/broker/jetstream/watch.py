@@ -193,7 +193,7 @@ class JetStreamWatch:
         """Delete the replaced consumers. The server expires those that are left."""
         while self._left:
             one = self._left[-1]
-            with contextlib.suppress(ApiError):  # it is gone with its server
+            with contextlib.suppress(ApiError, Unavailable):  # it is gone with its server
                 await self._api.call(f"CONSUMER.DELETE.{one.stream}.{one.name}", wait_s=CLOSE_S)
             self._left.remove(one)
 

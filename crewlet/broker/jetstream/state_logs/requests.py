@@ -94,6 +94,7 @@ class LogRequests:
 
     async def run[T](
         self,
+        verb: str,
         stream: str,
         attempt: Callable[[float], Awaitable[T]],
         within_s: float,
@@ -101,10 +102,11 @@ class LogRequests:
     ) -> T:
         """Call `attempt` with the seconds that are left until it succeeds or fails for good.
 
-        `refused` turns the server's refusal into a LogError. Halfway through `within_s` the server
-        is pinged, so that a timeout can be reported as NoQuorum or as LogUnreachable.
+        `verb` names the kind of request, since a log can answer one kind and not another. `refused`
+        turns the server's refusal into a LogError. Halfway through `within_s` the server is pinged,
+        so that a timeout can be reported as NoQuorum or as LogUnreachable.
         """
-        with self._connection.silences.watching(stream):
+        with self._connection.silences.watching(f"{verb} {stream}"):
             return await self._until_served(stream, attempt, within_s, refused)
 
     async def _until_served[T](

@@ -88,7 +88,9 @@ class JetStreamLogs:
             follower.end()
 
     async def ensure(self, spec: LogSpec) -> LogState:
-        state = await self._requests.run(spec.stream, partial(self._ensure, spec), CREATE_S)
+        state = await self._requests.run(
+            "ensure", spec.stream, partial(self._ensure, spec), CREATE_S
+        )
         self._specs[spec.stream] = spec
         return state
 
@@ -119,7 +121,7 @@ class JetStreamLogs:
             ack = decoded(reply.data)
             return Appended(ack["seq"], ack.get("duplicate", False))
 
-        return await self._requests.run(stream, attempt, within_s, append_refusal)
+        return await self._requests.run("append", stream, attempt, within_s, append_refusal)
 
     async def follow(
         self, stream: str, after: int, heard: Heard, doubt: Callable[[], None]
@@ -135,7 +137,7 @@ class JetStreamLogs:
                 raise
             return JetStreamFollower(self._connection, info, after, heard, doubt)
 
-        follower = await self._requests.run(stream, attempt, WAIT_S)
+        follower = await self._requests.run("follow", stream, attempt, WAIT_S)
         self._followers = [one for one in self._followers if one.open] + [follower]
         return follower
 
@@ -152,7 +154,9 @@ class JetStreamLogs:
         return last + 1 if found is None else found.seq
 
     async def state(self, stream: str) -> LogState:
-        return state_of(await self._requests.run(stream, partial(self._info, stream), WAIT_S))
+        return state_of(
+            await self._requests.run("info", stream, partial(self._info, stream), WAIT_S)
+        )
 
     async def purge(self, stream: str, *, below: int, subject: str = "") -> None:
         # Beyond the end, JetStream would skip sequences. With 0, it would purge everything.
@@ -160,7 +164,7 @@ class JetStreamLogs:
         if below > 1:
             request = {"seq": below, "filter": subject}
             purge = partial(self._api.call, f"STREAM.PURGE.{stream}", request)
-            await self._requests.run(stream, purge, PURGE_S)
+            await self._requests.run("purge", stream, purge, PURGE_S)
 
     async def set_capacity(self, stream: str, max_bytes: int) -> None:
         async def attempt(left_s: float) -> None:
@@ -170,7 +174,7 @@ class JetStreamLogs:
                 raise LogRefused(f"the stream {stream} is sealed")
             await self._update(info["config"] | {"max_bytes": max_bytes}, left_s)
 
-        await self._requests.run(stream, attempt, CREATE_S)
+        await self._requests.run("resize", stream, attempt, CREATE_S)
 
     def _check_record(self, stream: str, subject: str, size: int) -> None:
         spec = self._specs.get(stream)
@@ -245,7 +249,7 @@ class JetStreamLogs:
 
     async def _entry(self, stream: str, question: Mapping[str, Any]) -> LogEntry | None:
         read = partial(self._api.message, stream, question)
-        stored = await self._requests.run(stream, read, WAIT_S)
+        stored = await self._requests.run("read", stream, read, WAIT_S)
         if stored is None:
             return None
         at_us = (stored.at - _1970) // _MICROSECOND

@@ -184,7 +184,7 @@ class NatsConnection:
     `on_up` is called after each reconnect and `on_down` when the connection is lost. Both run on
     the event loop and must not block."""
 
-    def __init__(self, address: Address) -> None:
+    def __init__(self, address: Address, *, has_elections: bool = False) -> None:
         self._address = address
         self._client: NatsClient | None = None
         self._live = False
@@ -198,7 +198,7 @@ class NatsConnection:
         self._redialing: asyncio.Task[None] | None = None
         self._next = False  # whether a write is scheduled for the loop's next iteration
         self._soon: asyncio.TimerHandle | None = None  # the delayed write of `send_soon`
-        self.silences = Silences(self._is_in_cluster)
+        self.silences = Silences(lambda: has_elections and self.connected)
         self.reconnects = 0
         self.on_up: list[Hear] = []
         self.on_down: list[Hear] = []
@@ -463,12 +463,6 @@ class NatsConnection:
             self._push(client, command.unsub_cmd(route.sid, 0))
 
     # -- inside ----------------------------------------------------------------------------
-
-    def _is_in_cluster(self) -> bool:
-        """Whether the connection is up, to a member of a cluster or to a leaf of one."""
-        if self._client is None or not self.connected:
-            return False
-        return bool(self.domain or self._client._server_info.get("cluster"))
 
     def _current(self) -> NatsClient:
         self.check_live()

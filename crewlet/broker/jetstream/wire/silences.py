@@ -25,8 +25,8 @@ _TARGET: Final = re.compile(r"\$JS\.API\.[A-Z.]+\.\w+|[^.]*\.?[^.]*")
 class Silences:
     """Since when each kind of request has had no answer."""
 
-    def __init__(self, is_in_cluster: Callable[[], bool]) -> None:
-        self._is_in_cluster = is_in_cluster
+    def __init__(self, may_be_electing: Callable[[], bool]) -> None:
+        self._may_be_electing = may_be_electing
         self._since: dict[str, float] = {}
 
     @contextmanager
@@ -40,7 +40,7 @@ class Silences:
         except (Unavailable, NoQuorum) as error:
             now = time.monotonic()
             since = self._since.setdefault(_target_of(subject), now)
-            error.is_brief = self._is_in_cluster() and now - since < ELECTION_S
+            error.is_brief = self._may_be_electing() and now - since < ELECTION_S
             raise
         except Exception:
             self._answered(subject)

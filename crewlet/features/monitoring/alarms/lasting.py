@@ -33,10 +33,12 @@ class Lasting:
         self._fix = fix
         self._clock = clock
         self._since: datetime | None = None
+        self._has_warned = False
 
-    def failed(self, reason: str) -> None:
+    def failed(self, reason: str, *, is_brief: bool = False) -> None:
         reason = reason[:MAX_REASON_CHARS]
-        if self._since is None:
+        if not self._has_warned and not is_brief:
+            self._has_warned = True
             log.warning(self._code, what=self._what, reason=reason)
         self.reason = reason
         self._since = self._since or self._clock.now()
@@ -46,6 +48,7 @@ class Lasting:
             log.info(f"{self._code}_ended", what=self._what)
         self.reason = ""
         self._since = None
+        self._has_warned = False
 
     @contextmanager
     def watching(self) -> Iterator[None]:
@@ -53,8 +56,7 @@ class Lasting:
         try:
             yield
         except Exception as error:
-            if not is_brief(error):
-                self.failed(str(error) or type(error).__name__)
+            self.failed(str(error) or type(error).__name__, is_brief=is_brief(error))
             raise
         self.ended()
 
