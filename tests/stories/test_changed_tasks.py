@@ -1,5 +1,7 @@
 """`auto` asks if the task may have changed without its agent."""
 
+import re
+
 import pytest
 
 from tests.features.landing.checks.shop import call, claim, work
@@ -128,3 +130,23 @@ def test_a_request_quotes_each_of_two_changes_that_were_made_at_once(shop):
         "(changed the title to) Add a",
         "And wait for Bob",
     ]
+
+
+@pytest.mark.quick
+@pytest.mark.certifies(3001, 3003)
+def test_a_request_says_whose_words_it_does_not_quote(shop):
+    goal = shop.file("ada")
+    key = shop.file("asks", *work(A), parent=goal)
+    shop.wait(lambda: shop.waiting(key))
+    shop.write(
+        "work.set", key=goal, title="B", body="C", labels={"add": ["d"]}, comment="Do not merge"
+    )
+    quotes = shop.wait(lambda: shop.waiting(key)[0].get("words"))
+    assert (len(quotes), quotes[-1].partition("UTC: ")[2]) == (4, "Do not merge")
+
+    for number in range(5):
+        shop.write("work.comment", key=goal, text=f"Point {number}")
+    shop.wait(lambda: "Point 4" in str(shop.waiting(key)))
+    *quotes, rest = shop.waiting(key)[0]["words"]
+    assert len(quotes) == 8
+    assert re.fullmatch(rf"Not quoted: earlier words of .+ on its goal {goal}\.", rest)

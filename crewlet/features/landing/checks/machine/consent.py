@@ -27,8 +27,6 @@ Effect: TypeAlias = Literal["words", "no", "yes", "automerge", "off"]
 
 MAX_WORDS: Final = 30
 """How many objections are kept for one branch."""
-MAX_OF_WRITER: Final = 3
-"""How many are kept of one person in one place, so that a flood from one hides no other's."""
 WORDS_CHARS: Final = 500
 """How much of an objection's text a row keeps."""
 
@@ -158,7 +156,7 @@ def consent_of(lineage: Lineage) -> Consent:
     places = {one.place for one in in_force}
     covers_all = bool(in_force) and all(piece & places for piece in lineage.pieces)
     return Consent(
-        words=_latest([one.words for one in standing]),
+        words=latest([one.words for one in standing], MAX_WORDS),
         automerge=in_force[-1].words.by if covers_all else "",
         given_at=in_force[-1].words.at if covers_all else None,
         instructions=tuple(to_tell[-MAX_WORDS:]),
@@ -202,15 +200,18 @@ def is_later(one: Touch, other: Touch) -> bool:
     return one.words.at > other.words.at
 
 
-def _latest(words: Sequence[Words]) -> tuple[Words, ...]:
-    """Keep the newest words, within MAX_OF_WRITER and MAX_WORDS."""
+def latest(words: Sequence[Words], most: int) -> tuple[Words, ...]:
+    """Keep `most` of the words, in their order, so that a flood from one person hides no other's.
+
+    First comes the latest of each writer in each place, then the one before it, and so on.
+    """
     counts = Counter[tuple[str, str]]()
-    kept = []
-    for one in reversed(words):
+    ranks = {}
+    for index, one in reversed([*enumerate(words)]):
         counts[one.by, one.where] += 1
-        if counts[one.by, one.where] <= MAX_OF_WRITER:
-            kept.append(one)
-    return tuple(reversed(kept[:MAX_WORDS]))
+        ranks[index] = counts[one.by, one.where]
+    kept = sorted(ranks, key=ranks.__getitem__)[:most]
+    return tuple(words[index] for index in sorted(kept))
 
 
 def remarks_from_elsewhere(consent: Consent, yes: Yes | None, now: datetime) -> list[Remark]:

@@ -14,7 +14,7 @@ from crewlet.agents.prompt import fenced
 from crewlet.agents.tools.limits import cut
 from crewlet.common.wording import argument, code_block
 from crewlet.features.approvals.grammar import APPROVE
-from crewlet.features.landing.checks.machine.consent import Words
+from crewlet.features.landing.checks.machine.consent import Words, latest
 from crewlet.features.landing.checks.machine.row import Landing, Move, Opinion
 from crewlet.features.landing.checks.machine.verdict import Finding, one_line
 from crewlet.features.work.tracker.reviews import options_for
@@ -137,14 +137,15 @@ def words_stand(words: Sequence[Words]) -> str:
 
 
 def quotes_of(words: Sequence[Words]) -> tuple[str, ...]:
-    """Return a line for each of up to QUOTED comments, preferring each writer's latest."""
-    last = {one.by: one for one in words}.values()
-    kept = [*sorted(words, key=lambda one: one in last)][-QUOTED:]
-    return tuple(
+    """Return a line for each of up to QUOTED objections, and one that says where the rest are."""
+    quoted = latest(words, QUOTED)
+    lines = [
         f"{one.by}, {one.where}, {_when(one)}: {one_line(one.text, QUOTE_CHARS) or NO_TEXT}"
-        for one in words
-        if one in kept
-    )
+        for one in quoted
+    ]
+    if rest := [*dict.fromkeys(f"{one.by} {one.where}" for one in words if one not in quoted)]:
+        lines.append(f"Not quoted: earlier words of {', and of '.join(rest)}.")
+    return tuple(lines)
 
 
 def _when(words: Words) -> str:

@@ -188,16 +188,16 @@ def _changes(tables: Tables, item: Item) -> list[Change]:
     """Return the latest changes outside turns. A count above MAX_CHANGES means some are cut."""
     rows = tables.all(
         f"""SELECT change.*, coalesce(substr(text, 1, {TEXT_CHARS}), ''), coalesce(answers, 0)
-        FROM (SELECT {_ACT} FROM history WHERE item = ?1 AND turn = '' AND position > ?2
+        FROM (SELECT n, {_ACT} FROM history WHERE item = ?1 AND turn = '' AND position > ?2
             ORDER BY position DESC, n DESC LIMIT {MAX_CHANGES + 1}) AS change
         LEFT JOIN comment ON field = 'comment' AND item = ?1
             AND number = CAST(new AS INT)
-        ORDER BY position""",
+        ORDER BY position, change.n""",
         (item.id, item.opened),
     )
     return [
         Change(Act(moment(at_us), *rest), text, bool(answers))
-        for at_us, *rest, text, answers in rows
+        for _n, at_us, *rest, text, answers in rows
     ]
 
 
