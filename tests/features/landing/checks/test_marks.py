@@ -28,6 +28,14 @@ def test_a_stop_holds_each_task_that_was_delayed_before_it(sent_at):
     assert len(row.marks) == MAX_OF_WRITER + 1
 
 
+def test_delayed_tasks_do_not_push_out_a_stop_that_another_message_has_followed():
+    stop, more = (Mark(effect="words", by="ada", at=day(at)) for at in (1, 1.5))
+    row = Marks(began=day(0)).adding(stop, more)
+    for number in range(2, 3 * MAX_OF_WRITER):
+        row = due(row, number / 1000, number)
+        assert [one.at for one in row.marks if one.follows(day(number))] == [stop.at, more.at]
+
+
 def test_only_a_task_that_is_older_than_the_row_may_have_missed_words():
     row = due(Marks(began=day(1)), sent=0, at=2)
     assert row.lacks_marks_after(day(2))

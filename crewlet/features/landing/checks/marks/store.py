@@ -10,7 +10,7 @@ in crewlet/agents/workspaces/service.py gives a turn's place its name.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime
 from typing import Final
 
@@ -112,19 +112,13 @@ class Marks(Struct, frozen=True, kw_only=True, omit_defaults=True):
     def adding(self, *new: Mark) -> Marks:
         """Return the row with these marks added, within MAX_OF_WRITER and MAX_MARKS.
 
-        The words that a writer has sent last are kept too. Their own delayed tasks, which arrive
-        later, must not push them out.
+        Both the last to arrive and the last to be sent are kept. A writer's delayed tasks, which
+        arrive later, must not push out what they have written since.
         """
         marks = sorted({*self.marks, *new}, key=lambda one: (one.at, one.effect), reverse=True)
-        words = (one for one in marks if one.effect == "words")
-        sent_last = {one.by: one for one in sorted(words, key=lambda one: one.sent_at or one.at)}
-        counts = Counter[tuple[str, str]]()
-        kept = []
-        for one in marks:
-            counts[one.by, one.effect] += 1
-            most = MAX_OF_WRITER if one.effect == "words" else 1
-            if counts[one.by, one.effect] <= most or one is sent_last.get(one.by):
-                kept.append(one)
+        sent = sorted(marks, key=lambda one: one.sent_at or one.at, reverse=True)
+        wanted = {*_first_of_each(marks), *_first_of_each(sent)}
+        kept = [one for one in marks if one in wanted]
         cut_at = kept[MAX_MARKS].at if len(kept) > MAX_MARKS else self.cut_at
         return replace(self, marks=tuple(reversed(kept[:MAX_MARKS])), cut_at=cut_at)
 
@@ -143,6 +137,15 @@ class Marks(Struct, frozen=True, kw_only=True, omit_defaults=True):
         if max(self.began, self.cut_at or NEVER) > sent_at:
             missed_until = max(due_at, missed_until or due_at)
         return replace(self, marks=marks, missed_until=missed_until)
+
+
+def _first_of_each(marks: Iterable[Mark]) -> Iterator[Mark]:
+    """Yield each writer's first MAX_OF_WRITER words, and their first mark of each other effect."""
+    counts = Counter[tuple[str, str]]()
+    for one in marks:
+        counts[one.by, one.effect] += 1
+        if counts[one.by, one.effect] <= (MAX_OF_WRITER if one.effect == "words" else 1):
+            yield one
 
 
 _BUCKET: Final = Bucket("lineage", log=OWNERSHIP)
