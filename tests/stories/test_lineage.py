@@ -8,6 +8,7 @@ import pytest
 from crewlet.features.landing.checks.consent import watch
 from crewlet.features.landing.checks.marks.recorder import Recorder
 from crewlet.features.landing.checks.marks.store import IN_CONVERSATIONS, ON_ITEMS
+from tests.features.landing.checks import shop as shops
 from tests.features.landing.checks.crew import KINDS, crewed
 from tests.stories.test_comments import ada_says
 
@@ -137,6 +138,24 @@ def test_words_hold_the_work_of_a_delayed_task_that_was_sent_before_them(crew, s
     say_meanwhile(crew, seat, STOP)
     make_due(crew, seat)
     assert STOP in crew.outcome()
+
+
+@pytest.mark.certifies(3001, 3002)
+@pytest.mark.parametrize("is_stopped", [True, False])
+def test_the_hold_on_a_delayed_task_outlasts_kills_of_a_real_node(is_stopped):
+    workspace = {"check": "sh check.sh", "merge": "auto", "sandbox": "off"}
+    with shops.running({"dev": workspace}) as shop:
+        job = shop.task(*["I will not."] * is_stopped, *shops.finished("echo a > a.txt"))
+        shop.call("send", handle="dev", text=job, conversation="plans", id="later", delay_s=86_400)
+        shop.restart()
+        if is_stopped:
+            shop.call("send", handle="dev", text=f"{STOP}: {job}", conversation="plans")
+            shop.wait(lambda: shop.requests[job] and not shop.call("inbox.peek", handle="dev"))
+            shop.restart()
+        shop.call("task.reschedule", handle="dev", id="later", delay_s=0)
+        shop.wait(lambda: shop.has("dev", "a.txt") or shop.call("todo"))
+        assert shop.has("dev", "a.txt") is not is_stopped
+        assert (STOP in str(shop.call("todo"))) is is_stopped
 
 
 @pytest.mark.certifies(3001)
