@@ -81,6 +81,18 @@ def test_old_parts_are_erased_only_once_no_open_work_descends_from_them(crew, mo
     shop.wait(lambda: shop.on_node(sweep.sweep(shop.host)) or not stored(shop))
 
 
+@pytest.mark.quick
+@pytest.mark.certifies(3009)
+def test_the_record_of_a_chat_has_no_age_until_its_delayed_task_is_due(crew, monkeypatch):
+    monkeypatch.setattr(sweep, "KEPT", timedelta(0))
+    for delay_s in (86_400, 0.1):  # the second task changes the record again
+        crew.shop.call("send", handle="lead", text="Hello", conversation="plans", delay_s=delay_s)
+    crew.shop.wait(lambda: len(crew.shop.call("task.delayed")) == 1)
+    crew.shop.wait(lambda: not crew.shop.call("inbox.peek", handle="lead"))
+    crew.shop.on_node(sweep.sweep(crew.shop.host))
+    assert stored(crew.shop) == ["conversation"]
+
+
 @pytest.mark.certifies(3009)
 @pytest.mark.parametrize(
     ("name", "damage", "named"),

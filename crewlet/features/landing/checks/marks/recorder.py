@@ -207,10 +207,12 @@ class Recorder:
         """Give a delayed task's conversation a row, for what people write until the task is due."""
         if self._host.company().has_merges and (conversation := conversation_identity(task)):
             sent_at = sent_at_of(task) or task.timestamp
+
+            def until_due(row: Marks) -> Marks:
+                return replace(row, began=min(row.began, sent_at), at=max(row.at, task.timestamp))
+
             with suppress(UnreadableRow):  # such a row holds the work by itself
-                await self._change(
-                    handle, conversation, lambda row: replace(row, began=min(row.began, sent_at))
-                )
+                await self._change(handle, conversation, until_due)
 
     def has_marks(self, handle: str, conversation: str) -> bool:
         """Whether the conversation may have a row of marks. It is True if this node cannot tell."""
@@ -243,7 +245,8 @@ class Recorder:
         unkept = seat.unkept.get(key, []) if seat else []
 
         def changed(row: Marks) -> Marks:
-            return replace(change(row.adding(*unkept)), at=self._host.clock.now())
+            row = change(row.adding(*unkept))
+            return replace(row, at=max(row.at, self._host.clock.now()))
 
         new = Marks(began=self._host.clock.now())
         await IN_CONVERSATIONS.change(self._host.store, key, changed, new)

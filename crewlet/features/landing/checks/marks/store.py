@@ -92,9 +92,9 @@ class Marks(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The stored row of one place: its marks, the oldest first, and its open tasks.
 
     `cut_at` is set if there were more than MAX_MARKS: marks up to that time are lost. `at` is the
-    time from which lineage/sweep.py counts the row's age. An ordinary message does not renew it.
-    `began` is when the row was made. `missed_until` is when the last delayed task was due that had
-    been sent before the row began or was cut.
+    time from which lineage/sweep.py counts the row's age. An ordinary message does not renew it,
+    and a delayed task puts it at its due time. `began` is when the row was made. `missed_until` is
+    when the last delayed task was due that had been sent before the row began or was cut.
     """
 
     marks: tuple[Mark, ...] = ()
