@@ -195,6 +195,9 @@ def _plain(row):
         claim="head" if row.is_claimed else "",
         yes=row.yes and replace(row.yes, commit="head", despite=""),
         refused_at=None,
+        refused="",  # these three count only with objections or `automerge`, which no input has
+        is_only_asked=False,
+        words=None,
         stopped_by="",  # like `go_ahead`, it counts only once there is a pull request
         go_ahead=None,
         reason="",
