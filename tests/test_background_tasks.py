@@ -39,6 +39,8 @@ LOOPS_OF_THEIR_OWN = {
 
 def unowned(path):
     """Yield each task that nothing keeps, or that nothing in its file cancels or waits for."""
+    if not any(name.rpartition(".")[2] in path.read_text() for name in STARTS):
+        return  # most files need not be parsed
     dropped = {id(node.value) for node in nodes_of(path) if isinstance(node, ast.Expr)}
     for call, function in calls(path):
         if not function.endswith(STARTS):
@@ -49,7 +51,7 @@ def unowned(path):
 
 def endless_loops(path):
     """Yield each `while True` that awaits something, and that only an error or a cancel ends."""
-    for node in nodes_of(path):
+    for node in nodes_of(path) if "while True" in path.read_text() else ():
         if isinstance(node, ast.While) and getattr(node.test, "value", None) is True:
             inside = {type(one) for one in ast.walk(node)}
             if ast.Await in inside and not inside & {ast.Return, ast.Break, ast.Yield, ast.Raise}:
