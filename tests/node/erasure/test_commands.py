@@ -53,7 +53,6 @@ def restored(shop):
     return asyncio.run(read()), traces.in_files(shop.data)
 
 
-@pytest.mark.quick
 @pytest.mark.certifies(3375, 3379, 3383)
 def test_a_checkout_goes_unless_it_has_unpushed_work_and_a_backup_has_nothing(shop):
     chat(shop, "ada", shops.run("echo fine > a.txt"), shops.PUSH, shops.FINISH, f"Done, {MARK}.")
