@@ -57,3 +57,14 @@ def test_an_answer_ends_the_silence_so_the_next_election_is_brief_too(monkeypatc
 
 def test_a_single_server_has_no_elections(monkeypatch):
     assert Requests(monkeypatch, has_elections=False).level_after(0, f"{LEASE}a") == "WARNING"
+
+
+def test_another_topics_answer_does_not_end_the_silence_of_a_topic(monkeypatch):
+    requests = Requests(monkeypatch)
+    errors = [Unavailable("no answer"), Unavailable("no answer")]
+    for error in errors:
+        with pytest.raises(Unavailable), requests.silences.watching_topic("publish", "a.b.dev"):
+            raise error
+        with requests.silences.watching_topic("publish", "a.b.qa"):
+            requests.now += 30
+    assert [error.is_brief for error in errors] == [True, False]

@@ -41,7 +41,7 @@ class DurablePublisher:
             )
         # Only a seat's topic needs a mailbox. `mailbox_of` is None for all others.
         needs_no_lookup = self._seats.covers(topic) or mailbox_of(topic) is None
-        with self._api.connection.silences.watching(topic):
+        with self._api.connection.silences.watching_topic("publish", topic):
             if not (needs_no_lookup and self._topology.has(topic)):
                 within_s = await self._prepared(topic, within_s)
             answer = await self._store(topic, body, message_id, within_s)

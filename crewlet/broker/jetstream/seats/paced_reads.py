@@ -69,8 +69,7 @@ class PacedReads:
 
     async def read(self, topic: str, read: Read, wait_s: float) -> Sequence[Stored]:
         """Run `read`. Raises Unavailable after `wait_s` in which no large message was arriving."""
-        # Without its dots, each topic has a silence of its own, which no other's read ends.
-        with self._connection.silences.watching(topic.replace(".", " ")):
+        with self._connection.silences.watching_topic("read", topic):
             if topic not in self._large:
                 async with self._some_at_a_time:
                     if topic not in self._large:

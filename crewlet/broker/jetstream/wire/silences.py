@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from typing import Final
 
 from actors.ports import Unavailable
@@ -46,6 +46,10 @@ class Silences:
             self._answered(subject)
             raise
         self._answered(subject)
+
+    def watching_topic(self, verb: str, topic: str) -> AbstractContextManager[None]:
+        """`watching` for work that can fail for one topic while its stream serves others."""
+        return self.watching(f"{verb} {topic.replace('.', ' ')}")
 
     def _answered(self, subject: str) -> None:
         if self._since:
