@@ -150,3 +150,9 @@ def test_a_request_says_whose_words_it_does_not_quote(shop):
     *quotes, rest = shop.waiting(key)[0]["words"]
     assert len(quotes) == 8
     assert re.fullmatch(rf"Not quoted: earlier words of .+ on its goal {goal}\.", rest)
+
+    for number, is_cut in ((20, False), (2, True)):
+        for _ in range(number):
+            shop.write("work.comment", key=goal, text="One more")
+        (review,) = shop.wait(lambda: shop.call("workspace.review", of=key))
+        assert ("Only the latest words are listed" in review["why"]) is is_cut
