@@ -104,7 +104,8 @@ def test_words_in_each_place_end_an_approval_and_the_next_merges(forge, browser)
                 for _ in range(10):
                     next_second(team)
             assert one.is_stopped_by(text), way
-            assert str(team.comments(one.key)).count(text) == 1, way
+            copies = [said for said in team.comments(one.key) if "crewlet refuse" not in said]
+            assert str(copies).count(text) == 1, way  # the requests quote it too
         one.merge()
 
 
