@@ -39,6 +39,7 @@ def test_nothing_merges_against_what_people_did_meanwhile(
         objected, closed, wanted = works = [opened(team) for _ in range(3)]
         forge.comment("ada", wanted[1], "Thanks!")
         team.wait(lambda: said(team, wanted[0], "Thanks!"))
+        team.after_polls()  # the node notes a copy only after it has written it
         team.stop()
 
         for _, _, pull, head in works:
