@@ -76,9 +76,8 @@ def test_the_title_follows_a_reworded_commit_until_a_person_edits_it(forge):
         assert forge.pull(pull)["title"] == "Add a"
         team.ci(key, "failure", "The title needs a type")
         team.wait(lambda: forge.pull(pull)["title"] == "fix: add a", 40)
-        head = forge.pull(pull)["head"]["sha"]
         forge.edit_issue("ada", pull, title="feat: add a")  # this wakes dev, who rewords again
-        team.wait(lambda: forge.pull(pull)["head"]["sha"] != head)
+        team.wait(lambda: str(team.comments(key)).count("Reworded.") == 2)
         team.ci(key)
         (quote,) = team.wait(lambda: team.waiting(key))[0]["words"]  # the node's own title is none
         assert 'Changed the title to "feat: add a"' in quote
