@@ -17,6 +17,7 @@ from crewlet.broker.jetstream.receipts import HAND_BACK
 from crewlet.broker.jetstream.wire.api import Api, timestamp
 from crewlet.broker.jetstream.wire.connection import NatsConnection, NoResponders
 from crewlet.broker.jetstream.wire.nats_client import SUBSCRIPTIONS
+from crewlet.broker.jetstream.wire.silences import Silences
 from crewlet.broker.jetstream.wire.subscription import NatsMessage
 from crewlet.errors import BrokerRefused
 from tests.broker.real import bodies, box, connected, send, shared, started, until, work
@@ -243,6 +244,7 @@ class ShortListing(NatsConnection):
 
     def __init__(self, consumers, silent):
         self._consumers, self._silent = consumers, silent
+        self.silences = Silences(lambda: False)
 
     async def request(self, subject, body=b"", **_):
         page = self._consumers[json.loads(body)["offset"] :][:4]
