@@ -47,6 +47,7 @@ FULL: Final = 300_000
 ROUNDS: Final = 11
 SEATS: Final = 4
 SAMPLES: Final = 32
+KILLS: Final = 3
 
 LEDGER_SHARE: Final = 7 / 30
 LEDGER_BYTES: Final = 400
@@ -112,20 +113,26 @@ async def _measure(
         rows, _ = await logs_page(Transcripts(broker.store, SystemClock()), "seat-0", 50)
         assert len(rows) == 50
         report.add(subject, "a page of 50 logs", "s", time.monotonic() - began)
-        # After these writes, the saved index of every stream is outdated.
-        await _send(server, _messages(range(-30, 0), segments))
-        restarted = asyncio.Event()
-        server.on_restarted, began = restarted.set, time.monotonic()
-        os.kill(_process(server).pid, signal.SIGKILL)
-        await restarted.wait()
-        took_s, cpu_s = time.monotonic() - began, sum(_process(server).cpu_times()[:2])
-        report.add(subject, "ready after a kill", "s", took_s, took_s / Timing().ttl_s)
-        report.add(subject, "CPU until ready after a kill", "s", cpu_s, cpu_s / Timing().ttl_s)
+        took_s, cpu_s = zip(*[await _kill(server, segments) for _ in range(KILLS)], strict=True)
+        leases_s = [Timing().ttl_s] * KILLS
+        report.add_pairs(subject, "ready after a kill", "s", took_s, leases_s)
+        report.add_pairs(subject, "CPU until ready after a kill", "s", cpu_s, leases_s)
         await add_memory("after a kill", server)
         await add_memory("140 s later", server, COLLECTED)
         began = time.monotonic()
     report.add(subject, "stop", "s", time.monotonic() - began)
     return held
+
+
+async def _kill(server: EmbeddedServer, segments: list[bytes]) -> tuple[float, float]:
+    """Return the time and the CPU time until the server is ready again."""
+    # After these writes, the saved index of every stream is outdated.
+    await _send(server, _messages(range(-30, 0), segments))
+    restarted = asyncio.Event()
+    server.on_restarted, began = restarted.set, time.monotonic()
+    os.kill(_process(server).pid, signal.SIGKILL)
+    await restarted.wait()
+    return time.monotonic() - began, sum(_process(server).cpu_times()[:2])
 
 
 def _bytes_in(folder: Path) -> int:

@@ -47,14 +47,15 @@ async def measure(report: Report, sizes: tuple[int, int]) -> None:
     async with _filled(sizes[0]) as small, _filled(sizes[1]) as large:
         for name, page in pages.items():
             rounds = [[await _page_ms(node, *page) for node in (small, large)] for _ in range(41)]
-            usual, among_many = map(median, zip(*rounds, strict=True))
-            report.add(name, f"among {sizes[0]:,} turns", "ms", usual)
-            report.add(name, f"among {sizes[1]:,} turns", "ms", among_many, among_many / usual)
-        name = "erasing a conversation of one task"
+            _compare(report, name, sizes, rounds)
         rounds = [[await _erase_ms(node, n) for node in (small, large)] for n in (1, 3, 5)]
-        usual, among_many = map(median, zip(*rounds, strict=True))
-        report.add(name, f"among {sizes[0]:,} turns", "ms", usual)
-        report.add(name, f"among {sizes[1]:,} turns", "ms", among_many, among_many / usual)
+        _compare(report, "erasing a conversation of one task", sizes, rounds)
+
+
+def _compare(report: Report, name: str, sizes: tuple[int, int], rounds: list[list[float]]) -> None:
+    usual, among_many = zip(*rounds, strict=True)
+    report.add(name, f"among {sizes[0]:,} turns", "ms", median(usual))
+    report.add_pairs(name, f"among {sizes[1]:,} turns", "ms", among_many, usual)
 
 
 async def _answer(turn: Turn) -> str:

@@ -6,7 +6,7 @@ import os
 import platform
 import subprocess
 from collections.abc import Sequence
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from statistics import median
 from typing import Final
@@ -47,19 +47,31 @@ class Report:
     load: float = field(default_factory=load)
 
     def add(
-        self, subject: str, metric: str, unit: str, value: float, ratio: float | None = None
+        self,
+        subject: str,
+        metric: str,
+        unit: str,
+        value: float,
+        ratio: float | None = None,
+        ratios: Sequence[float] = (),
     ) -> None:
+        """`ratios` are those of the single rounds, which give the range."""
         rounded = None if ratio is None else round(ratio, 3)
-        self.rows.append(Row(subject, metric, unit, round(value, 4), rounded))
+        ends = (round(min(ratios), 3), round(max(ratios), 3)) if len(set(ratios)) > 1 else None
+        self.rows.append(Row(subject, metric, unit, round(value, 4), rounded, ends))
 
     def add_rounds(
         self, subject: str, metric: str, unit: str, values: Sequence[float], ratios: Sequence[float]
     ) -> None:
         """Add the medians of several rounds' values and ratios, and the range of the ratios."""
-        self.add(subject, metric, unit, median(values), median(ratios) if ratios else None)
-        if len(set(ratios)) > 1:
-            ends = (round(min(ratios), 3), round(max(ratios), 3))
-            self.rows[-1] = replace(self.rows[-1], ratio_range=ends)
+        self.add(subject, metric, unit, median(values), median(ratios) if ratios else None, ratios)
+
+    def add_pairs(
+        self, subject: str, metric: str, unit: str, values: Sequence[float], limits: Sequence[float]
+    ) -> None:
+        """`add_rounds`, with each value's ratio to the limit of its own round."""
+        ratios = [value / limit for value, limit in zip(values, limits, strict=True) if limit]
+        self.add_rounds(subject, metric, unit, values, ratios)
 
     def missing(self, subject: str, why: str) -> None:
         """Record a subject that could not run, so that the table does not look complete."""

@@ -9,7 +9,6 @@ import sys
 import tempfile
 import time
 from collections import defaultdict
-from statistics import median
 from typing import Final
 
 from benchmarks.peers import step_apps, workflows
@@ -67,8 +66,7 @@ async def late_steps(report: Report, tasks: int, earlier: int) -> None:
             for number in range(tasks):
                 await node.request("dev", str(STEPS), conversation=f"new-{number}", sender=new)
                 await node.request("dev", str(STEPS), conversation="long", sender=long)
-    second = median(took_ms[new, 2])
     for subject in (new, long):
         for number in (1, 2, STEPS):
-            own = median(took_ms[subject, number])
-            report.add(subject, f"step {number}", "ms", own, own / second)
+            own = took_ms[subject, number]
+            report.add_pairs(subject, f"step {number}", "ms", own, took_ms[new, 2])

@@ -87,8 +87,8 @@ async def _item(company: LocalCompany, plan: Plan, project: Project, number: int
     return Times(plan.asked_at[0] - began, time.perf_counter() - began)
 
 
-async def _command_s(node: Node, plan: Plan, think_s: float) -> float:
-    """Return how much longer a round with an empty command takes than one with an empty tool."""
+async def _commands_ms(node: Node, plan: Plan, think_s: float) -> list[float]:
+    """Return how much longer each round with an empty command takes than one with an empty tool."""
     steps = []
     for number in range(ROUNDS):
         steps.append(Step("workspace_run", {"command": f"true {think_s} {number}"}))
@@ -96,14 +96,14 @@ async def _command_s(node: Node, plan: Plan, think_s: float) -> float:
     plan.follow(*steps, think_s=think_s)
     await node.request("dev", "Run nothing", timeout_s=WITHIN_S)
     took = [plan.asked_at[at + 1] - plan.answered_at[at] for at in range(len(steps))]
-    return median(took[::2]) - median(took[1::2])
+    return [1000 * (one - median(took[1::2])) for one in took[::2]]
 
 
 async def _empty_commands(report: Report, name: str, node: Node, plan: Plan) -> None:
     for metric, think_s in (("an empty command", THINK_S), ("the same, back to back", 0.0)):
-        ours = await _command_s(node, plan, think_s)
-        bare = median(_bare_command_s() for _ in range(ROUNDS))
-        report.add(name, metric, "ms", ours * 1000, ours / bare)
+        ours = await _commands_ms(node, plan, think_s)
+        bare = 1000 * median(_bare_command_s() for _ in range(ROUNDS))
+        report.add_rounds(name, metric, "ms", ours, [one / bare for one in ours])
 
 
 def _bare_command_s() -> float:
@@ -140,11 +140,12 @@ async def _measure(
     report.add(name, "downloads of a package by the first task", "times", downloads)
     report.add(name, "git commands of a later task", "commands", median(gits[1:]))
     report.add(name, "downloaded by the first task", "KB", sent[0] / 1000)
-    report.add(name, "by a later task", "KB", mean(sent[1:]) / 1000, mean(sent[1:]) / sent[0])
+    shares = [one / sent[0] for one in sent[1:]]
+    report.add(name, "by a later task", "KB", mean(sent[1:]) / 1000, mean(shares), shares)
     for metric, field in (("to the first request", "ready_s"), ("to merged", "merged_s")):
-        ours = median(getattr(times, field) for times, _ in pairs[1:])
-        limit = median(getattr(times, field) for _, times in pairs[1:])
-        report.add(name, metric, "s", ours, ours / limit)
+        ours = [getattr(times, field) for times, _ in pairs[1:]]
+        limits = [getattr(times, field) for _, times in pairs[1:]]
+        report.add_pairs(name, metric, "s", ours, limits)
 
 
 def run(*, quick: bool) -> Report:

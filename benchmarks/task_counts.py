@@ -90,6 +90,5 @@ async def measure_flushes(report: Report, folder: Path, pairs: int) -> None:
                 began = time.perf_counter()
                 await merge_item(company, plan, number)
                 took_s[flushes].append(time.perf_counter() - began)
-    ratio = median(one / other for one, other in zip(took_s[True], took_s[False], strict=True))
     report.add(NAME, "to merged, without flushes", "s", median(took_s[False]))
-    report.add(NAME, "with them", "s", median(took_s[True]), ratio)
+    report.add_pairs(NAME, "with them", "s", took_s[True], took_s[False])

@@ -52,7 +52,6 @@ async def measure_large(report: Report, folder: Path, items: int) -> None:
             ready_s.append(plan.asked_at[0] - began)
             gits.append(sum(argv[0] == "git" for argv in commands))
             worktree_s.append(await asyncio.to_thread(_worktree_s, folder, f"item{number}"))
-    ours_s = median(ready_s[1:])
-    report.add(NAME, "to the first request", "s", ours_s, ours_s / median(worktree_s[1:]))
+    report.add_pairs(NAME, "to the first request", "s", ready_s[1:], worktree_s[1:])
     report.add(NAME, "git commands of an item", "commands", median(gits[1:]))
     report.add(NAME, "CPU of an item", "s", median(cpu_s[1:]))

@@ -13,9 +13,10 @@ import shutil
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
-from itertools import count
+from itertools import batched, count
 from multiprocessing.connection import Connection
 from pathlib import Path
+from statistics import median
 from tempfile import TemporaryDirectory
 from typing import Final
 from unittest.mock import patch
@@ -31,6 +32,8 @@ from crewlet.features.landing.checks import closed
 
 FREE_S: Final = 3.0
 """A night here takes about a minute, and must pay for freeing its own checkouts."""
+ROUND_ITEMS: Final = 10
+"""Enough items for a round to include its share of the node's background work."""
 
 
 def run(*, quick: bool) -> Report:
@@ -58,9 +61,9 @@ def measure_nights(report: Report, folder: Path, nights: int, items: int) -> Non
                 _delete_expiring(folder / name)
                 _work(node, items=2)  # their fetches prune the node's clone
             young_s, aged_s = _night([young, aged], items)
-    report.add(NAME, "CPU of an item in the second night", "s", second_s)
-    report.add(NAME, "in the last night", "s", last_s, last_s / second_s)
-    report.add(NAME, "without merged branches and their records", "s", aged_s, aged_s / young_s)
+    report.add(NAME, "CPU of an item in the second night", "s", median(second_s))
+    report.add_pairs(NAME, "in the last night", "s", last_s, second_s)
+    report.add_pairs(NAME, "without merged branches and their records", "s", aged_s, young_s)
 
 
 def _delete_expiring(folder: Path) -> None:
@@ -72,8 +75,13 @@ def _delete_expiring(folder: Path) -> None:
             record.unlink()
 
 
-def _night(nodes: Sequence[Connection], items: int) -> list[float]:
-    """Return each node's CPU time for an item, in seconds."""
+def _night(nodes: Sequence[Connection], items: int) -> list[tuple[float, ...]]:
+    """Return each node's CPU time for an item, in seconds, in each round of the night."""
+    rounds = [_round(nodes, len(some)) for some in batched(range(items), ROUND_ITEMS, strict=False)]
+    return list(zip(*rounds, strict=True))
+
+
+def _round(nodes: Sequence[Connection], items: int) -> list[float]:
     began_s = {node: _work(node, items=0) for node in nodes}
     for node in in_turns(nodes, items):
         _work(node, items=1)

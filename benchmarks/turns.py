@@ -15,6 +15,7 @@ from collections import defaultdict
 from collections.abc import AsyncIterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, replace
+from itertools import chain
 from pathlib import Path
 from typing import Final
 
@@ -86,13 +87,13 @@ async def measure(report: Report, size: Size) -> None:
         size = await _with_common_rate(size)
         report.add(DBOS, load.COMMON, "calls/s", size.load.common_rate)
     values: dict[tuple[str, str], dict[str, list[float]]] = defaultdict(lambda: defaultdict(list))
-    pooled: dict[str, dict[str, list[float]]] = defaultdict(lambda: defaultdict(list))
+    pooled: dict[str, dict[str, list[list[float]]]] = defaultdict(lambda: defaultdict(list))
     for subject in in_turns(subjects, size.rounds):
         print(f"turns: {subject}", file=sys.stderr)
         for figure in await _round(subject, size):
             values[figure.metric, figure.unit][subject].append(figure.value)
             if figure.samples:
-                pooled[figure.metric][subject] += figure.samples
+                pooled[figure.metric][subject].append(list(figure.samples))
     for (metric, unit), measured in values.items():
         if metric in pooled:
             _compare_p99(report, pooled[metric], metric, unit)
@@ -114,11 +115,21 @@ async def _with_common_rate(size: Size) -> Size:
     return replace(size, load=structs.replace(size.load, common_rate=rate / 2))
 
 
-def _compare_p99(report: Report, calls: Mapping[str, list[float]], metric: str, unit: str) -> None:
-    p99 = {subject: [percentile(sorted(times), 99)] for subject, times in calls.items()}
-    compare(report, p99, DBOS, metric, unit)
-    for subject, times in calls.items():
-        report.add(subject, f"{metric} from", "calls", len(times))
+def _compare_p99(
+    report: Report, calls: Mapping[str, list[list[float]]], metric: str, unit: str
+) -> None:
+    """The p99 is that of all rounds' calls together. The range is that of the single rounds."""
+    limits = calls.get(DBOS, [])
+    for subject, rounds in calls.items():
+        ratio = _p99(*rounds) / _p99(*limits) if limits else None
+        ratios = [_p99(one) / _p99(limit) for one, limit in zip(rounds, limits, strict=False)]
+        report.add(subject, metric, unit, _p99(*rounds), ratio, ratios)
+    for subject, rounds in calls.items():
+        report.add(subject, f"{metric} from", "calls", sum(map(len, rounds)))
+
+
+def _p99(*rounds: list[float]) -> float:
+    return percentile(sorted(chain(*rounds)), 99)
 
 
 async def count_syncs(report: Report, size: Size) -> None:

@@ -27,6 +27,9 @@ SEAT: Final = "s0"
 STORED_S: Final = 120.0
 COMMANDS: Final = (("status",), ("seat", "pause", "s1"), ("seat", "resume", "s1"))
 
+type Figures = dict[tuple[str, str], list[float]]
+"""The values of the rounds, by metric and unit."""
+
 
 @dataclass(frozen=True)
 class Size:
@@ -61,18 +64,20 @@ async def measure(report: Report, folder: Path, size: Size) -> None:
         async with open_node(folder) as node:
             await clients["AsyncClient"](SEAT, "until the seat is placed")
             idle = await _figures(node, data, size)
-            for (metric, unit), value in idle.items():
-                report.add("no caller", metric, unit, value)
+            for (metric, unit), values in idle.items():
+                report.add("no caller", metric, unit, median(values))
             for name, request in clients.items():
                 figures = await _while_waiting(request, node, data, size)
-                for (metric, unit), value in figures.items():
-                    ratio = value / idle[metric, unit] if unit == "ms" else None
-                    report.add(f"{size.callers:,} calls of {name}", metric, unit, value, ratio)
+                subject = f"{size.callers:,} calls of {name}"
+                for (metric, unit), values in figures.items():
+                    usual = median(idle[metric, unit])
+                    ratios = [value / usual for value in values] if unit == "ms" else []
+                    report.add_rounds(subject, metric, unit, values, ratios)
 
 
 async def _while_waiting(
     request: Callable[[str, str], Awaitable[str]], node: psutil.Process, data: Path, size: Size
-) -> dict[tuple[str, str], float]:
+) -> Figures:
     admin, seat = AdminClient(data), {"handle": SEAT}
     await admin.acall("seat.pause", seat)
     calls = asyncio.gather(*(request(SEAT, "wait") for _ in range(size.callers)))
@@ -85,18 +90,18 @@ async def _while_waiting(
     return figures
 
 
-async def _figures(node: psutil.Process, data: Path, size: Size) -> dict[tuple[str, str], float]:
+async def _figures(node: psutil.Process, data: Path, size: Size) -> Figures:
     await asyncio.sleep(size.settle_s)
     before_s = sum(node.cpu_times()[:2])
     await asyncio.sleep(size.span_s)
     spent_s = sum(node.cpu_times()[:2]) - before_s
     figures = {
-        ("cpu of the node", "% of a core"): 100 * spent_s / size.span_s,
-        ("memory of the node", "MiB"): node.memory_info().rss / 2**20,
+        ("cpu of the node", "% of a core"): [100 * spent_s / size.span_s],
+        ("memory of the node", "MiB"): [node.memory_info().rss / 2**20],
     }
     rounds = [[await _command_ms(data, one) for one in COMMANDS] for _ in range(size.rounds)]
     for words, taken_ms in zip(COMMANDS, zip(*rounds, strict=True), strict=True):
-        figures[" ".join(words[:2]), "ms"] = median(taken_ms)
+        figures[" ".join(words[:2]), "ms"] = list(taken_ms)
     return figures
 
 
