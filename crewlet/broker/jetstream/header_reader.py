@@ -13,9 +13,9 @@ from typing import Any, Final
 
 import msgspec
 
-from actors.ports import Unavailable
 from crewlet.broker.jetstream import receipts
 from crewlet.broker.jetstream.wire.api import WAIT_S, Api, ApiError, Stored
+from crewlet.broker.jetstream.wire.silences import NoAnswer
 from crewlet.broker.jetstream.wire.subscription import NatsMessage
 
 SIZE: Final = "Nats-Msg-Size"
@@ -84,7 +84,7 @@ async def _collect(arrived: asyncio.Queue[NatsMessage], stream: str) -> list[Sto
             at = receipts.stored_at(message.reply)
             page.append(Stored(message.subject, receipt.sequence, at, b"", message.headers))
     if len(page) < PAGE:
-        raise Unavailable(f"a read of {stream} was interrupted or not answered in time")
+        raise NoAnswer(f"a read of {stream} was interrupted or not answered in time")
     return page
 
 

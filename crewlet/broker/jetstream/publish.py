@@ -13,6 +13,7 @@ from crewlet.broker.jetstream.seats.stream import SeatStream
 from crewlet.broker.jetstream.streams import Topology
 from crewlet.broker.jetstream.wire.api import Api
 from crewlet.broker.jetstream.wire.connection import NoResponders
+from crewlet.broker.jetstream.wire.silences import NoAnswer
 from crewlet.broker.subjects import mailbox_of, no_mailbox
 
 NOT_STORED: Final = {"Nats-Expected-Stream": "none"}
@@ -80,5 +81,5 @@ class DurablePublisher:
                     raise no_mailbox(topic)
                 await self._topology.ensure_for(topic)
         except TimeoutError:
-            raise Unavailable(f"the broker did not answer within {within_s:.1f} s") from None
+            raise NoAnswer(f"the broker did not answer within {within_s:.1f} s") from None
         return max(0.001, deadline - time.monotonic())

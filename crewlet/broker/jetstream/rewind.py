@@ -24,6 +24,7 @@ from crewlet.broker.jetstream import names, receipts
 from crewlet.broker.jetstream.batch_write import TTL
 from crewlet.broker.jetstream.pull import ID_HEADER
 from crewlet.broker.jetstream.wire.api import STREAM_MISSING, WAIT_S, Api, ApiError
+from crewlet.broker.jetstream.wire.silences import NoAnswer
 from crewlet.broker.jetstream.wire.subscription import NatsMessage
 from crewlet.errors import StoreUnavailable
 
@@ -164,7 +165,7 @@ class RewindDetector:
         while self._checking is not None:
             left_s = deadline - asyncio.get_running_loop().time()
             if left_s <= 0:
-                raise Unavailable(f"the broker did not answer within {wait_s:.1f} s")
+                raise NoAnswer(f"the broker did not answer within {wait_s:.1f} s")
             await asyncio.wait({self._checking}, timeout=left_s)
 
     def _went_down(self) -> None:

@@ -17,7 +17,6 @@ import msgspec
 import structlog
 
 from actors.delivery import Delivery, Mailbox
-from actors.ports import Unavailable
 from crewlet.broker.jetstream import names, receipts
 from crewlet.broker.jetstream.pull import ID_HEADER, MOST_BYTES
 from crewlet.broker.jetstream.streams import MAX_DELIVER
@@ -30,6 +29,7 @@ from crewlet.broker.jetstream.wire.api import (
     timestamp,
 )
 from crewlet.broker.jetstream.wire.connection import NatsConnection
+from crewlet.broker.jetstream.wire.silences import NoAnswer
 from crewlet.broker.jetstream.wire.subscription import NatsMessage, status
 from crewlet.broker.port import Waiting
 
@@ -172,7 +172,7 @@ class History:
                 deadline.cancel()
             if left < 0:
                 self._connection.check_live()
-                raise Unavailable(f"a read of {stream} was interrupted or not answered in time")
+                raise NoAnswer(f"a read of {stream} was interrupted or not answered in time")
         return page, left
 
 

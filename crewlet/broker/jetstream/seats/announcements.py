@@ -19,11 +19,11 @@ import msgspec
 import structlog
 
 from actors.ports import NotLive, Unavailable
-from actors.retry import is_brief
 from crewlet.broker.jetstream import names, receipts
 from crewlet.broker.jetstream.streams import SECOND
 from crewlet.broker.jetstream.wire.api import Api, ApiError
 from crewlet.broker.jetstream.wire.parser import LARGE_BYTES
+from crewlet.broker.jetstream.wire.silences import ELECTION_S
 from crewlet.broker.jetstream.wire.subscription import NatsMessage, Route, status
 
 BATCH: Final = 1024
@@ -44,9 +44,6 @@ INACTIVE_S: Final = 30
 CREATE_S: Final = (1.0, 5.0)
 """Deadline of the first and of later tries to create a consumer. A cluster may place it on a
 server that has just died; the next try is placed anew."""
-
-WARN_AFTER_S: Final = 15.0
-"""Longer than an election, which the restart of any member of the cluster can cause."""
 
 BACKOFF_S: Final = (0.05, 0.3)
 
@@ -150,7 +147,7 @@ class Announcements:
     async def _create_until_done(self) -> None:
         failures = 0
         loop = asyncio.get_running_loop()
-        warn_at = loop.time() + WARN_AFTER_S
+        warn_at = loop.time() + ELECTION_S
         while self._consumer is None:
             try:
                 if self._connection.connected:
@@ -159,7 +156,7 @@ class Announcements:
             except NotLive:
                 return
             except (ApiError, Unavailable) as error:
-                if loop.time() >= warn_at and not is_brief(error):
+                if loop.time() >= warn_at:
                     warn_at = float("inf")
                     log.warning("announcements_interrupted", error=str(error))
                 failures += 1

@@ -13,6 +13,7 @@ from typing import Final
 from actors.ports import Unavailable
 from crewlet.broker.jetstream.wire.api import Stored
 from crewlet.broker.jetstream.wire.connection import NatsConnection
+from crewlet.broker.jetstream.wire.silences import NoAnswer
 
 PAGE_BYTES: Final = 1024 * 1024
 """A read ends with the message that reaches this size."""
@@ -85,7 +86,7 @@ class PacedReads:
             async with deadline:
                 page = await read()
         except TimeoutError:
-            raise Unavailable(f"the broker did not answer a read in {wait_s:.0f} s") from None
+            raise NoAnswer(f"the broker did not answer a read in {wait_s:.0f} s") from None
         except Unavailable:
             if self._connection.large_reads != at_start:  # the server may have dropped the client
                 self._large.add(topic)

@@ -48,6 +48,7 @@ from crewlet.broker.jetstream.wire.api import (
     as_port_errors,
     timestamp,
 )
+from crewlet.broker.jetstream.wire.silences import NoAnswer
 from crewlet.broker.subjects import is_seat_mailbox, mailbox_of
 
 PARALLEL: Final = 64
@@ -325,7 +326,7 @@ class SeatStream:
         announced = self.announced(mailbox)
         last, counts = await self.counts(mailbox.topic)
         if last < announced:
-            raise Unavailable(f"a server at position {last} answered, but {announced} is stored")
+            raise NoAnswer(f"a server at position {last} answered, but {announced} is stored")
         return LogState(counts.get(mailbox.topic, 0), last)
 
     async def read(

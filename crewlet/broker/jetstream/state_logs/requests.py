@@ -19,6 +19,7 @@ from crewlet.broker.jetstream.wire.api import (
     ApiError,
 )
 from crewlet.broker.jetstream.wire.connection import NatsConnection, NoResponders
+from crewlet.broker.jetstream.wire.silences import NoLeader
 from crewlet.broker.logs import (
     LogError,
     LogFull,
@@ -149,7 +150,7 @@ class LogRequests:
         """Return NoQuorum if the server has answered anything since `began`, else
         LogUnreachable."""
         if self._connection.connected and self._answered_at >= began:
-            return NoQuorum(f"the broker answers, but no leader of {stream} confirmed: {error}")
+            return NoLeader(f"the broker answers, but no leader of {stream} confirmed: {error}")
         return LogUnreachable(str(error))
 
     def _ping(self, began: float, within_s: float) -> None:

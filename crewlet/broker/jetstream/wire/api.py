@@ -16,6 +16,7 @@ import msgspec
 from actors.ports import Unavailable
 from crewlet.broker.jetstream import names
 from crewlet.broker.jetstream.wire.connection import NatsConnection, NoResponders
+from crewlet.broker.jetstream.wire.silences import NoAnswer
 from crewlet.broker.jetstream.wire.subscription import NatsMessage, read_headers
 
 WAIT_S: Final = 5.0
@@ -124,9 +125,7 @@ class Api:
                 if time.monotonic() + pause_s >= deadline:
                     if isinstance(error, NoResponders):
                         raise
-                    raise Unavailable(
-                        f"the broker cannot serve this request now: {error}"
-                    ) from error
+                    raise NoAnswer(f"the broker cannot serve this request now: {error}") from error
                 await asyncio.sleep(pause_s)
 
     async def _request(

@@ -41,7 +41,7 @@ from crewlet.broker.jetstream.wire.dial import (
 )
 from crewlet.broker.jetstream.wire.nats_client import TOO_MANY_SUBSCRIPTIONS, NatsClient
 from crewlet.broker.jetstream.wire.parser import CountingParser
-from crewlet.broker.jetstream.wire.silences import Silences
+from crewlet.broker.jetstream.wire.silences import NoAnswer, Silences
 from crewlet.broker.jetstream.wire.subscription import (
     Deliver,
     NatsMessage,
@@ -138,7 +138,7 @@ class PendingRequests:
                 earliest = min(earliest, request.deadline)
             elif not request.answer.done():
                 self._withdraw(request.sent)
-                late = Unavailable(f"the broker did not answer within {request.wait_s:.1f} s")
+                late = NoAnswer(f"the broker did not answer within {request.wait_s:.1f} s")
                 request.answer.set_exception(late)
         self._set_timer(max(earliest, now + CHECK_GAP_S))
 
@@ -169,7 +169,7 @@ REDIAL_S: Final = 60.0
 _PING: Final = b"PING\r\n"
 
 
-class NoResponders(Unavailable):
+class NoResponders(NoAnswer):
     """No subscriber serves the subject, so the request had no effect."""
 
 

@@ -6,6 +6,7 @@ which needs no person. `actors.retry.level_of` keeps their errors out of the war
 
 from __future__ import annotations
 
+import math
 import re
 import time
 from collections.abc import Callable, Iterator
@@ -18,8 +19,19 @@ from crewlet.broker.logs import NoQuorum
 ELECTION_S: Final = 30.0
 """How long a cluster may take to elect a leader. It leaves time for a repeated vote."""
 
+MAX_SILENCES: Final = 50_000
+"""So many kinds of requests are watched at once. The failure of a further one is a warning."""
+
 _TARGET: Final = re.compile(r"\$JS\.API\.[A-Z.]+\.\w+|[^.]*\.?[^.]*")
 """The start of a subject, up to its stream or bucket. The rest can differ from try to try."""
+
+
+class NoAnswer(Unavailable):
+    """The request has timed out, or found no leader that could serve it."""
+
+
+class NoLeader(NoQuorum):
+    """The same for a request to a state log."""
 
 
 class Silences:
@@ -33,14 +45,13 @@ class Silences:
     def watching(self, subject: str) -> Iterator[None]:
         """Set `is_brief` on the error of a request that has been unanswered for under ELECTION_S.
 
-        Any other end of the block is an answer, also a refusal, unless the block is cancelled.
+        Only NoAnswer and NoLeader fit an election. Any other end of the block is an answer, also a
+        refusal, unless the block is cancelled.
         """
         try:
             yield
-        except (Unavailable, NoQuorum) as error:
-            now = time.monotonic()
-            since = self._since.setdefault(_target_of(subject), now)
-            error.is_brief = self._may_be_electing() and now - since < ELECTION_S
+        except (NoAnswer, NoLeader) as error:
+            error.is_brief = self._silent_s(subject) < ELECTION_S and self._may_be_electing()
             raise
         except Exception:
             self._answered(subject)
@@ -50,6 +61,12 @@ class Silences:
     def watching_topic(self, verb: str, topic: str) -> AbstractContextManager[None]:
         """`watching` for work that can fail for one topic while its stream serves others."""
         return self.watching(f"{verb} {topic.replace('.', ' ')}")
+
+    def _silent_s(self, subject: str) -> float:
+        target, now = _target_of(subject), time.monotonic()
+        if len(self._since) < MAX_SILENCES:
+            self._since.setdefault(target, now)
+        return now - self._since.get(target, -math.inf)
 
     def _answered(self, subject: str) -> None:
         if self._since:
