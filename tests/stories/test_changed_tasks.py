@@ -134,7 +134,7 @@ def test_a_request_quotes_each_of_two_changes_that_were_made_at_once(shop):
 
 @pytest.mark.quick
 @pytest.mark.certifies(3001, 3003)
-def test_a_request_says_whose_words_it_does_not_quote(shop):
+def test_a_request_quotes_all_words_up_to_its_limit_and_says_where_the_rest_are(shop):
     goal = shop.file("ada")
     key = shop.file("asks", *work(A), parent=goal)
     shop.wait(lambda: shop.waiting(key))
@@ -144,15 +144,18 @@ def test_a_request_says_whose_words_it_does_not_quote(shop):
     quotes = shop.wait(lambda: shop.waiting(key)[0].get("words"))
     assert (len(quotes), quotes[-1].partition("UTC: ")[2]) == (4, "Do not merge")
 
-    for number in range(5):
-        shop.write("work.comment", key=goal, text=f"Point {number}")
-    shop.wait(lambda: "Point 4" in str(shop.waiting(key)))
-    *quotes, rest = shop.waiting(key)[0]["words"]
-    assert len(quotes) == 8
-    assert re.fullmatch(rf"Not quoted: earlier words of .+ on its goal {goal}\.", rest)
+    points = [f"Point {number}" for number in range(26)]
+    for point in points:
+        shop.write("work.comment", key=goal, text=point)
+    shop.wait(lambda: points[-1] in str(shop.waiting(key)))
+    texts = [one.partition("UTC: ")[2] for one in shop.waiting(key)[0]["words"]]
+    assert texts[:8] == points[-8:]  # a notice may be cut after these
+    assert texts[11:] == ["Do not merge", *points[:-8]]
+    assert "Only 30" not in shop.call("workspace.review", of=key)[0]["why"]
 
-    for number, is_cut in ((20, False), (2, True)):
-        for _ in range(number):
-            shop.write("work.comment", key=goal, text="One more")
-        (review,) = shop.wait(lambda: shop.call("workspace.review", of=key))
-        assert ("Only the latest words are listed" in review["why"]) is is_cut
+    shop.write("work.comment", key=goal, text="One more")
+    shop.wait(lambda: "One more" in str(shop.waiting(key)))
+    first, *quotes = shop.waiting(key)[0]["words"]
+    assert len(quotes) == 30
+    assert re.fullmatch(rf"Only 30 acts .+ the earlier ones of .+ on its goal {goal}\.", first)
+    assert first in shop.call("workspace.review", of=key)[0]["why"]

@@ -4,6 +4,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
+from crewlet.features.landing.checks.machine.consent import Lineage, Touch, Words, consent_of
 from crewlet.features.landing.checks.marks.store import MAX_OF_WRITER, Mark, Marks
 
 pytestmark = pytest.mark.certifies(3000, 3001, 3002)
@@ -40,3 +41,19 @@ def test_only_a_task_that_is_older_than_the_row_may_have_missed_words():
     row = due(Marks(began=day(1)), sent=0, at=2)
     assert row.lacks_marks_after(day(2))
     assert not due(row, sent=1, at=3).lacks_marks_after(day(3))
+
+
+@pytest.mark.certifies(3003)
+@pytest.mark.parametrize("effect", ["words", "no"])
+@pytest.mark.parametrize("written", [2, 30, 31, 100])
+def test_each_message_of_a_chat_is_quoted_or_said_to_be_left_out(effect, written):
+    row = Marks()
+    for number in range(written):
+        row = row.adding(Mark(effect=effect, by="ada", at=day(number), event_id=str(number)))
+    touches = tuple(
+        Touch(effect=effect, place="chat", words=Words(by="ada", at=one.at, where="in the chat"))
+        for one in row.marks
+    )
+    consent = consent_of(Lineage(touches=touches))
+    assert [one.at for one in consent.words] == [day(number) for number in range(written)][-30:]
+    assert consent.left_out == (("ada in the chat",) if written > 30 else ())

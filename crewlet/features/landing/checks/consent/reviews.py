@@ -6,17 +6,13 @@ people have written. It is built from the branch's stored state, a `Landing`.
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Sequence
-
 from actors.admin import Caller
 from crewlet.features.landing.checks.lineage.reader import read_consent
-from crewlet.features.landing.checks.machine.consent import MAX_WORDS, Words
 from crewlet.features.landing.checks.machine.evidence import ReadWords, Review
 from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.machine.sentences import not_quoted
 from crewlet.features.landing.checks.machine.verdict import Finding
 from crewlet.features.landing.checks.marks.messages import person_named
-from crewlet.features.landing.checks.marks.store import MAX_OF_WRITER
 from crewlet.features.landing.checks.people.views import work_of
 from crewlet.features.landing.checks.store import LandingStore
 from crewlet.features.work.tracker.lookup import read_item
@@ -67,7 +63,7 @@ async def _review(host: Host, landing: Landing, reader: str) -> Review:
         commit=landing.head,
         summary=landing.account,
         check=_result_only(check),
-        why=f"{_why_it_asks(landing)} {_may_be_cut(consent.words)}".strip(),
+        why=f"{_why_it_asks(landing)} {not_quoted(consent.left_out)}".strip(),
         findings=check.doubt,
         quotes=check.quotes,
         words=tuple(
@@ -122,10 +118,3 @@ def _why_it_asks(landing: Landing) -> str:
     if landing.check.obstacle or landing.check.doubt:
         return landing.check.obstacle
     return f"A person decides on each merge of {landing.seat}."
-
-
-def _may_be_cut(words: Sequence[Words]) -> str:
-    """Return a warning if there are as many words as a branch or a chat keeps, or else ''."""
-    in_chats = Counter((one.by, one.where) for one in words if one.event_id)
-    is_full = len(words) >= MAX_WORDS or max(in_chats.values(), default=0) >= MAX_OF_WRITER
-    return "Only the latest words are listed, so read where they were written." if is_full else ""

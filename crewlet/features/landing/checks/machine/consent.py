@@ -26,7 +26,7 @@ Effect: TypeAlias = Literal["words", "no", "yes", "automerge", "off"]
 """`yes` is an approver's yes on a goal, and `off` ends `automerge` and counts as words."""
 
 MAX_WORDS: Final = 30
-"""How many objections are kept for one branch."""
+"""How many objections a branch keeps. Its request to merge quotes them all."""
 WORDS_CHARS: Final = 500
 """How much of an objection's text a row keeps."""
 
@@ -108,6 +108,7 @@ class Consent(Struct, frozen=True, kw_only=True):
     """What the acts in a lineage mean for the merge.
 
     - `words` are the objections that still count, the oldest first.
+    - `left_out` says who wrote where, for those beyond MAX_WORDS, such as "ada on its goal ENG-1".
     - `automerge` names who has set it, and `given_at` says when. Both are empty unless it is in
       force for all of the branch's work.
     - `instructions` are objections that their writer's `automerge` has ended, from outside the
@@ -118,6 +119,7 @@ class Consent(Struct, frozen=True, kw_only=True):
     """
 
     words: tuple[Words, ...] = ()
+    left_out: tuple[str, ...] = ()
     automerge: str = ""
     given_at: datetime | None = None
     instructions: tuple[Words, ...] = ()
@@ -155,8 +157,10 @@ def consent_of(lineage: Lineage) -> Consent:
     in_force = [one for one in given if not _any_later(objections, one)]
     places = {one.place for one in in_force}
     covers_all = bool(in_force) and all(piece & places for piece in lineage.pieces)
+    kept, rest = split_latest([one.words for one in standing], MAX_WORDS)
     return Consent(
-        words=latest([one.words for one in standing], MAX_WORDS),
+        words=kept,
+        left_out=tuple(dict.fromkeys(f"{one.by} {one.where}" for one in rest))[:MAX_WORDS],
         automerge=in_force[-1].words.by if covers_all else "",
         given_at=in_force[-1].words.at if covers_all else None,
         instructions=tuple(to_tell[-MAX_WORDS:]),
@@ -200,18 +204,20 @@ def is_later(one: Touch, other: Touch) -> bool:
     return one.words.at > other.words.at
 
 
-def latest(words: Sequence[Words], most: int) -> tuple[Words, ...]:
-    """Keep `most` of the words, in their order, so that a flood from one person hides no other's.
+def split_latest(words: Sequence[Words], most: int) -> tuple[tuple[Words, ...], list[Words]]:
+    """Return `most` of the words and the rest, each in their order.
 
-    First comes the latest of each writer in each place, then the one before it, and so on.
+    It takes the latest of each writer in each place, then the one before it, and so on. So a flood
+    from one person hides no other's.
     """
     counts = Counter[tuple[str, str]]()
     ranks = {}
     for index, one in reversed([*enumerate(words)]):
         counts[one.by, one.where] += 1
         ranks[index] = counts[one.by, one.where]
-    kept = sorted(ranks, key=ranks.__getitem__)[:most]
-    return tuple(words[index] for index in sorted(kept))
+    order = sorted(ranks, key=ranks.__getitem__)
+    kept = tuple(words[index] for index in sorted(order[:most]))
+    return kept, [words[index] for index in sorted(order[most:])]
 
 
 def remarks_from_elsewhere(consent: Consent, yes: Yes | None, now: datetime) -> list[Remark]:

@@ -274,6 +274,8 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The conversations whose turns have had its checkout, since the unmerged work began."""
     words: tuple[Words, ...] | None = None
     """The objections that counted at the last read of its lineage, or None before the first."""
+    left_out: tuple[str, ...] = ()
+    """Who had written where, for the objections beyond the limit of `words`."""
     automerge: str = ""
     """Who had set `automerge` for this work at that read, or ''."""
     told_at: datetime = NEVER

@@ -14,7 +14,7 @@ from crewlet.agents.prompt import fenced
 from crewlet.agents.tools.limits import cut
 from crewlet.common.wording import argument, code_block
 from crewlet.features.approvals.grammar import APPROVE
-from crewlet.features.landing.checks.machine.consent import Words, latest
+from crewlet.features.landing.checks.machine.consent import MAX_WORDS, Words, split_latest
 from crewlet.features.landing.checks.machine.row import Landing, Move, Opinion
 from crewlet.features.landing.checks.machine.verdict import Finding, one_line
 from crewlet.features.work.tracker.reviews import options_for
@@ -25,9 +25,10 @@ REASON_CHARS: Final = 4000
 """The most characters of a reviewer's reason."""
 COMMENT_CHARS: Final = 10_000
 """So many characters of a person's reason fit into one comment, whatever their size in bytes."""
-QUOTED: Final = 8
 QUOTE_CHARS: Final = 160
-"""How many of people's words a request quotes, and how much of each."""
+"""How much of each objection a request quotes."""
+FIRST_QUOTES: Final = 8
+"""So many quotes fit into a notice, which may be cut after them."""
 TOLD_CHARS: Final = 2000
 """The most characters of one instruction that the agent is shown."""
 
@@ -136,16 +137,21 @@ def words_stand(words: Sequence[Words]) -> str:
     return text
 
 
-def quotes_of(words: Sequence[Words]) -> tuple[str, ...]:
-    """Return a line for each of up to QUOTED objections, and one that says where the rest are."""
-    quoted = latest(words, QUOTED)
+def quotes_of(row: Landing) -> tuple[str, ...]:
+    """Return a line for each of the row's objections, and one on those beyond its limit."""
+    latest, earlier = split_latest(row.words or (), FIRST_QUOTES)
     lines = [
         f"{one.by}, {one.where}, {_when(one)}: {one_line(one.text, QUOTE_CHARS) or NO_TEXT}"
-        for one in quoted
+        for one in (*latest, *earlier)
     ]
-    if rest := [*dict.fromkeys(f"{one.by} {one.where}" for one in words if one not in quoted)]:
-        lines.append(f"Not quoted: earlier words of {', and of '.join(rest)}.")
-    return tuple(lines)
+    return tuple(filter(None, [not_quoted(row.left_out), *lines]))
+
+
+def not_quoted(left_out: Sequence[str]) -> str:
+    if not left_out:
+        return ""
+    whose = ", and of ".join(left_out)
+    return f"Only {MAX_WORDS} acts are quoted. Before a yes, read the earlier ones of {whose}."
 
 
 def _when(words: Words) -> str:
@@ -162,7 +168,7 @@ def not_shown(row: Landing, run_id: str) -> str:
         way = f"`crewlet approve {argument(what)}`"
     elif run_id:
         way = "The node asks again when its agent has read them. That yes"
-    lines = [f"{name} is not merged, because of words {start}:", *quotes_of(row.words or ())]
+    lines = [f"{name} is not merged, because of words {start}:", *quotes_of(row)]
     return "\n".join([*lines, f"{way} merges {row.head[:7]} all the same."])
 
 

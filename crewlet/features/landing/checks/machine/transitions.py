@@ -120,6 +120,7 @@ def with_consent(row: Landing, consent: Consent) -> Landing:
     words = tuple(one.among(row.words) or one.stored() for one in consent.words)
     # Without objections, `words` becomes empty, but stays None if it was None.
     new = replace(row, words=words or (row.words and ()), automerge=consent.automerge)
+    new = replace(new, left_out=consent.left_out)
     if not row.request or row.request in row.outdated or all(one.shown_at for one in words):
         return new
     if row.state == "waiting" and row.check is not None:
@@ -267,7 +268,7 @@ def merged(row: Landing, found: Finding, *, in_turn: bool) -> Landing:
         row = posted(row, with_work(by, found.text.removeprefix(shown).strip()))
     starts = (*row.starts, found.head)
     row = replace(row, needs_person="", starts=starts, unmerged="", stopped_by="", tasks=())
-    row = replace(row, is_only_asked=False, outdated=(), words=row.words and ())
+    row = replace(row, is_only_asked=False, outdated=(), words=row.words and (), left_out=())
     has_more = bool(row.work.unpushed or row.late)
     row = replace(row, said=(), has_outsider=row.has_outsider and has_more)
     return _shortened(settled(row, "done"))

@@ -21,13 +21,16 @@ from crewlet.agents.conversation.log_store import digest_of
 from crewlet.broker.coordination.store import OWNERSHIP, Bucket
 from crewlet.broker.coordination.table import StoreTable
 from crewlet.events.bodies.tasks import Giver
-from crewlet.features.landing.checks.machine.consent import Effect
+from crewlet.features.landing.checks.machine.consent import MAX_WORDS, Effect
 from crewlet.features.landing.checks.machine.row import NEVER
 
 MAX_MARKS: Final = 200
 """How many marks are kept for one place."""
-MAX_OF_WRITER: Final = 10
-"""How many marks of words are kept for one person in one place. Other effects keep one each."""
+MAX_OF_WRITER: Final = MAX_WORDS + 1
+"""How many of one person's words, and of their refusals, a place keeps. Other effects keep one.
+
+It is more than a request quotes, so that the request can tell when it leaves some out.
+"""
 
 
 class Origin(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -140,11 +143,11 @@ class Marks(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 def _first_of_each(marks: Iterable[Mark]) -> Iterator[Mark]:
-    """Yield each writer's first MAX_OF_WRITER words, and their first mark of each other effect."""
+    """Yield each writer's first marks of each effect, up to MAX_OF_WRITER if they have a text."""
     counts = Counter[tuple[str, str]]()
     for one in marks:
         counts[one.by, one.effect] += 1
-        if counts[one.by, one.effect] <= (MAX_OF_WRITER if one.effect == "words" else 1):
+        if counts[one.by, one.effect] <= (MAX_OF_WRITER if one.effect in ("words", "no") else 1):
             yield one
 
 

@@ -77,7 +77,7 @@ def _request(row: Landing) -> Request:
         items=tuple(sorted(row.claims)),
         earlier=max(row.requests - 1, 0),
         landing=row.id,
-        words=sentences.quotes_of(row.words or ()),
+        words=sentences.quotes_of(row),
     ).with_files(row.work.files)
     asked = replace(asked, more_files=row.work.file_count - len(asked.files))
     arguments = canonical(msgspec.json.encode(asked).decode())
