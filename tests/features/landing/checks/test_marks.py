@@ -57,3 +57,8 @@ def test_each_message_of_a_chat_is_quoted_or_said_to_be_left_out(effect, written
     consent = consent_of(Lineage(touches=touches))
     assert [one.at for one in consent.words] == [day(number) for number in range(written)][-30:]
     assert consent.left_out == (("ada in the chat",) if written > 30 else ())
+
+
+def test_a_refusal_by_command_that_is_stored_twice_counts_once():
+    twice = [Mark(effect="no", by="ada", at=day(at), operation="workspace.refuse") for at in (1, 2)]
+    assert Marks().adding(*twice).marks == (twice[1],)

@@ -27,7 +27,7 @@ from crewlet.features.landing.checks.machine.row import NEVER
 MAX_MARKS: Final = 200
 """How many marks are kept for one place."""
 MAX_OF_WRITER: Final = MAX_WORDS + 1
-"""How many of one person's words, and of their refusals, a place keeps. Other effects keep one.
+"""How many of one person's words, and of their written refusals, a place keeps.
 
 It is more than a request quotes, so that the request can tell when it leaves some out.
 """
@@ -143,11 +143,12 @@ class Marks(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 def _first_of_each(marks: Iterable[Mark]) -> Iterator[Mark]:
-    """Yield each writer's first marks of each effect, up to MAX_OF_WRITER if they have a text."""
+    """Yield each writer's first MAX_OF_WRITER words and written refusals, and one of each other."""
     counts = Counter[tuple[str, str]]()
     for one in marks:
         counts[one.by, one.effect] += 1
-        if counts[one.by, one.effect] <= (MAX_OF_WRITER if one.effect in ("words", "no") else 1):
+        is_quoted = one.effect == "words" or (one.effect == "no" and one.event_id != "")
+        if counts[one.by, one.effect] <= (MAX_OF_WRITER if is_quoted else 1):
             yield one
 
 
