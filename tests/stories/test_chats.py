@@ -89,7 +89,7 @@ def chatting(vendor, workspace=None, **dev):
             yield Chat(shop, vendors, vendor)
 
 
-@pytest.mark.certifies(2552)
+@pytest.mark.certifies(2552, 3001)
 @pytest.mark.parametrize("vendor", [pytest.param("slack", marks=pytest.mark.quick), "mattermost"])
 def test_words_go_to_the_agent_and_renew_the_request(vendor):
     with chatting(vendor) as chat:
@@ -98,7 +98,12 @@ def test_words_go_to_the_agent_and_renew_the_request(vendor):
             chat.say(words)
             assert chat.is_answered(answer)
 
-        chat.say(chat.step())
+        step = chat.step()
+        (request,) = chat.shop.call("todo")
+        quotes = json.loads(request["arguments"])["words"]
+        assert [one.partition("UTC: ")[2] for one in quotes] == ["yes", "Yes please", "approve"]
+
+        chat.say(step)
         chat.shop.wait(chat.is_merged)
         assert len(chat.shop.requests[chat.task]) == 6
 

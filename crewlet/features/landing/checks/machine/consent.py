@@ -12,7 +12,7 @@ may merge. If Bob comments afterwards, the node asks again. This module does no 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from datetime import datetime
 from typing import Final, Literal, TypeAlias
 
@@ -52,6 +52,10 @@ class Words(Struct, frozen=True, kw_only=True, omit_defaults=True):
     goal: str = ""
     event_id: str = ""
     shown_at: datetime | None = None
+
+    def source(self) -> str:
+        """Return who wrote it and where, such as "ada on its goal ENG-1"."""
+        return f"{self.by} {self.where}"
 
     def stored(self) -> Words:
         """Return the objection as a row keeps it."""
@@ -108,7 +112,7 @@ class Consent(Struct, frozen=True, kw_only=True):
     """What the acts in a lineage mean for the merge.
 
     - `words` are the objections that still count, the oldest first.
-    - `left_out` says who wrote where, for those beyond MAX_WORDS, such as "ada on its goal ENG-1".
+    - `left_out` has the `Words.source` of those beyond MAX_WORDS.
     - `automerge` names who has set it, and `given_at` says when. Both are empty unless it is in
       force for all of the branch's work.
     - `instructions` are objections that their writer's `automerge` has ended, from outside the
@@ -157,10 +161,10 @@ def consent_of(lineage: Lineage) -> Consent:
     in_force = [one for one in given if not _any_later(objections, one)]
     places = {one.place for one in in_force}
     covers_all = bool(in_force) and all(piece & places for piece in lineage.pieces)
-    kept, rest = split_latest([one.words for one in standing], MAX_WORDS)
+    kept, rest = split_latest([one.words for one in standing], MAX_WORDS, Words.source)
     return Consent(
         words=kept,
-        left_out=tuple(dict.fromkeys(f"{one.by} {one.where}" for one in rest))[:MAX_WORDS],
+        left_out=tuple(dict.fromkeys(map(Words.source, rest)))[:MAX_WORDS],
         automerge=in_force[-1].words.by if covers_all else "",
         given_at=in_force[-1].words.at if covers_all else None,
         instructions=tuple(to_tell[-MAX_WORDS:]),
@@ -204,20 +208,22 @@ def is_later(one: Touch, other: Touch) -> bool:
     return one.words.at > other.words.at
 
 
-def split_latest(words: Sequence[Words], most: int) -> tuple[tuple[Words, ...], list[Words]]:
-    """Return `most` of the words and the rest, each in their order.
+def split_latest[T](
+    acts: Sequence[T], most: int, source: Callable[[T], str]
+) -> tuple[tuple[T, ...], list[T]]:
+    """Return `most` of the acts and the rest, each in their order.
 
-    It takes the latest of each writer in each place, then the one before it, and so on. So a flood
-    from one person hides no other's.
+    It takes the latest of each source, then the one before it, and so on. So a flood from one
+    person hides no other's.
     """
-    counts = Counter[tuple[str, str]]()
+    counts = Counter[str]()
     ranks = {}
-    for index, one in reversed([*enumerate(words)]):
-        counts[one.by, one.where] += 1
-        ranks[index] = counts[one.by, one.where]
+    for index, one in reversed([*enumerate(acts)]):
+        counts[source(one)] += 1
+        ranks[index] = counts[source(one)]
     order = sorted(ranks, key=ranks.__getitem__)
-    kept = tuple(words[index] for index in sorted(order[:most]))
-    return kept, [words[index] for index in sorted(order[most:])]
+    kept = tuple(acts[index] for index in sorted(order[:most]))
+    return kept, [acts[index] for index in sorted(order[most:])]
 
 
 def remarks_from_elsewhere(consent: Consent, yes: Yes | None, now: datetime) -> list[Remark]:

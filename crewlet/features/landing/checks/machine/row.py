@@ -269,7 +269,7 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     asked_at: datetime = NEVER
     """The time of the message in `chat` that ordered the work."""
     said: tuple[Remark, ...] = ()
-    """Each person's last message in `chat` after that."""
+    """People's messages in `chat` after that."""
     places: tuple[str, ...] = ()
     """The conversations whose turns have had its checkout, since the unmerged work began."""
     words: tuple[Words, ...] | None = None

@@ -26,6 +26,7 @@ from crewlet.features.landing.checks.machine import (
     sentences,
     stops,
 )
+from crewlet.features.landing.checks.machine.consent import split_latest
 from crewlet.features.landing.checks.machine.inputs import Input, Stale
 from crewlet.features.landing.checks.machine.reason import (
     Facts,
@@ -75,7 +76,8 @@ from crewlet.features.landing.checks.machine.verdict import Finding
 MAX_STARTS: Final = 200
 MAX_MERGES: Final = 20
 MAX_TASKS: Final = 100
-MAX_WRITERS: Final = 100
+MAX_SAID: Final = 100
+"""How many messages of its chat a branch keeps. A request quotes fewer, and says so."""
 MAX_PLACES: Final = 20
 
 
@@ -132,15 +134,17 @@ def _in_place(row: Landing, place: str) -> Landing:
 def _in_chat(row: Landing, given: inputs.Started) -> Landing:
     """Note who has written in the chat since the message that ordered the work.
 
-    That first message is no objection, but each later one may be. Only each writer's last is kept.
+    That first message is no objection, but each later one may be.
     A branch without unmerged changes takes the turn's first message as the start of new work.
     """
     if given.asked_at and not row.has_edits:
         later = (one for one in row.said if one.read_at and one.read_at > given.asked_at)
         row = replace(row, asked_at=given.asked_at, said=tuple(later))
     words = tuple(one for one in given.said if one.read_at and one.read_at > row.asked_at)
-    latest = {one.by: one for one in sorted((*row.said, *words), key=lambda one: one.at)}
-    row = replace(row, chat=given.chat, said=tuple(latest.values())[-MAX_WRITERS:])
+    each_once = {(one.by, one.read_at): one for one in (*row.said, *words)}
+    in_order = sorted(each_once.values(), key=lambda one: one.read_at or one.at)
+    said, _ = split_latest(in_order, MAX_SAID, lambda one: one.by)
+    row = replace(row, chat=given.chat, said=said)
     return person_rules.remarked(row, inputs.Remarked(words))
 
 

@@ -139,7 +139,7 @@ def words_stand(words: Sequence[Words]) -> str:
 
 def quotes_of(row: Landing) -> tuple[str, ...]:
     """Return a line for each of the row's objections, and one on those beyond its limit."""
-    latest, earlier = split_latest(row.words or (), FIRST_QUOTES)
+    latest, earlier = split_latest(row.words or (), FIRST_QUOTES, Words.source)
     lines = [
         f"{one.by}, {one.where}, {_when(one)}: {one_line(one.text, QUOTE_CHARS) or NO_TEXT}"
         for one in (*latest, *earlier)
