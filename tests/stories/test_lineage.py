@@ -417,6 +417,20 @@ def test_the_agent_reads_a_correction_of_the_goal_before_its_part_merges(crew):
     assert not crew.was_asked()
 
 
+@pytest.mark.certifies(3012)
+@pytest.mark.parametrize(("earlier", "asks"), [(29, False), (30, True)])
+def test_automerge_asks_if_the_agent_cannot_be_told_all_instructions(crew, earlier, asks):
+    crew.plan("ENG-2")
+    with crew.gated():
+        goal = crew.file("lead", "do part:dev")
+        crew.begun()
+        for text in (*(f"Point {number}." for number in range(earlier)), f"Go on\n\n{LINE}"):
+            ada_says(crew.shop, goal, text)
+        crew.shop.wait(lambda: crew.shop.call("workspace.consent", key=goal)[0]["automerge"])
+    assert ("at most 30 instructions" in crew.outcome()) is asks
+    assert crew.is_merged() is not asks
+
+
 @each_kind
 @pytest.mark.certifies(3010, 3011)
 def test_automerge_in_the_leads_chat_covers_what_it_has_asked_for(asking):

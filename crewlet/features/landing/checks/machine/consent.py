@@ -117,6 +117,7 @@ class Consent(Struct, frozen=True, kw_only=True):
       force for all of the branch's work.
     - `instructions` are objections that their writer's `automerge` has ended, from outside the
       work's own item and conversation. The agent must be told of them before the merge.
+      If there are more than MAX_WORDS, the earliest may be missing.
     - `has_unread`: an objection that `automerge` has ended still waits in the agent's mailbox.
     - `refused_at` is the time of the last no, even if that has ended.
     - `doubt`, `is_cut` and `awaits_yes` are as in `Lineage`.
@@ -167,7 +168,7 @@ def consent_of(lineage: Lineage) -> Consent:
         left_out=tuple(dict.fromkeys(map(Words.source, rest)))[:MAX_WORDS],
         automerge=in_force[-1].words.by if covers_all else "",
         given_at=in_force[-1].words.at if covers_all else None,
-        instructions=tuple(to_tell[-MAX_WORDS:]),
+        instructions=tuple(to_tell[-MAX_WORDS - 1 :]),
         has_unread=any(one.is_unread for one in ended),
         refused_at=max((one.words.at for one in objections if one.effect == "no"), default=None),
         doubt=lineage.doubt,
