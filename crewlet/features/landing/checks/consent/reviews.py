@@ -63,7 +63,7 @@ async def _review(host: Host, landing: Landing, reader: str) -> Review:
         commit=landing.head,
         summary=landing.account,
         check=_result_only(check),
-        why=f"{_why_it_asks(landing)} {not_quoted(consent.left_out)}".strip(),
+        why=_why_it_asks(landing),
         findings=check.doubt,
         quotes=check.quotes,
         words=tuple(
@@ -72,6 +72,7 @@ async def _review(host: Host, landing: Landing, reader: str) -> Review:
             )
             for one in consent.words
         ),
+        not_quoted=not_quoted(consent.left_out),
         automerge=consent.automerge,
         files=landing.work.files,
         file_count=landing.work.file_count,

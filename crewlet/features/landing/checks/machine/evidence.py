@@ -33,7 +33,8 @@ class Work(Struct, frozen=True, kw_only=True):
     - `waits_for` is a phrase such as "its check".
     - `pull_request` is a URL, and `answer` is the agent's last answer.
     - `reason` says why the node merges it, or has merged it.
-    - `words` are people's objections that still count against the merge.
+    - `words` are people's objections that still count against the merge. If some are beyond the
+      limit, `not_quoted` says where to read them.
     - `automerge` is the name of the person who has set automerge, or ''.
     """
 
@@ -60,6 +61,7 @@ class Work(Struct, frozen=True, kw_only=True):
     answer: str = ""
     reason: str = ""
     words: tuple[Words, ...] = ()
+    not_quoted: str = ""
     automerge: str = ""
 
     @property
@@ -94,7 +96,8 @@ class Review(Struct, frozen=True, kw_only=True):
     - `why` is the reason that the node asks.
     - `findings` says what in the change itself needs a person, such as an edited Makefile.
       `quotes` has the changed lines of such protected files.
-    - `words` are people's objections that still count against the merge.
+    - `words` are people's objections that still count against the merge. If some are beyond the
+      limit, `not_quoted` says where to read them.
     - `automerge` is the name of the person who has set automerge, or ''.
     - `pull_request` is a URL, or ''.
     """
@@ -112,6 +115,7 @@ class Review(Struct, frozen=True, kw_only=True):
     findings: str
     quotes: tuple[Quote, ...]
     words: tuple[ReadWords, ...]
+    not_quoted: str
     automerge: str
     files: tuple[FileChange, ...]
     file_count: int

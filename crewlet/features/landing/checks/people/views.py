@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from crewlet.features.landing.checks.machine.evidence import Work
 from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.machine.sentences import not_quoted
 from crewlet.features.landing.checks.people.items import CLOSED
 from crewlet.features.landing.checks.repositories import is_same_repo
 from crewlet.features.landing.checks.store import LandingStore
@@ -74,6 +75,7 @@ def view_of(host: Host, row: Landing) -> Work:
         answer=row.account,
         reason=row.reason,
         words=row.words or (),
+        not_quoted=not_quoted(row.left_out),
         automerge=row.automerge,
         waits_for=row.waits_for,
         pull_request=row.pull.url if row.pull else "",

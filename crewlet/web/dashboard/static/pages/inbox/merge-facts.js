@@ -19,13 +19,14 @@ export function Quotes({ quotes = [] }) {
 }
 
 /** What people have written about the work. It is shown as typed. */
-export function WordsSince({ words = [] }) {
-  return words.map(({ by, where, at, text }) => html`<figure class="agent-words words-since">
+export function WordsSince({ words = [], notQuoted = "" }) {
+  const quotes = words.map(({ by, where, at, text }) => html`<figure class="agent-words words-since">
     <figcaption class="muted small">
       <b><${Name} handle=${by} /></b> ${where} · <${Time} at=${at} ago />
     </figcaption>
     ${text && html`<blockquote class="said" dir="auto">${text}</blockquote>`}
   </figure>`);
+  return html`${quotes}${notQuoted && html`<p class="banner warn">${notQuoted}</p>`}`;
 }
 
 function filesOf({ files, file_count: count }) {
@@ -50,6 +51,6 @@ export function MergeFacts({ review }) {
     html`<p class="said muted">Automerge is set by <${Name} handle=${review.automerge} />.</p>`}
     ${findings && html`<p class="banner warn"><span><${Prose} text=${findings} /></span></p>`}
     <${Quotes} quotes=${review.quotes} />
-    <${WordsSince} words=${review.words} />
+    <${WordsSince} words=${review.words} notQuoted=${review.not_quoted} />
     <pre class="json files" tabindex="0">${filesOf(review)}</pre>`;
 }

@@ -80,7 +80,7 @@ function Branch({ item, work, merge, hasDiff = true }) {
     ${work.mergeable && item.assignee !== seat && work.state === "withdrawn" &&
     html`<p class="muted">Merge gives the item back to <${Name} handle=${seat} />.</p>`}
     <${Quotes} quotes=${check?.quotes} />
-    <${WordsSince} words=${work.words} />
+    <${WordsSince} words=${work.words} notQuoted=${work.not_quoted} />
     ${work.reason && html`<p class="muted">Reason for the merge: ${work.reason}.</p>`}
     ${work.mergeable &&
     html`<${AgentWords} handle=${seat} id=${merge?.id} latest=${work.answer} />`}
