@@ -101,6 +101,10 @@ def test_a_logs_unknown_refusal_is_a_warning_at_once(monkeypatch):
     assert log_level(Requests(monkeypatch), "append", ApiError(19999, "new")) == "WARNING"
 
 
+def test_a_leader_that_steps_down_during_an_append_is_an_election(monkeypatch):
+    assert log_level(Requests(monkeypatch), "append", ApiError(0, "raft: not leader")) == "INFO"
+
+
 def test_a_log_that_answers_reads_can_stay_silent_for_appends(monkeypatch):
     requests = Requests(monkeypatch)
     assert log_level(requests, "append", NotYet()) == "INFO"

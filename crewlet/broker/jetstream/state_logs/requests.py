@@ -51,6 +51,9 @@ _OTHER_STREAM: Final = 10060
 _REFUSED_APPENDS: Final = (_ACCOUNT_FULL, _SERVER_FULL, _SEALED, _OTHER_STREAM)
 """Errors that prove that an append was not stored. After an unknown error, it may yet be."""
 
+_STEPPED_DOWN: Final = "raft: not leader"
+"""What a leader that has just stepped down answers to an append. It has no code."""
+
 _LAST: Final = re.compile(r"wrong last sequence: (\d+)")
 
 
@@ -80,7 +83,8 @@ def append_refusal(stream: str, error: ApiError) -> LogError:
         return RecordTooLarge(f"the record is larger than max_msg_size of the stream {stream}")
     if error.code in _REFUSED_APPENDS or error.code == STREAM_MISSING:
         return refusal(stream, error)
-    return NoQuorum(f"the broker did not confirm the append to {stream}: {words}")
+    unconfirmed = NoLeader if _STEPPED_DOWN in words else NoQuorum
+    return unconfirmed(f"the broker did not confirm the append to {stream}: {words}")
 
 
 class LogRequests:
