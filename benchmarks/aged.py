@@ -22,6 +22,7 @@ from contextlib import asynccontextmanager
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Final
+from unittest.mock import patch
 
 import nats
 import psutil
@@ -39,6 +40,7 @@ from crewlet.broker.factory import EmbeddedBroker
 from crewlet.broker.jetstream import names
 from crewlet.broker.jetstream.batch_write import TTL
 from crewlet.broker.memory.store import MemoryStore, Shelves
+from crewlet.broker.server import embedded
 from crewlet.broker.server.embedded import EmbeddedServer
 from crewlet.broker.settings import StreamSettings
 
@@ -130,8 +132,9 @@ async def _kill(server: EmbeddedServer, segments: list[bytes]) -> tuple[float, f
     await _send(server, _messages(range(-30, 0), segments))
     restarted = asyncio.Event()
     server.on_restarted, began = restarted.set, time.monotonic()
-    os.kill(_process(server).pid, signal.SIGKILL)
-    await restarted.wait()
+    with patch.object(embedded, "HEALTHY_S", 0.0):  # no longer pause after a second kill
+        os.kill(_process(server).pid, signal.SIGKILL)
+        await restarted.wait()
     return time.monotonic() - began, sum(_process(server).cpu_times()[:2])
 
 
