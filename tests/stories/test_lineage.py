@@ -431,6 +431,19 @@ def test_automerge_asks_if_the_agent_cannot_be_told_all_instructions(crew, earli
     assert crew.is_merged() is not asks
 
 
+@pytest.mark.certifies(3012)
+def test_automerge_also_asks_if_too_many_instructions_came_before_the_turn(crew):
+    crew.plan("ENG-2")
+    crew.shop.call("seat.pause", handle="dev")
+    goal = crew.file("lead", "do part:dev")
+    crew.shop.wait(lambda: crew.shop.call("seat.show", handle="dev")[0]["waiting"])
+    for text in (*(f"Point {number}." for number in range(30)), f"Go on\n\n{LINE}"):
+        ada_says(crew.shop, goal, text)
+    crew.shop.wait(lambda: crew.shop.call("workspace.consent", key=goal)[0]["automerge"])
+    crew.shop.call("seat.resume", handle="dev")
+    assert "at most 30 instructions" in crew.outcome()
+
+
 @each_kind
 @pytest.mark.certifies(3010, 3011)
 def test_automerge_in_the_leads_chat_covers_what_it_has_asked_for(asking):

@@ -32,9 +32,7 @@ from crewlet.features.landing.checks.lineage.places import (
     roots_of,
 )
 from crewlet.features.landing.checks.lineage.rights import may_approve
-from crewlet.features.landing.checks.machine import sentences
 from crewlet.features.landing.checks.machine.consent import (
-    MAX_WORDS,
     Consent,
     Lineage,
     Touch,
@@ -75,8 +73,8 @@ async def read_consent(host: Host, row: Landing, *, exact: bool) -> Consent:
     """Return the objections that still count against the branch, and whether `automerge` is set.
 
     Each objection gets its text, if that can still be read. If the agent has yet to be told an
-    instruction whose text is lost, or more than MAX_WORDS, a person must decide. With `exact`, the
-    read includes every confirmed write to the tracker; without, it may lag behind.
+    instruction whose text is lost, a person must decide. With `exact`, the read includes every
+    confirmed write to the tracker; without, it may lag behind.
     """
     consent = consent_of(await LineageReader(host, row, exact=exact).read())
     opened_at = await upgrade.shown_until(host, row)  # None, unless an old release has asked
@@ -86,11 +84,8 @@ async def read_consent(host: Host, row: Landing, *, exact: bool) -> Consent:
         known = one.among(row.words)
         words.append(known or replace(await _with_text(host, one), shown_at=shown_at))
     instructions = [await _with_text(host, one) for one in consent.instructions]
-    untold = [one for one in instructions if one.at > row.told_at]
-    lost = (f"what {one.by} wrote {one.where}" for one in untold if not one.text)
-    doubt = consent.doubt or _unreadable(lost)
-    if len(untold) > MAX_WORDS:
-        doubt = doubt or sentences.MANY_INSTRUCTIONS
+    lost = [one for one in instructions if not one.text and one.at > row.told_at]
+    doubt = consent.doubt or _unreadable(f"what {one.by} wrote {one.where}" for one in lost)
     return replace(consent, words=tuple(words), instructions=tuple(instructions), doubt=doubt)
 
 

@@ -30,6 +30,10 @@ MAX_WORDS: Final = 30
 WORDS_CHARS: Final = 500
 """How much of an objection's text a row keeps."""
 
+MANY_INSTRUCTIONS: Final = (
+    f"Its agent is told at most {MAX_WORDS} instructions, and there are more, so a person decides."
+)
+
 
 class Words(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """One objection of a person: a comment, another act that is not harmless, or a no.
@@ -117,7 +121,7 @@ class Consent(Struct, frozen=True, kw_only=True):
       force for all of the branch's work.
     - `instructions` are objections that their writer's `automerge` has ended, from outside the
       work's own item and conversation. The agent must be told of them before the merge.
-      If there are more than MAX_WORDS, the earliest may be missing.
+      Of more than MAX_WORDS it has the latest, and `doubt` says so.
     - `has_unread`: an objection that `automerge` has ended still waits in the agent's mailbox.
     - `refused_at` is the time of the last no, even if that has ended.
     - `doubt`, `is_cut` and `awaits_yes` are as in `Lineage`.
@@ -168,10 +172,10 @@ def consent_of(lineage: Lineage) -> Consent:
         left_out=tuple(dict.fromkeys(map(Words.source, rest)))[:MAX_WORDS],
         automerge=in_force[-1].words.by if covers_all else "",
         given_at=in_force[-1].words.at if covers_all else None,
-        instructions=tuple(to_tell[-MAX_WORDS - 1 :]),
+        instructions=tuple(to_tell[-MAX_WORDS:]),
         has_unread=any(one.is_unread for one in ended),
         refused_at=max((one.words.at for one in objections if one.effect == "no"), default=None),
-        doubt=lineage.doubt,
+        doubt=lineage.doubt or (MANY_INSTRUCTIONS if len(to_tell) > MAX_WORDS else ""),
         is_cut=lineage.is_cut,
         awaits_yes=lineage.awaits_yes,
     )

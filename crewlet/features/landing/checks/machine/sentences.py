@@ -52,9 +52,6 @@ OPENED_EARLY: Final = (
     "Its pull request was opened before the agent called it finished, so a person decides."
 )
 HAS_WITHDRAWN_WORK: Final = "It has the work of an item that was closed, so a person decides."
-MANY_INSTRUCTIONS: Final = (
-    f"Its agent is told at most {MAX_WORDS} instructions, and there are more, so a person decides."
-)
 MANY_PLACES: Final = "It has the work of over 20 conversations, so a person decides."
 FOREIGN: Final = "It has commits of a person, so a person decides."
 DISCUSSED: Final = "has written about this work, so a person decides."
