@@ -62,3 +62,12 @@ def test_each_message_of_a_chat_is_quoted_or_said_to_be_left_out(effect, written
 def test_a_refusal_by_command_that_is_stored_twice_counts_once():
     twice = [Mark(effect="no", by="ada", at=day(at), operation="workspace.refuse") for at in (1, 2)]
     assert Marks().adding(*twice).marks == (twice[1],)
+
+
+def test_a_message_is_known_by_its_id_whatever_it_was_taken_for():
+    def mark(effect, event_id):
+        return Mark(effect=effect, by="ada", at=day(1), event_id=event_id)
+
+    assert mark("words", "a").is_among([mark("no", "a")])
+    assert mark("words", "").is_among([mark("words", "a")])
+    assert not mark("words", "a").is_among([mark("words", "b"), mark("yes", "a")])

@@ -222,11 +222,12 @@ class LineageReader:
             self._note_unreadable(f"all words {where}")
         marks = list(stored.marks)
         if is_own and place.conversation == row.chat:
-            marks += self._marks_on_branch()
+            known = [*marks, *(mark for mark, _ in waiting)]
+            marks += [one for one in self._marks_on_branch() if not one.is_among(known)]
         found = [(mark, _touch(mark, place.name, where, is_own=is_own)) for mark in marks] + waiting
-        touches = {}  # by what, who and when, so that an act from two sources counts once
+        touches = {}  # by the act, so that one from two sources counts once
         for mark, touch in found:
-            act = mark.effect, mark.by, mark.at
+            act = mark.effect, mark.by, mark.at, mark.event_id
             if act in touches or await self._counts(mark, place):
                 touches[act] = touch
         for id, at in place.messages:

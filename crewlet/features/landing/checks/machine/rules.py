@@ -141,7 +141,7 @@ def _in_chat(row: Landing, given: inputs.Started) -> Landing:
         later = (one for one in row.said if one.read_at and one.read_at > given.asked_at)
         row = replace(row, asked_at=given.asked_at, said=tuple(later))
     words = tuple(one for one in given.said if one.read_at and one.read_at > row.asked_at)
-    each_once = {(one.by, one.read_at): one for one in (*row.said, *words)}
+    each_once = {(one.by, one.read_at, one.event_id): one for one in (*row.said, *words)}
     in_order = sorted(each_once.values(), key=lambda one: one.read_at or one.at)
     said, _ = split_latest(in_order, MAX_SAID, lambda one: one.by)
     row = replace(row, chat=given.chat, said=said)

@@ -361,8 +361,7 @@ class Recorder:
 
         def opened(row: Marks) -> Marks:
             still_open = tasks.adding(row.tasks, turn.turn_id, origin.since, channels)
-            known = {one.event_id for one in row.marks if one.event_id}
-            new = (one for one in marks if one.event_id not in known)
+            new = (one for one in marks if not one.is_among(row.marks))
             return replace(row.adding(*new), tasks=still_open)
 
         with suppress(UnreadableRow):

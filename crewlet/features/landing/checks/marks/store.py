@@ -75,6 +75,13 @@ class Mark(Struct, frozen=True, kw_only=True, omit_defaults=True):
     sent_at: datetime | None = None
     overtook: datetime | None = None
 
+    def is_among(self, marks: Iterable[Mark]) -> bool:
+        """Whether one of `marks` is the same objection. An old release has stored no `event_id`."""
+        objections = [one for one in marks if one.effect in ("words", "no")]
+        if self.event_id:
+            return any(one.event_id == self.event_id for one in objections)
+        return any((one.by, one.at) == (self.by, self.at) for one in objections)
+
     def follows(self, task_time: datetime) -> bool:
         """Whether it came after the task of that time, or while that task was delayed."""
         return self.at > task_time or (self.overtook is not None and self.overtook >= task_time)
