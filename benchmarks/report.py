@@ -57,7 +57,8 @@ class Report:
     ) -> None:
         """`ratios` are those of the single rounds, which give the range."""
         rounded = None if ratio is None else round(ratio, 3)
-        ends = (round(min(ratios), 3), round(max(ratios), 3)) if len(set(ratios)) > 1 else None
+        each = {round(one, 3) for one in ratios}
+        ends = (min(each), max(each)) if len(each) > 1 else None
         self.rows.append(Row(subject, metric, unit, round(value, 4), rounded, ends))
 
     def add_rounds(
