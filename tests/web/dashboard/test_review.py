@@ -220,3 +220,22 @@ def test_a_long_reason_reaches_the_agent_and_the_item_whole(shop, open_tab):
     for text in (shop.requests[key][-1], "\n".join(shop.comments(key))):
         assert "the price is 80" in text and "The end." in text
     assert "".join(shop.comments(key)).count("It is wrong.") in range(999, 1001)
+
+
+@pytest.mark.certifies(3003)
+def test_the_inbox_and_the_item_quote_words_and_say_where_the_rest_are(shop, open_tab):
+    goal = shop.file("ada")
+    key = waits(shop, "echo a > a.txt", parent=goal)
+    for number in range(31):
+        shop.write("work.comment", key=goal, text=f"Point {number}.")
+    shop.wait(lambda: "Point 30." in str(shop.waiting(key)))
+    tab = open_tab(shop)
+    for path in ("/", f"/work/{key}"):
+        main = tab.go(path)
+        if path == "/":
+            main.get_by_role("button", name="Send back").wait_for()
+            press(tab, "j", shop.waiting(key)[0]["id"])
+        main.locator(".banner", has_text=f"on its goal {goal}.").get_by_text("Only 30").wait_for()
+        assert main.locator(".words-since").count() == 30
+        tab.shot("words-inbox" if path == "/" else "words-item")
+    tab.check()
