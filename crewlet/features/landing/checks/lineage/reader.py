@@ -78,15 +78,27 @@ async def read_consent(host: Host, row: Landing, *, exact: bool) -> Consent:
     """
     consent = consent_of(await LineageReader(host, row, exact=exact).read())
     opened_at = await upgrade.shown_until(host, row)  # None, unless an old release has asked
-    words = []
+    words = {}  # a reply that a run has handed back comes again, with another id
     for one in consent.words:
         shown_at = opened_at if opened_at and one.at < opened_at else None
-        known = one.among(row.words)
-        words.append(known or replace(await _with_text(host, one), shown_at=shown_at))
+        found = await _stored_or_read(host, row, replace(one, shown_at=shown_at))
+        words[found.by, found.where, found.at, found.text] = found
     instructions = [await _with_text(host, one) for one in consent.instructions]
     lost = [one for one in instructions if not one.text and one.at > row.told_at]
     doubt = consent.doubt or _unreadable(f"what {one.by} wrote {one.where}" for one in lost)
-    return replace(consent, words=tuple(words), instructions=tuple(instructions), doubt=doubt)
+    return replace(consent, words=(*words.values(),), instructions=(*instructions,), doubt=doubt)
+
+
+async def _stored_or_read(host: Host, row: Landing, words: Words) -> Words:
+    """Return the objection as the row has it, or else with its text.
+
+    Without its text, a message would pass for any other that has the same writer and time.
+    """
+    of_event = [one for one in row.words or () if one.event_id == words.event_id]
+    if known := words.among(of_event):
+        return known
+    words = await _with_text(host, words)
+    return words.among(row.words) or words
 
 
 async def _with_text(host: Host, words: Words) -> Words:
