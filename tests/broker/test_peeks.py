@@ -1,0 +1,37 @@
+"""A look into a seat's mailbox costs no request for the messages that wait for their purge."""
+
+from datetime import UTC, datetime
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
+
+import pytest
+
+from actors.machines.mailbox_order import MailboxOrder
+from actors.system import run_virtual
+from crewlet import topics
+from crewlet.broker.jetstream.seats.listing import peek_seat
+from crewlet.broker.jetstream.wire.api import Stored
+from crewlet.broker.subjects import mailbox_of
+
+STORED = range(2, 202, 2)
+
+
+async def next_stored(stream, question):
+    found = [one for one in STORED if one >= question["seq"]]
+    return Stored("", found[0], datetime.now(UTC), b"", {}) if found else None
+
+
+@pytest.mark.certifies(3008)
+def test_a_peek_starts_at_the_first_message_that_is_not_settled():
+    order = MailboxOrder()
+    order.scanned(0, STORED[:-1])
+    for position in (*STORED[:-4], 196):
+        order.done(position)
+    mailbox = mailbox_of(topics.inbox("dev"))
+    leased = {mailbox: SimpleNamespace(opened=True, order=order)}
+    stream = SimpleNamespace(exists=AsyncMock(return_value=True), leased=leased)
+    api = SimpleNamespace(message=AsyncMock(side_effect=next_stored))
+
+    waiting = run_virtual(lambda: peek_seat(api, stream, mailbox, 10))
+    assert [one.position for one in waiting] == [194, 198, 200]
+    assert api.message.call_count == 5
