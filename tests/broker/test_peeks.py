@@ -22,7 +22,8 @@ async def next_stored(stream, question):
 
 
 @pytest.mark.certifies(3008)
-def test_a_peek_starts_at_the_first_message_that_is_not_settled():
+@pytest.mark.parametrize(("positions_hold", "reads"), [(True, 5), (False, 101)])
+def test_a_peek_skips_what_is_settled_unless_the_broker_may_be_restored(positions_hold, reads):
     order = MailboxOrder()
     order.scanned(0, STORED[:-1])
     for position in (*STORED[:-4], 196):
@@ -30,8 +31,9 @@ def test_a_peek_starts_at_the_first_message_that_is_not_settled():
     mailbox = mailbox_of(topics.inbox("dev"))
     leased = {mailbox: SimpleNamespace(opened=True, order=order)}
     stream = SimpleNamespace(exists=AsyncMock(return_value=True), leased=leased)
+    stream.positions_hold = lambda: positions_hold
     api = SimpleNamespace(message=AsyncMock(side_effect=next_stored))
 
     waiting = run_virtual(lambda: peek_seat(api, stream, mailbox, 10))
     assert [one.position for one in waiting] == [194, 198, 200]
-    assert api.message.call_count == 5
+    assert api.message.call_count == reads

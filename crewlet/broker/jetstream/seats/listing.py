@@ -56,8 +56,8 @@ async def peek_seat(
     if (box := stream.leased.get(mailbox)) is not None and box.opened:
         tried = box.order.tried
         settled = box.order.settled
-        if removal := box.order.removal():  # these wait for their purge, and each would cost a read
-            after = max(after, removal.through)
+        if stream.positions_hold() and (removal := box.order.removal()):
+            after = max(after, removal.through)  # they wait for their purge, and each costs a read
     else:
         attempts, _ = await stream.rows.load(mailbox)
         tried = frozenset(one.position for one in attempts)

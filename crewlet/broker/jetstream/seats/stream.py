@@ -454,8 +454,16 @@ class SeatStream:
         A replicated stream loses no writes in a crash, so its positions may be used at once.
         """
         self._connection.check_live()
-        if self._missing or not (self.announcements.live or self._replicated):
+        if not self._has_index():
             raise Unavailable("the client is reconnecting to the seats' stream")
+
+    def _has_index(self) -> bool:
+        return not self._missing and (self.announcements.live or self._replicated)
+
+    def positions_hold(self) -> bool:
+        """Whether the known positions still name the same messages, as they may not after a
+        reconnect to a restored broker."""
+        return self.is_checked() and self._has_index()
 
     async def _purge(self, subject: str, through: int = 0) -> int:
         request = {"filter": subject} | ({"seq": through + 1} if through else {})
