@@ -1,13 +1,10 @@
 """Which of a chat's stored acts hold the work of a delayed task."""
 
 from datetime import UTC, datetime, timedelta
-from types import SimpleNamespace
 
 import pytest
 from msgspec.structs import replace
 
-from actors.system import run_virtual
-from crewlet.features.landing.checks.lineage import reader
 from crewlet.features.landing.checks.machine.consent import Lineage, Touch, Words, consent_of
 from crewlet.features.landing.checks.marks.store import MAX_OF_WRITER, Mark, Marks
 
@@ -77,13 +74,18 @@ def test_a_message_is_known_by_its_id_whatever_it_was_taken_for():
     assert not mark("words", "a").is_among([mark("words", "b"), mark("yes", "a")])
 
 
-def test_a_message_does_not_pass_for_a_shown_one_of_the_same_instant(monkeypatch):
-    async def with_text(host, words):
-        return replace(words, text={"a": "Use tabs", "b": "Do not merge"}[words.event_id])
-
-    monkeypatch.setattr(reader, "_with_text", with_text)
-    new = Words(by="ada", at=day(1), where="in the chat", event_id="b")
-    shown = replace(new, event_id="a", text="Use tabs", shown_at=day(2))
-    row = SimpleNamespace(words=(shown,))
-    found = run_virtual(lambda: reader._stored_or_read(None, row, new))
-    assert (found.text, found.shown_at) == ("Do not merge", None)
+@pytest.mark.parametrize(
+    ("shown_text", "text", "event_id", "is_same"),
+    [
+        ("Use tabs", "", "a", True),
+        ("", "Use tabs", "a", True),
+        ("Use tabs", "Use tabs", "b", True),  # handed back by a run
+        ("Use tabs", "Do not merge", "b", False),
+        ("Use tabs", "", "b", False),
+        ("", "Do not merge", "b", False),
+    ],
+)
+def test_a_message_passes_for_no_other_of_the_same_instant(shown_text, text, event_id, is_same):
+    shown = Words(by="ada", at=day(1), where="in the chat", event_id="a", text=shown_text)
+    found = replace(shown, event_id=event_id, text=text).among([shown])
+    assert (found is shown) is is_same

@@ -90,12 +90,8 @@ async def read_consent(host: Host, row: Landing, *, exact: bool) -> Consent:
 
 
 async def _stored_or_read(host: Host, row: Landing, words: Words) -> Words:
-    """Return the objection as the row has it, or else with its text.
-
-    Without its text, a message would pass for any other that has the same writer and time.
-    """
-    of_event = [one for one in row.words or () if one.event_id == words.event_id]
-    if known := words.among(of_event):
+    """Return the objection as the row has it, or else with its text."""
+    if known := words.among(row.words):
         return known
     words = await _with_text(host, words)
     return words.among(row.words) or words

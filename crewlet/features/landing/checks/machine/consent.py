@@ -69,12 +69,15 @@ class Words(Struct, frozen=True, kw_only=True, omit_defaults=True):
         """Return the stored objection that is the same act as this one, or None.
 
         Only the text tells apart two changes in one write, or two posts in one second on a forge.
-        A text that is not known, or was erased, fits any.
+        A text that is not known, or was erased, fits any, except that of another message.
         """
         for one in stored or ():
             if (one.by, one.where, one.at) != (self.by, self.where, self.at):
                 continue
-            if not (one.text and self.text) or one.text in (self.text, self.stored().text):
+            if one.text and self.text:
+                if one.text in (self.text, self.stored().text):
+                    return one
+            elif not (one.event_id and self.event_id) or one.event_id == self.event_id:
                 return one
         return None
 
