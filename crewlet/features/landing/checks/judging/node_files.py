@@ -145,6 +145,8 @@ def _modules(name: str, roots: Iterable[Path]) -> Iterator[Path]:
             path /= part
             files = (path.with_suffix(".py"), path / "__init__.py", path / "__main__.py")
             yield from filter(os.path.isfile, files)
+            if not path.is_dir():
+                break
 
 
 def _editable_roots(module: str) -> list[Path]:
