@@ -86,6 +86,7 @@ def _no_garbage_collection() -> Iterator[None]:
     gc.enable()
 
 
+@cache
 def name_of(path: Path) -> str:
     return path.relative_to(ROOT).as_posix()
 

@@ -38,10 +38,11 @@ class Operated:
     def __init__(self, node: Node) -> None:
         self.node = node
         self.dispatcher = VerbDispatcher(node.parts, operations_of(node.parts))
+        self._verbs = self.dispatcher.verbs()
 
     def rows(self, verb: str, /, **args: object) -> Any:
         """Return the generator of a verb's rows. Invalid arguments raise Refused."""
-        return self.dispatcher.verbs()[verb].start(Raw(msgspec.json.encode(args)), ANN)
+        return self._verbs[verb].start(Raw(msgspec.json.encode(args)), ANN)
 
     async def ask(self, verb: str, /, **args: object) -> list[Row]:
         rows = self.rows(verb, **args)
