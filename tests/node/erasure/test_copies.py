@@ -160,7 +160,7 @@ def test_an_episode_is_not_recalled_while_its_erasure_runs():
     play(test)
 
 
-@pytest.mark.parametrize("waited_s", [1, 3600])
+@pytest.mark.parametrize("waited_s", [1, pytest.param(3600, marks=pytest.mark.slow)])
 def test_a_suspended_turn_goes_on_without_the_copies(waited_s):
     async def test(desk):
         await ada_teaches(desk)

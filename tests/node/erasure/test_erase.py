@@ -145,7 +145,8 @@ def test_a_run_that_held_the_seat_is_gone_and_its_result_resumes_nothing():
     play(test, ids=("n1", "n2"))
 
 
-@pytest.mark.parametrize("colleague", [pytest.param("paused", marks=pytest.mark.slow), "at work"])
+@pytest.mark.slow
+@pytest.mark.parametrize("colleague", ["paused", "at work"])
 @pytest.mark.certifies(3377)
 def test_an_open_question_ends_and_its_answer_wakes_no_one(colleague):
     async def test(desk):
@@ -463,6 +464,7 @@ def killed_at(number, monkeypatch):
     return left <= 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("every", [23, pytest.param(1, marks=pytest.mark.long)])
 @pytest.mark.certifies(3382)
 def test_an_erasure_outlasts_a_kill_at_each_write(every, monkeypatch):

@@ -10,6 +10,7 @@ from tests.node.erasure import traces
 from tests.node.erasure.traces import MARK
 
 
+@pytest.mark.slow
 @pytest.mark.certifies(3381)
 def test_a_purge_finds_a_former_key_behind_many_changes(monkeypatch):
     units = "units: [{name: Ops, project: OPS, roles: [{name: ops}]}]\n"

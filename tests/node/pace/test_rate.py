@@ -137,7 +137,7 @@ def test_a_stop_does_not_wait_for_the_rate_and_the_next_owner_goes_on(broker, tm
 
 
 @pytest.mark.certifies(3158)
-@pytest.mark.parametrize("idle_s", [0, 4000])
+@pytest.mark.parametrize("idle_s", [0, pytest.param(4000, marks=pytest.mark.slow)])
 def test_a_slow_rate_holds_through_restarts(idle_s):
     async def test(desk):
         slow = "rate: {turns: 2, per_s: 3600}, max_concurrent: 8"

@@ -152,12 +152,7 @@ def outcome_after(crew, rng, name, needs, act):
 @pytest.mark.real
 @pytest.mark.certifies(3001, 3006)
 @pytest.mark.parametrize(
-    ("seed", "most"),
-    [
-        pytest.param(0, 3, marks=pytest.mark.quick),
-        (1, 99),
-        pytest.param(2, 99, marks=pytest.mark.long),
-    ],
+    ("seed", "most"), [(0, 3), (1, 99), pytest.param(2, 99, marks=pytest.mark.long)]
 )
 def test_only_a_harmless_act_is_followed_by_a_merge(tmp_path, seed, most):
     rng = random.Random(seed)
