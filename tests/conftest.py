@@ -95,8 +95,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
                 item.add_marker(pytest.mark.long)
             seen[test] += 1
     selection.mark_quick(items)
-    # Stories wait for their nodes. Begun first, they run beside tests that keep the cores busy.
-    items.sort(key=lambda item: item.path.parent.name != "stories")
+    items.sort(key=selection.place_in_order)
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:

@@ -15,6 +15,14 @@ import pytest
 
 LEFT_OUT = ("real", "long", "slow")
 
+FIRST = (
+    "stories/test_stopped_work",
+    "stories/test_pull_requests",
+    "stories/test_consent",
+    "stories/",
+)
+"""Stories wait for their nodes, these the longest. At a run's end they would idle the cores."""
+
 _MARK_OF_A_FILE = re.compile(rf"^pytestmark = .*\bmark\.({'|'.join(LEFT_OUT)})\b", re.MULTILINE)
 
 
@@ -23,6 +31,10 @@ def mark_quick(items: Sequence[pytest.Item]) -> None:
         is_marked = any(mark.name in LEFT_OUT for mark in item.iter_markers())
         if not is_marked and not _is_left_out(item.path.parent):
             item.add_marker(pytest.mark.quick)
+
+
+def place_in_order(item: pytest.Item) -> int:
+    return next((place for place, part in enumerate(FIRST) if part in item.nodeid), len(FIRST))
 
 
 def has_no_quick_test(file: Path) -> bool:
