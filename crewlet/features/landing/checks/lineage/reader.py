@@ -82,7 +82,7 @@ async def read_consent(host: Host, row: Landing, *, exact: bool) -> Consent:
     for one in consent.words:
         shown_at = opened_at if opened_at and one.at < opened_at else None
         found = await _stored_or_read(host, row, replace(one, shown_at=shown_at))
-        words[found.by, found.where, found.at, found.text] = found
+        words[found.by, found.where, found.at, found.text or found.event_id] = found
     instructions = [await _with_text(host, one) for one in consent.instructions]
     lost = [one for one in instructions if not one.text and one.at > row.told_at]
     doubt = consent.doubt or _unreadable(f"what {one.by} wrote {one.where}" for one in lost)
