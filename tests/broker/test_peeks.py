@@ -22,8 +22,12 @@ async def next_stored(stream, question):
 
 
 @pytest.mark.certifies(3008)
-@pytest.mark.parametrize(("positions_hold", "reads"), [(True, 5), (False, 101)])
-def test_a_peek_skips_what_is_settled_unless_the_broker_may_be_restored(positions_hold, reads):
+@pytest.mark.parametrize(
+    ("positions_hold", "found", "reads"), [(True, [194, 198, 200], 5), (False, [2, 4, 6, 8], 4)]
+)
+def test_a_peek_skips_what_is_settled_unless_the_broker_may_be_restored(
+    positions_hold, found, reads
+):
     order = MailboxOrder()
     order.scanned(0, STORED[:-1])
     for position in (*STORED[:-4], 196):
@@ -32,8 +36,9 @@ def test_a_peek_skips_what_is_settled_unless_the_broker_may_be_restored(position
     leased = {mailbox: SimpleNamespace(opened=True, order=order)}
     stream = SimpleNamespace(exists=AsyncMock(return_value=True), leased=leased)
     stream.positions_hold = lambda: positions_hold
+    stream.rows = SimpleNamespace(load=AsyncMock(return_value=([], 0)))
     api = SimpleNamespace(message=AsyncMock(side_effect=next_stored))
 
-    waiting = run_virtual(lambda: peek_seat(api, stream, mailbox, 10))
-    assert [one.position for one in waiting] == [194, 198, 200]
+    waiting = run_virtual(lambda: peek_seat(api, stream, mailbox, 4))
+    assert [one.position for one in waiting] == found
     assert api.message.call_count == reads

@@ -53,10 +53,10 @@ async def peek_seat(
     """The oldest `most` messages above the position `after` that are not settled."""
     if most <= 0 or not await stream.exists(mailbox):
         return []
-    if (box := stream.leased.get(mailbox)) is not None and box.opened:
+    if (box := stream.leased.get(mailbox)) is not None and box.opened and stream.positions_hold():
         tried = box.order.tried
         settled = box.order.settled
-        if stream.positions_hold() and (removal := box.order.removal()):
+        if removal := box.order.removal():
             after = max(after, removal.through)  # they wait for their purge, and each costs a read
     else:
         attempts, _ = await stream.rows.load(mailbox)
