@@ -66,6 +66,7 @@ def test_small_cycles_do_not_pile_up(tmp_path, function):
         check(company, children=3, turns=300)
 
 
+@pytest.mark.quick
 @pytest.mark.certifies(1723)
 def test_cycles_that_grow_old_within_a_turn_do_not_pile_up(tmp_path):
     company = Company(tmp_path, company_with("python: 'leaky:plain'"))
