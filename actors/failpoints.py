@@ -5,8 +5,6 @@ Separate several with commas. If none is armed, a failpoint costs one comparison
 have no failpoints, because they do no I/O.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 from typing import Final

@@ -4,8 +4,6 @@ A child that runs no other program, such as a worker of `multiprocessing`, inher
 It can outlive the node, and would then keep the next one from starting.
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from typing import Final, Protocol

@@ -1,7 +1,5 @@
 """The commands and replies that actors send each other. All are frozen and shared by reference."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from msgspec import Struct

@@ -5,8 +5,6 @@ first message is routed. In a drain, the router and the seats finish their turns
 rest. Then the gateway flushes its settlements, and the session ends last.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
 from typing import Final

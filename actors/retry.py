@@ -4,8 +4,6 @@ Only transient errors are retried. A call that the broker can never accept (the 
 the message is too large) is logged and given up.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable

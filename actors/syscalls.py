@@ -4,8 +4,6 @@
 <sys/un.h> and <sys/ucred.h>, which Python does not name.
 """
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os

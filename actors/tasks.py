@@ -1,7 +1,5 @@
 """Background tasks that their owner keeps and ends. The event loop holds only weak references."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Coroutine, Iterator
 from typing import Any

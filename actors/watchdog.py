@@ -5,8 +5,6 @@ Fences reject its completions but cannot stop its handlers' side effects. So the
 immediately, and its supervisor restarts it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

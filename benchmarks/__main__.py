@@ -1,7 +1,5 @@
 """`python -m benchmarks NAME [--json] [--quick]`: run one benchmark and print its rows."""
 
-from __future__ import annotations
-
 import argparse
 import importlib
 import json

@@ -4,8 +4,6 @@ Each system runs in its own process. The limit is two asyncio tasks with two bar
 CPU time of all processes of a system. Slower systems get smaller counts.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping, Sequence
 from contextlib import AsyncExitStack

@@ -6,8 +6,6 @@ and size that the soak leaves in the other streams. They have no message ids, be
 keeps in memory only those of the last two minutes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """The bare loop and crewlet's, as subjects of the `agents` benchmark."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import tempfile

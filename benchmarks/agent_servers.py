@@ -4,8 +4,6 @@
 standard input closes. The endpoint keeps no state: the prompt names a tool and a number of calls.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

@@ -4,8 +4,6 @@ All subjects run in this process against one scripted endpoint and one MCP serve
 subject each job once, in a rotating order. Figures are medians of the passes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import os

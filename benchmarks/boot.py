@@ -4,8 +4,6 @@ The mailboxes are first created alone. Then a node boots on an empty folder, han
 seat, stops, and boots again.
 """
 
-from __future__ import annotations
-
 import asyncio
 import tempfile
 import time

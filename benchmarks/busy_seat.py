@@ -1,7 +1,5 @@
 """Twelve items on one agent with `max_concurrent: 5`, and a chat meanwhile, on a real node."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import math

@@ -3,8 +3,6 @@
 It counts bytes in the strict doubles of the four APIs, so the machine's load does not matter.
 """
 
-from __future__ import annotations
-
 import importlib
 from pathlib import Path
 from tempfile import TemporaryDirectory

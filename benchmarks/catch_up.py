@@ -1,7 +1,5 @@
 """How long an empty copy of the tracker takes to follow a log of a million records to its end."""
 
-from __future__ import annotations
-
 import asyncio
 
 from benchmarks import statelog_catch_up

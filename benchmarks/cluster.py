@@ -1,7 +1,5 @@
 """NATS servers for a benchmark: one, or three that form a cluster."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 import socket

@@ -4,8 +4,6 @@ The start-up hooks of an environment, such as that of an editable install, make 
 So each program also runs in an empty environment that finds the same packages by their paths.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import subprocess

@@ -5,8 +5,6 @@ put without a fence. It is compared with a fence in a header, which cannot also 
 is new, with an atomic batch, which can, and with the store's `record`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import secrets

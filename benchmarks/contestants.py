@@ -1,7 +1,5 @@
 """The contestants of `pull`: the bare loop that is the limit, other clients, and a seat."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Sequence

@@ -3,8 +3,6 @@
 It uses the rig of the browser tests, so it needs a checkout, playwright and Chromium.
 """
 
-from __future__ import annotations
-
 import importlib.util
 import time
 from concurrent.futures import ThreadPoolExecutor

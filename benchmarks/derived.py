@@ -4,8 +4,6 @@ The vectors are random, because an exact scan takes the same time for any. The t
 that of the scan, the word index and the score; a model adds its time for the query.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 import tracemalloc

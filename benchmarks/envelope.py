@@ -1,7 +1,5 @@
 """Events and publishers for other benchmarks, and the steps of an event that `machine` times."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from datetime import UTC, datetime
 from typing import Final

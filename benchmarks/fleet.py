@@ -6,8 +6,6 @@ seats to a second one, which is killed, and a third takes over. Last, the leader
 stream is killed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import tempfile

@@ -4,8 +4,6 @@ This is the mailbox path alone: no router, no ledger and no events. The publishe
 share one client in the benchmark's process.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import time

@@ -5,8 +5,6 @@ leaves; then they swap roles. The time runs from the release of each seat's leas
 node has attached its mailboxes. `fleet` measures a node that is killed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import tempfile
 from collections.abc import AsyncIterator

@@ -5,8 +5,6 @@ event store, spread over its last ten days, because a node would need ten minute
 The broker gets those that it would have kept.
 """
 
-from __future__ import annotations
-
 import asyncio
 import tempfile
 import time

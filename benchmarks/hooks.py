@@ -5,8 +5,6 @@ as settled when a plain connection receives its `agent_turn_completed` event, wh
 publishes after the ledger has stored the completion.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import hmac

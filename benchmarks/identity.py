@@ -2,8 +2,6 @@
 
 The ratio compares the larger company with the smaller one, for each person."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from typing import Final

@@ -4,8 +4,6 @@ CPU time is measured over whole minutes, because each fetch ends and starts agai
 The worst minute is reported.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 from collections.abc import Sequence

@@ -7,8 +7,6 @@ of that data, and are asked in turns. "node" is the node and its broker; "comman
 of the command. The tracker has the time of the broker, so `report` lists the items of all nights.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

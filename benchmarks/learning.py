@@ -1,7 +1,5 @@
 """What a turn's first message costs and, with `--model`, whether reflection improves a seat."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import tempfile

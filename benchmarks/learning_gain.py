@@ -4,8 +4,6 @@ A scripted maintainer corrects each wrong label. A quarter of the issues hold pl
 The issues and the corrections are made from templates, which a model wrote.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import random

@@ -3,8 +3,6 @@
 The handlers are Python functions and the check is `true`, so what is left is git and the node.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import tempfile

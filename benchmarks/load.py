@@ -1,7 +1,5 @@
 """The load that `turns` puts on every system: a closed loop, single calls, and a steady rate."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Awaitable, Callable

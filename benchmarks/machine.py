@@ -4,8 +4,6 @@ A consumer handles drains of twenty messages, a drain is split into conversation
 placed on nodes. There is no I/O, and so no limit to compare with.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from functools import partial

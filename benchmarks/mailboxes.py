@@ -3,8 +3,6 @@
 The limit is a bare loop that writes the same marker messages at the same concurrency.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time

@@ -1,7 +1,5 @@
 """Print the median of several runs of one benchmark: `python -m benchmarks.median RUN.json ...`."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Sequence
 from pathlib import Path

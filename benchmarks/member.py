@@ -5,8 +5,6 @@ input ends, and prints a line of JSON for each event of its seats. Times are of 
 which all processes of the machine share.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """Measures the wall time and the CPU time of a block."""
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Iterator

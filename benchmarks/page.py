@@ -11,8 +11,6 @@ has a line for each value. `only` and `without` choose the metrics with the word
 unit. A test checks that the page matches the results.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable, Mapping, Sequence

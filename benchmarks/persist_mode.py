@@ -4,8 +4,6 @@ Prints one JSON row for each round of the `turns` load and for each kill of the 
 modes alternate. docs/internals/adr/0025-events-stay-synced.md has the results.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """An embedded broker in which benchmarks fill mailboxes and wait until they are empty."""
 
-from __future__ import annotations
-
 import asyncio
 import tempfile
 from collections.abc import AsyncIterator, Sequence

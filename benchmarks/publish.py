@@ -5,8 +5,6 @@ bare nats-py request that JetStream answers. It is compared with nats-py's `publ
 broker port, and with a node's publisher, which also creates and encodes the event.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Awaitable, Callable, Sequence

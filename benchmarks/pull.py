@@ -5,8 +5,6 @@ from a durable consumer. It is compared with other NATS clients, with a seat on 
 leased mailbox, and with two task queues on Redis.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Sequence

@@ -3,8 +3,6 @@
 The limits are a bare insert of the same JSON, the same work without a store, and a bare query.
 """
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import tempfile

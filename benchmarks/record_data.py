@@ -4,8 +4,6 @@ The rows are made in SQL, in the product's tables, because the writer would need
 million. A turn has five events with random ids, and one turn in a hundred fails.
 """
 
-from __future__ import annotations
-
 import itertools
 import re
 from collections.abc import Awaitable, Callable, Sequence

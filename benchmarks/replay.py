@@ -5,8 +5,6 @@ scripted model applies its patch. A request to merge is approved. The repository
 The exit code is 1 if a merged tree differs from the original, or if nothing was merged.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import json

@@ -1,7 +1,5 @@
 """What a benchmark prints: rows of subject, metric, unit, value and ratio to the limit."""
 
-from __future__ import annotations
-
 import os
 import platform
 import subprocess

@@ -1,7 +1,5 @@
 """`node.request` beside DBOS's call in its own process, and beside `send` with `on_answer`."""
 
-from __future__ import annotations
-
 import asyncio
 import tempfile
 import time

@@ -1,7 +1,5 @@
 """Runs subjects in alternating rounds and reports their medians."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 
 from benchmarks.report import Report

@@ -1,7 +1,5 @@
 """Follows the writes of leases, to tell how long each seat was without a node."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """What the gateway adds to a request, its memory during a large push, and what runs cost."""
 
-from __future__ import annotations
-
 import asyncio
 import http.client
 import json

@@ -5,8 +5,6 @@ Institute for AI); claims and labels are under CC BY 4.0, and the abstracts unde
 `SCIFACT_DIR` names a folder with `corpus.jsonl` (or `.jsonl.xz`), `queries.jsonl` and `qrels.tsv`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import lzma

@@ -4,8 +4,6 @@ It plays whole seeds as `crewlet simulate` does, with faults, checks and recover
 shrinking.
 """
 
-from __future__ import annotations
-
 from statistics import median
 from typing import Final
 

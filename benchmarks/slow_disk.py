@@ -1,7 +1,5 @@
 """`turns` at saturation on a disk whose syncs take 2 ms longer, as those of a network disk do."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from typing import Final

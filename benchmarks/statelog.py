@@ -4,8 +4,6 @@ The limits are an acknowledged append and bare SQLite. etcd and Redis run beside
 installed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from dataclasses import dataclass

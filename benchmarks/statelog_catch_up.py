@@ -3,8 +3,6 @@
 Run as a script, it reads the server's URL from standard input and prints its figures as JSON.
 """
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import hashlib

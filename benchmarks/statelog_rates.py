@@ -1,7 +1,5 @@
 """Reads and writes of a copy of the tracker, beside bare appends, bare SQLite, etcd and Redis."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import json

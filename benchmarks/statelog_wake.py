@@ -1,7 +1,5 @@
 """The time from a write to the tracker until the assignee's turn begins, on one node."""
 
-from __future__ import annotations
-
 import asyncio
 import tempfile
 import time

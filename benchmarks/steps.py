@@ -1,7 +1,5 @@
 """Durable steps a second beside those of DBOS, and whether a late step takes longer."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import subprocess

@@ -6,8 +6,6 @@ or with DBOS's client and LISTEN/NOTIFY. CPU time is that of both processes and 
 A second part gives an `openai` seat a streamed answer that has no reader, beside the last release.
 """
 
-from __future__ import annotations
-
 import asyncio
 import importlib
 import os

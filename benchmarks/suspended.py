@@ -1,7 +1,5 @@
 """A node of `crewlet up` while 1,000 tasks of one seat wait with `holds_seat=False`."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import sys

@@ -1,7 +1,5 @@
 """Runs nats-server and PostgreSQL under strace, to count their syncs or to slow them down."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -3,8 +3,6 @@
 Each item is done by a node with a scripted model, and then by a shell. The first is not timed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

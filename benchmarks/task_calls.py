@@ -4,8 +4,6 @@ Each size has a node of its own, with so many waiting tasks, delayed ones and de
 callers share the nodes' process, except for the commands.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import tempfile

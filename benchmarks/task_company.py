@@ -1,7 +1,5 @@
 """A real node with one agent, whose scripted model works on items in a repository."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time

@@ -4,8 +4,6 @@ Each node has its embedded server, with synced writes. The last release comes fr
 code take turns, each round in a new process.
 """
 
-from __future__ import annotations
-
 import asyncio
 import importlib
 import os

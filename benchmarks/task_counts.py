@@ -1,7 +1,5 @@
 """What the node itself spends on an item, with a check that does nothing."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """What a small item costs in a repository of 2,600 files, with a `setup` that does nothing."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import time

@@ -4,8 +4,6 @@ An aged node and a young one do their items in turns, so a drift of the machine'
 both alike. Each has its own process, and so pays for its own heap and background work.
 """
 
-from __future__ import annotations
-
 import asyncio
 import multiprocessing
 import os

@@ -1,7 +1,5 @@
 """Three projects with real packages, and a registry on loopback that counts what it sends."""
 
-from __future__ import annotations
-
 import json
 import os
 import shlex

@@ -4,8 +4,6 @@ On a distant broker the start takes that many round trips. The node starts a sec
 folder. Each answer is held back, so that requests that can overlap do overlap.
 """
 
-from __future__ import annotations
-
 import asyncio
 import tempfile
 from collections.abc import Iterator

@@ -5,8 +5,6 @@ the same work under the same load where they are installed. Each figure is the m
 but a p99 is that of all their calls. Each round starts new processes on new folders.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 import sys

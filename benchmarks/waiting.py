@@ -3,8 +3,6 @@
 The same node is measured without callers, and then with those of each client.
 """
 
-from __future__ import annotations
-
 import asyncio
 import tempfile
 import time

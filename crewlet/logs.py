@@ -4,8 +4,6 @@ crewlet's modules log through structlog. `configure` sets up a process that crew
 embedding program, `use_standard_logging` sends the events to the `logging` logger `crewlet`.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import re

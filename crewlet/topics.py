@@ -4,8 +4,6 @@ If a producer and a consumer disagree about a subject, messages go unread withou
 subjects are built here, and a test fails if another module builds one.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Iterable

@@ -7,8 +7,6 @@ If a node dies between the comment and the turn's record, the turn runs again; `
 such a seed. The fix is to let the tracker drop duplicates by event id.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 

@@ -1,7 +1,5 @@
 """Clocks that leave out the time in which the machine runs other processes."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import selectors

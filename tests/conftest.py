@@ -1,7 +1,5 @@
 """Setup for all tests: signals, the import path, seeds, and our plugins."""
 
-from __future__ import annotations
-
 import asyncio
 import fcntl
 import gc

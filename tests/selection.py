@@ -4,8 +4,6 @@ A test is left out if it, its file or its folder's `__init__.py` has one of the 
 A test that has `quick` in its source runs all the same.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from functools import cache

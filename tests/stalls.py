@@ -5,8 +5,6 @@
 A test that fails only here has a race, or has found one in the product. Linux only.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import os

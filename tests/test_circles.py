@@ -1,7 +1,5 @@
 """Checks that there are no import cycles, at run time or for type checkers."""
 
-from __future__ import annotations
-
 from graphlib import CycleError, TopologicalSorter
 
 import grimp

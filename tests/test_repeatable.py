@@ -1,7 +1,5 @@
 """The quick suite draws the same examples in every run, and its workers share no port."""
 
-from __future__ import annotations
-
 import re
 import sys
 import types

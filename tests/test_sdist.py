@@ -1,7 +1,5 @@
 """The source archive holds what the README links to."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import sys

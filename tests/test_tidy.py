@@ -1,7 +1,5 @@
 """Checks the source for the project's rules: sizes, forbidden calls, and where topics are built."""
 
-from __future__ import annotations
-
 import ast
 import gc
 import re

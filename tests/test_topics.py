@@ -1,7 +1,5 @@
 """Subjects: their syntax, their owners, and that no two mailboxes share one."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import assume, given, settings
 from hypothesis import strategies as st

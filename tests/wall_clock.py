@@ -4,8 +4,6 @@ The rule looks at what a test sets up, and not at how long it then waits. So it 
 verdict on a busy machine.
 """
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import signal

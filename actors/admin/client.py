@@ -1,7 +1,5 @@
 """The client of an admin endpoint. Each call uses its own connection."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import math

@@ -8,8 +8,6 @@ disconnects, the generators are closed.
 A verb that "follows" streams rows until the client leaves or the node stops.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

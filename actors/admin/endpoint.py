@@ -1,7 +1,5 @@
 """The admin endpoint of a running node: a Unix socket that serves a fixed table of verbs."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

@@ -5,8 +5,6 @@ no task: the callers read the socket themselves while they wait. So an idle conn
 attention, and nothing is left behind when a loop ends or the process forks.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import math

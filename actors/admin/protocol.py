@@ -1,7 +1,5 @@
 """The admin socket's protocol: JSON lines for requests and replies, and the Verb type."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Callable
 from dataclasses import dataclass
 from typing import Any, Final

@@ -7,8 +7,6 @@ A call that has begun is woken when its reply is complete or the connection has 
 stays open until the last caller has left, because callers may still be polling its descriptor.
 """
 
-from __future__ import annotations
-
 import itertools
 import socket
 import weakref

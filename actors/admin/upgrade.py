@@ -1,7 +1,5 @@
 """The failures of a call between a client and a node of different protocols."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec.structs import replace

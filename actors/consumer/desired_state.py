@@ -4,8 +4,6 @@ It says which mailboxes are attached under which lease, which holds are set, and
 reply. Incarnations share no other state, and only the consumer's own actor writes to it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 from msgspec import Struct, field

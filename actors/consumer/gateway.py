@@ -10,8 +10,6 @@ call runs as an effect, and its result goes to the `_on_...` method that `_ends`
 To *recall* a fetch is to end it early. A *verdict* says how a delivery is settled.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine, Sequence
 from functools import partial

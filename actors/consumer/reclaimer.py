@@ -3,8 +3,6 @@
 It is for a broker that does not lease mailboxes, and so keeps a consumer for each.
 """
 
-from __future__ import annotations
-
 import structlog
 
 from actors.delivery import Mailbox

@@ -1,7 +1,5 @@
 """The seat: an actor that owns its inbox, control and reflect mailboxes."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec import Struct

@@ -3,8 +3,6 @@
 The call is an *effect*, an asyncio task of its own, so an error in it cannot fail the actor.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final, cast
 

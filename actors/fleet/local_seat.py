@@ -3,8 +3,6 @@
 A row's `about` is a mapping of texts for facts that have no field of their own.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec import Struct

@@ -1,7 +1,5 @@
 """The root actor's handle on the fleet actors, from joining the fleet to leaving it."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """The commands and replies of the fleet actors."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from msgspec import Struct

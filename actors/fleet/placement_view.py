@@ -6,8 +6,6 @@ left for a while to the node that should get it. After that, any node may acquir
 A `Placeable` is a seat or singleton with its demands on a node. Its `Place` adds who holds it now.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from typing import Final
 

@@ -4,8 +4,6 @@ It writes the session's deadlines into the shared `Session`, so that lease check
 message that may still be queued.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import structlog

@@ -4,8 +4,6 @@ A singleton (`worker:NAME`) is acquired, released and fenced like a seat. It run
 instead of reading mailboxes.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Coroutine
 from typing import Any, Final

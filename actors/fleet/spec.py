@@ -1,7 +1,5 @@
 """A node's fleet configuration, and the encoding of roles, labels and facts in its row."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from typing import Any, Final
 

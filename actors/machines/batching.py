@@ -1,7 +1,5 @@
 """Collects fetched messages into a batch and splits the batch into partitions."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 

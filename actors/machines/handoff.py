@@ -16,8 +16,6 @@ The caller carries out effects in order and answers each with the matching input
 ends, it sends `Fence` to every seat.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from enum import Enum
 from typing import Any, Final, TypeAlias

@@ -11,8 +11,6 @@ The caller carries out effects in order and answers each `Look` or `Write` once;
 outstanding at a time. Each `Wake` replaces the previous one.
 """
 
-from __future__ import annotations
-
 from enum import Enum
 from typing import Final, TypeAlias
 

@@ -3,8 +3,6 @@
 A partition's `letters` are its messages.
 """
 
-from __future__ import annotations
-
 import heapq
 import math
 from collections.abc import Collection, Mapping, Sequence

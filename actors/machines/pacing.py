@@ -5,8 +5,6 @@ few seats are unowned at a time, and the rest keep running here. The limit grows
 acquired quickly and shrinks when they are not.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -9,8 +9,6 @@
   operator moved are released last.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final, Literal, TypeAlias
 

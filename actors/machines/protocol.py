@@ -4,8 +4,6 @@ Nodes of different protocols cannot share a fleet. The newer node yields, becaus
 knows the difference: it refuses to start, or acquires no seats if it is already running.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Final, TypeAlias
 

@@ -3,8 +3,6 @@
 A `Verdict` here is how a delivery is settled: done, retry, requeue or dead letter.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

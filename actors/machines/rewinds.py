@@ -4,8 +4,6 @@ The restored lease rows say nothing about who runs a seat now. So the node acqui
 every session that it knew has expired, and then continues the epochs that it knew (ADR 9).
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from actors.fleet.lease import Lease, era_of

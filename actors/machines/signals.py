@@ -1,7 +1,5 @@
 """The states, inputs and effects of the consumer state machine."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import Enum
 from typing import TypeAlias

@@ -1,7 +1,5 @@
 """Lease timing: the durations and the constraints between them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from math import isfinite
 from typing import Final

@@ -4,8 +4,6 @@ A consumer that "looks ahead" fetches more messages than one turn takes, and cho
 checker `Choices` reads these records from the history to verify each choice.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import partial
 

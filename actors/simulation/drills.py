@@ -8,8 +8,6 @@ A code such as L4 or S21 names the liveness or safety property that a drill test
 just causes a situation and marks it in the history; the checkers judge what follows.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

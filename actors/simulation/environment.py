@@ -1,7 +1,5 @@
 """What a simulated fleet needs from outside: a broker, and the program that nodes run."""
 
-from __future__ import annotations
-
 from collections.abc import Coroutine, Sequence
 from typing import Any, Final, Protocol
 

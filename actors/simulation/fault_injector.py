@@ -1,7 +1,5 @@
 """Injects the faults of a plan, each at its time, and ends them again."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from typing import Final

@@ -1,7 +1,5 @@
 """The simulated nodes, and how their processes start, pause, die and restart."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from random import Random

@@ -7,8 +7,6 @@ Each drill names the invariants that it tests (see docs/reference/simulation.md)
 at the point by which its moves must be finished.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from functools import partial

@@ -3,8 +3,6 @@
 Checkers read each record as it is written. Two runs are the same if their digests are equal.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections import deque
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """One simulated node, across all its processes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine
 from random import Random
 from typing import Any, Protocol

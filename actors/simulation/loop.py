@@ -4,8 +4,6 @@ It has no sockets, threads or selector. Everything is a callback at a virtual ti
 repeatable.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 from asyncio import events

@@ -4,8 +4,6 @@ Each direction keeps its order. A lost request has no effect; after a lost reply
 unknown. When a process is paused or killed, its last writes may not have been sent yet.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable, Coroutine

@@ -5,8 +5,6 @@ order and the input in its order, and the simulation's seed decides how the two 
 process never runs again.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 from collections import deque

@@ -1,7 +1,5 @@
 """Runs one seed, from the first boot to the final checks."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial

@@ -3,8 +3,6 @@
 A *decision* is one fault of a simulation's plan, with its time.
 """
 
-from __future__ import annotations
-
 import gc
 from collections.abc import Callable, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """The broker client of one simulated process: the real `LeasedMailboxes` over a `SimulatedLog`."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Container, Sequence
 from functools import partial
 

@@ -1,7 +1,5 @@
 """`actors.ports.MailboxLog` of one simulated process: each call crosses its connection."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Mapping, Sequence

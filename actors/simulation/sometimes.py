@@ -4,8 +4,6 @@ A run also passes if its faults never hit anything, for example if no node is ev
 turn. So a campaign (a run of many seeds) reports which of these situations it did not reach.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

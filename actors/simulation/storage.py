@@ -4,8 +4,6 @@ It wraps a correct log, and adds three faults: a read that a lagging replica ans
 is confirmed but lost, and deleted messages that come back after the broker is killed.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Collection, Sequence
 from random import Random

@@ -1,7 +1,5 @@
 """What led to a violation: a run's faults, and its turns that were cut or repeated."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Collection, Sequence

@@ -1,7 +1,5 @@
 """The workload: messages with known keys, each published until the broker confirms it."""
 
-from __future__ import annotations
-
 import asyncio
 from random import Random
 from typing import Final

@@ -4,8 +4,6 @@ The world is an event loop that never pauses; the broker, the operator and the f
 loop of each `Process` runs inside it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 from collections import deque

@@ -1,7 +1,5 @@
 """The Actor base class: dispatch by message type, with actions committed on return."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine
 from functools import partial
 from typing import Any, ClassVar, Final, cast

@@ -1,7 +1,5 @@
 """The lifecycle of an `Actor`: start, supervision of failures, restart and stop."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 from typing import Final

@@ -1,7 +1,5 @@
 """Actor addresses, and the protocol of what receives their messages."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Protocol
 

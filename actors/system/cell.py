@@ -4,8 +4,6 @@ An "incarnation" is one instance of the actor's class; a restart replaces it, an
 and the mailbox. An "effect" is a coroutine that the actor has started.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """The system clock, and a clock that follows an event loop's time."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from datetime import UTC, datetime, timedelta

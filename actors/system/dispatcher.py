@@ -4,8 +4,6 @@ A "cell" is the runtime's wrapper of one actor and its mailbox. In one "turn", a
 of its messages. A "slice" is one callback of the event loop, which runs many turns.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import logging

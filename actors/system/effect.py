@@ -1,7 +1,5 @@
 """Effects: coroutines that run concurrently with an actor's handlers, each in its own task."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Coroutine
 from typing import Any

@@ -1,7 +1,5 @@
 """The targets of addresses that are not actors."""
 
-from __future__ import annotations
-
 import asyncio
 import queue
 

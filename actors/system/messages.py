@@ -1,7 +1,5 @@
 """Messages that the system sends to actors, and its reports about them."""
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 from actors.system.address import Address

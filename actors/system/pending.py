@@ -1,7 +1,5 @@
 """Queued messages that can still be withdrawn: timers, termination and child notices."""
 
-from __future__ import annotations
-
 from typing import Any, Protocol
 
 from actors.system.address import Address

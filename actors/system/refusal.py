@@ -1,7 +1,5 @@
 """The Thespian features that this system base refuses, with the reasons."""
 
-from __future__ import annotations
-
 from typing import Final, NoReturn
 
 from thespian.actors import ActorSystemException

@@ -9,8 +9,6 @@ which a restart replaces. A *turn* here is a run of messages of one cell, after 
 get the dispatcher. An *effect* is a coroutine that a handler has started.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine
 from functools import partial
 from typing import Any, ClassVar, Final

@@ -1,7 +1,5 @@
 """Actions that a handler has requested and that must be undone if it raises."""
 
-from __future__ import annotations
-
 from collections.abc import Coroutine
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Supervision rules: what happens to an actor whose handler raised."""
 
-from __future__ import annotations
-
 from random import Random
 from typing import Final, Literal, TypeAlias
 

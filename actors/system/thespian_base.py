@@ -4,8 +4,6 @@
 Thespian's.
 """
 
-from __future__ import annotations
-
 import asyncio
 import concurrent.futures
 import queue

@@ -5,8 +5,6 @@ Messages are sent immediately. If a handler raises, its message is retried once 
 the sender as a PoisonMessage. An exit request waits in line like any other message.
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import traceback

@@ -3,8 +3,6 @@
 Both use chat completions, keep their connections and cache the tool list. They store nothing.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import AbstractAsyncContextManager, asynccontextmanager

@@ -1,7 +1,5 @@
 """A DBOS workflow of one step, on SQLite or PostgreSQL. Both sync each commit by default."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import secrets

@@ -1,7 +1,5 @@
 """The workflows of `step_apps` for DBOS, as coroutines and as plain functions."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from dbos import DBOS

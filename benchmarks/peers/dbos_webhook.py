@@ -3,8 +3,6 @@
 Run as a script, it is the server. It answers a webhook when the workflow has ended.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import hmac

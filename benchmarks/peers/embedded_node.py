@@ -1,7 +1,5 @@
 """A node in the callers' own process, as DBOS is. Its server syncs each write."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from functools import partial

@@ -4,8 +4,6 @@ etcd syncs each write by default. Its JSON gateway or a full gRPC library would 
 crewlet's own client costs the broker.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import shutil

@@ -5,8 +5,6 @@
 the other peers' figures.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import importlib

@@ -1,7 +1,5 @@
 """Workers of the task queues on Redis: each is filled while paused and drained on command."""
 
-from __future__ import annotations
-
 import threading
 import time
 from contextlib import ExitStack

@@ -4,8 +4,6 @@ A job has 500 bytes, does nothing, and is acknowledged after it ran. Each queue 
 server, which syncs like the broker.
 """
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Mapping, Sequence
 from contextlib import AsyncExitStack

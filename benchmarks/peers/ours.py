@@ -1,7 +1,5 @@
 """Our own system: actors on one asyncio loop, typed dispatch, sends committed at the end."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from typing import Final

@@ -1,7 +1,5 @@
 """Pykka: an actor is a thread with a queue."""
 
-from __future__ import annotations
-
 import threading
 import time
 from typing import Any

@@ -3,8 +3,6 @@
 They have no addresses, dispatch by type, supervision, bounded mailboxes or ordered shutdown.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from typing import TypeAlias

@@ -1,7 +1,5 @@
 """A redis-server with an append-only log that is synced like the broker's, and a bare client."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from collections import deque

@@ -1,7 +1,5 @@
 """Runs the server of a peer as a child process on a free loopback port."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

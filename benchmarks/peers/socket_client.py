@@ -1,7 +1,5 @@
 """The clients on the socket of `crewlet up`, whose server syncs each write."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

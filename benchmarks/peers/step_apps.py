@@ -4,8 +4,6 @@
 a second of each case as JSON. Both servers sync each write.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

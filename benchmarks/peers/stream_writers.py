@@ -4,8 +4,6 @@ It starts the subject's servers and one task for each stream, and prints the add
 readers. Each stream writes READY, and its chunks from the time that standard input then gives.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import tempfile

@@ -1,7 +1,5 @@
 """A Temporal workflow of one local activity, on the CLI's server with a SQLite file."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Thespian's own bases: all actors in the caller's thread, and a process for each actor."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from dataclasses import dataclass

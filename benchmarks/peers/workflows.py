@@ -5,8 +5,6 @@ runs the worker and the callers, and prints the figures as JSON. The callers use
 directly, so only the peer behind a webhook parses HTTP and checks a signature.
 """
 
-from __future__ import annotations
-
 import asyncio
 import importlib
 import shutil

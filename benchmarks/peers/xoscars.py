@@ -1,7 +1,5 @@
 """xoscar: actors on asyncio loops, called by reference; here all of them in one process."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from typing import Any, Final

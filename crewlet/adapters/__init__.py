@@ -7,8 +7,6 @@ its requests are reserved in the seat's budgets, and a turn that is run again go
 logged round. Each function imports its library, and raises ConfigError if that is missing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from typing import Any

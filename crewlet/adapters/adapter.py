@@ -5,8 +5,6 @@ must stop, and turns the run's output or error into an outcome. Each subclass su
 `ending_of`.
 """
 
-from __future__ import annotations
-
 import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import Collection, Iterable

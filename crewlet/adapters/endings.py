@@ -1,7 +1,5 @@
 """The ways in which a framework's run ends without an answer. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final, Literal, TypeAlias, assert_never
 

@@ -4,8 +4,6 @@ A callback meters the requests of every model in the graph. The messages to log 
 graph's state after each step.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

@@ -4,8 +4,6 @@ The SDK makes the model requests itself. Its run hooks report each one to crewle
 cost and logs the answer.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import aclosing

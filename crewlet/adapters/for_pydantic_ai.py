@@ -4,8 +4,6 @@ The framework makes the model requests itself. A "capability", which is its kind
 each one to crewlet, which meters the cost and logs the answer.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from typing import Any, Final

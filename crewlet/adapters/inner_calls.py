@@ -4,8 +4,6 @@ A call in a subgraph, for example, is in none of the model's logged messages. If
 interrupted and run again, the model is told of these calls, so that it does not repeat a write.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

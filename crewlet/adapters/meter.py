@@ -1,7 +1,5 @@
 """Reserves each model request of a framework in the seat's budgets, and records its cost."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import partial
 

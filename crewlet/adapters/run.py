@@ -7,8 +7,6 @@ Frameworks turn a tool's exception into text for the model. An approval or a los
 only marks the run as halted, and the run ends before its next request.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable, Sequence
 from typing import Any, Final

@@ -10,8 +10,6 @@ So `install` wraps two methods of the package's clients. If a framework's model 
 caller they do what they did before.
 """
 
-from __future__ import annotations
-
 import copy
 import sys
 from collections.abc import AsyncIterator, Callable, Iterator

@@ -1,7 +1,5 @@
 """Builds a handler from its specification, and refuses one that cannot work."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """The tools with which a model ends its turn, and the definition of a tool for a request."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

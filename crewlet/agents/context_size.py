@@ -1,7 +1,5 @@
 """Recognises a context that is too small, from a request's size and the server's count. No I/O."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec.structs import replace

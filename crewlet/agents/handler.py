@@ -3,8 +3,6 @@
 `LoopHandler` is the part that it shares with the `openai` handler. The rounds are in `loop`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import partial
 from typing import TYPE_CHECKING

@@ -3,8 +3,6 @@
 Both kinds of work run commands in the same way, so those parts need no `Turn`.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 

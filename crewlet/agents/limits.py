@@ -1,7 +1,5 @@
 """Counts a turn's rounds, tokens and cost, and decides when its limits end it. No I/O."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec import Struct

@@ -1,7 +1,5 @@
 """Decides whether the node posts a turn's answer. No I/O."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from crewlet.company import Company

@@ -1,7 +1,5 @@
 """The tools with which a model or a turn's process asks a colleague or a person."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 

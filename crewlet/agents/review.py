@@ -3,8 +3,6 @@
 A failed check, for example, goes back to the model as new input.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import TypeAlias
 

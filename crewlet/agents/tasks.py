@@ -3,8 +3,6 @@
 A turn on a colleague's reply or on the end of a run then remembers what the earlier turn did.
 """
 
-from __future__ import annotations
-
 from crewlet.agents.conversation.origins import origin_of
 from crewlet.agents.posting import is_agent_or_program
 from crewlet.agents.services import agents_of

@@ -1,7 +1,5 @@
 """A pool of HTTP connections that closes them all when the machine has slept."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 import weakref

@@ -4,8 +4,6 @@ The reason matters to the caller. If no node listens, the request has certainly 
 time-out it may have, so only a request that is safe to repeat may be sent again.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from typing import Literal, Protocol, TypeAlias

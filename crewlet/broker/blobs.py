@@ -1,7 +1,5 @@
 """The broker port for bytes: small immutable objects under ids that their writer chooses."""
 
-from __future__ import annotations
-
 import re
 from typing import Final, Protocol, runtime_checkable
 

@@ -1,7 +1,5 @@
 """An optional part of the broker port: sending a message that no mailbox needs without a write."""
 
-from __future__ import annotations
-
 from typing import Protocol, runtime_checkable
 
 from actors.delivery import Mailbox

@@ -3,8 +3,6 @@
 The event store usually shares that disk, so this is the only copy of a turn's cost and check.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """An optional part of the broker port: finding and deleting single stored messages."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Sequence
 from typing import Protocol, runtime_checkable
 

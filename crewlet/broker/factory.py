@@ -1,7 +1,5 @@
 """Starts the broker that the settings name. No other code depends on the kind of broker."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import suppress

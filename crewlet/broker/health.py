@@ -1,7 +1,5 @@
 """What a broker reports about its own server and its background work."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import datetime
 from typing import Final, Protocol, runtime_checkable

@@ -6,8 +6,6 @@ in-memory broker, the functions here work on its whole list.
 Each function raises as `CompanyBroker.dead_letters` does.
 """
 
-from __future__ import annotations
-
 import sys
 from collections import Counter
 from collections.abc import AsyncGenerator, AsyncIterator, Mapping, Sequence

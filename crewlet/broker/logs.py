@@ -1,7 +1,5 @@
 """The broker port for state logs: ordered streams with conditional appends and leader reads."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 from typing import Final, Protocol, runtime_checkable

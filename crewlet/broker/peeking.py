@@ -1,7 +1,5 @@
 """Reads the messages that wait in a mailbox, without handing them out."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Sequence
 from typing import Protocol, runtime_checkable
 

@@ -1,7 +1,5 @@
 """What a node needs from a broker besides mailboxes: broadcasts, dead letters, the store."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from datetime import datetime
 from typing import Final, Protocol, TypeAlias

@@ -1,7 +1,5 @@
 """What a broker reports about the servers that hold its streams."""
 
-from __future__ import annotations
-
 import hashlib
 import string
 from typing import Final, Protocol, runtime_checkable

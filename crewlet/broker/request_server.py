@@ -1,7 +1,5 @@
 """Request and reply for any transport: serving requests and collecting replies."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 from collections import deque

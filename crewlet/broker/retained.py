@@ -1,7 +1,5 @@
 """An optional part of the broker port: reading all retained messages from a time on."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Sequence
 from datetime import datetime
 from typing import Protocol, runtime_checkable

@@ -5,8 +5,6 @@ whose broker stores nothing and forwards to the members. `checked` validates the
 reading a file. `membership` and `leaf_link` then read the secrets and certificates.
 """
 
-from __future__ import annotations
-
 import hashlib
 import itertools
 import re

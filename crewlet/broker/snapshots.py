@@ -1,7 +1,5 @@
 """An optional part of a broker: copies of its streams, and the folder from which it restores."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Sequence
 from datetime import datetime
 from pathlib import Path

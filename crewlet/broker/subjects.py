@@ -1,7 +1,5 @@
 """Topic patterns, and which mailboxes are a seat's own."""
 
-from __future__ import annotations
-
 from functools import lru_cache
 from typing import Final
 

@@ -4,8 +4,6 @@ Exit codes: 0 ok, 1 failed, 2 usage, 3 refused, 4 partial answer, 130 interrupte
 the output closes it early (`| head -1`), the command exits with 0 and prints no error.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """The commands that the shell and `crewlet` share, and the parser of a shell line."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Final
 

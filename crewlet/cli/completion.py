@@ -1,7 +1,5 @@
 """Tab completion in the shell: commands, options, and the names of seats and nodes."""
 
-from __future__ import annotations
-
 import contextlib
 import shlex
 import time

@@ -1,7 +1,5 @@
 """`crewlet completion`: Tab completion for bash, zsh and fish."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Final

@@ -3,8 +3,6 @@
 Keep this module's imports light, because they run before the signal handlers exist.
 """
 
-from __future__ import annotations
-
 import gc
 import os
 import sys

@@ -1,7 +1,5 @@
 """Imports only the command that a command line names, because imports are most of its time."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from importlib import import_module

@@ -4,8 +4,6 @@ The shell uses the node's Unix socket like every other command. Each line is a `
 without the word `crewlet`. Lines are never evaluated as code.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -4,8 +4,6 @@
 yields the requests and pauses that the client must carry out, and returns the result.
 """
 
-from __future__ import annotations
-
 import reprlib
 import time
 from collections.abc import Callable, Mapping, Sequence

@@ -4,8 +4,6 @@ The caller does the I/O: it makes the connection that `next_try` returns, and gi
 `take`. If the connection ends before the task does, it calls `next_try` again.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Sequence
 from typing import Any

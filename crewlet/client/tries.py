@@ -7,8 +7,6 @@ Every verb of a client is safe to repeat, so a try that fails (a `Miss`) is simp
 call ends within its limit and GRACE_S, whatever the nodes do.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Generator, Mapping, Sequence
 from dataclasses import dataclass

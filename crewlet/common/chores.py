@@ -5,8 +5,6 @@ does and how often. `Chores` runs the chores of one node, backs off after a fail
 of them keep failing, for an alarm. docs/internals/adding.md has an example.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import AsyncExitStack, suppress

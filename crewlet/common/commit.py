@@ -1,7 +1,5 @@
 """Identifies the running code, so that a simulation result can be reproduced."""
 
-from __future__ import annotations
-
 import functools
 import subprocess
 from pathlib import Path

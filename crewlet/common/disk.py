@@ -1,7 +1,5 @@
 """Puts files on the disk, so that they survive a power cut. All of it blocks and raises OSError."""
 
-from __future__ import annotations
-
 import errno
 import os
 from collections.abc import Iterable, Iterator

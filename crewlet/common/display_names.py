@@ -1,7 +1,5 @@
 """Plain words for wire names, in the dashboard and the commands. JSON keeps the wire names."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Final

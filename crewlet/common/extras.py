@@ -3,8 +3,6 @@
 The command never asks an index for crewlet itself, because another project has that name on PyPI.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 import sys

@@ -3,8 +3,6 @@
 An error that tells the user how to start the node can then give the right command.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Sequence
 from contextlib import suppress

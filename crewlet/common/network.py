@@ -3,8 +3,6 @@
 The broker is the exception: its connections have their own keys in the node file.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import re

@@ -3,8 +3,6 @@
 A handler's exception, stderr or answer may quote a key, for example inside a URL.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections import Counter

@@ -1,7 +1,5 @@
 """`Remedy` is the node's advice for a problem: a command for a shell, or a dashboard's button."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from typing import Any, Final

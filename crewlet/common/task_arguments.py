@@ -1,7 +1,5 @@
 """Refuses the arguments of a task that would be lost or garbled on the way to its seat."""
 
-from __future__ import annotations
-
 import re
 import reprlib
 from contextlib import suppress

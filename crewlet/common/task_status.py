@@ -1,7 +1,5 @@
 """What the calls about tasks return, on a node and in a client."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime
 from typing import Final, Literal, TypeAlias

@@ -1,7 +1,5 @@
 """Turns the bytes of a user's text file into text."""
 
-from __future__ import annotations
-
 import codecs
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Helpers for texts that users read."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Sequence
 from typing import Final

@@ -4,8 +4,6 @@ A single node starts from this file. So a change made while it runs must be writ
 restart would undo it.
 """
 
-from __future__ import annotations
-
 import codecs
 import os
 from contextlib import suppress

@@ -6,8 +6,6 @@ the first pass of a repeated hour, and at the end of a skipped hour. Any other r
 it is due in both passes, and never in skipped time.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta

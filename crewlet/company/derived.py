@@ -3,8 +3,6 @@
 Otherwise each call or turn would walk all seats.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import wraps
 from typing import cast

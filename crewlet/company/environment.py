@@ -4,8 +4,6 @@
 expanded. Error messages contain the variable's name, never its value.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Mapping
 from typing import Final

@@ -1,7 +1,5 @@
 """The entries of `workspace.network`, and which hosts and addresses they allow. No I/O."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The specification of one key of a configuration file."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Literal, TypeAlias
 

@@ -1,7 +1,5 @@
 """The keys of the company file, by table. The reader, the schema and the guide derive from them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Loads a company file into a `Company`, or lists all of its problems."""
 
-from __future__ import annotations
-
 import gc
 import os
 from collections.abc import Iterator, Mapping

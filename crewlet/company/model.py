@@ -4,8 +4,6 @@ This module does no I/O. A lookup depends only on the company, so every node giv
 (tests/contract.md 124, 125).
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from functools import cached_property

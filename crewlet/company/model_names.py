@@ -3,8 +3,6 @@
 A name may carry a router's or a cloud's prefix (`openai/`, `us.anthropic.`) and a date.
 """
 
-from __future__ import annotations
-
 import re
 from datetime import date
 from typing import Final

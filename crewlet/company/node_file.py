@@ -4,8 +4,6 @@ A fleet has one company file, and one node file per node. The data folder is not
 on the command line.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Collects the problems of a configuration file, each with its position."""
 
-from __future__ import annotations
-
 import difflib
 import re
 import unicodedata

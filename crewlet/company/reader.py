@@ -3,8 +3,6 @@
 An invalid value is reported and left out. Reading continues, so that one run finds all problems.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Collection, Mapping

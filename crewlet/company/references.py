@@ -3,8 +3,6 @@
 Whether they exist depends on the machine, so that is checked after the file is read.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final, Literal
 

@@ -1,7 +1,5 @@
 """Validates and converts scalar values: lines, texts, numbers and flags."""
 
-from __future__ import annotations
-
 import math
 import re
 import unicodedata

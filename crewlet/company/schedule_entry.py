@@ -1,7 +1,5 @@
 """One schedule of a role or unit, as defined in the company file."""
 
-from __future__ import annotations
-
 import hashlib
 from functools import cached_property
 from typing import Final, Literal, TypeAlias

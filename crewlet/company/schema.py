@@ -1,7 +1,5 @@
 """JSON schemas of the company file and the node file, in draft-07 for wide editor support."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

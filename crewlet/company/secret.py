@@ -1,7 +1,5 @@
 """A wrapper that keeps a secret out of logs, errors, reprs and encoders."""
 
-from __future__ import annotations
-
 import hmac
 from collections.abc import Mapping
 from typing import NoReturn

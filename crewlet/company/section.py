@@ -1,7 +1,5 @@
 """How a file in `sections/` declares its keys, and the walk through the unit tree."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Final
 

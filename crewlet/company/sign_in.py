@@ -1,7 +1,5 @@
 """The keys `oidc`, `proxy` and `join` under `dashboard` in the node file."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from typing import Final, Literal

@@ -1,7 +1,5 @@
 """The files of a new company, as `crewlet init` writes them."""
 
-from __future__ import annotations
-
 import json
 import re
 import unicodedata

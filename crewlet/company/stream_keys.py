@@ -1,7 +1,5 @@
 """The keys of a node file's `stream:` block and of its nested tables."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final, get_args
 

@@ -1,7 +1,5 @@
 """The company of agents that `crewlet init` writes: a person, a lead and a worker."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 from typing import Final

@@ -4,8 +4,6 @@ A parser reports where it gave up, which is often a line after the mistake. No m
 a value, because the value may be a secret.
 """
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from collections.abc import Iterator

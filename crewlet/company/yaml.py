@@ -5,8 +5,6 @@ typed text, and each key decides how to convert it. The tree is built from parse
 and size are limited while it grows. Aliases are shared, but what they add is limited.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import suppress

@@ -3,8 +3,6 @@
 It imports only the standard library, so that its MCP server starts in milliseconds.
 """
 
-from __future__ import annotations
-
 import fcntl
 import json
 import os

@@ -4,8 +4,6 @@ It acts as the account in `BOARD_USER`, or as `octo-hire` for a seat that was ad
 runs as a script, without importing the package.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import sys

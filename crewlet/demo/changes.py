@@ -1,7 +1,5 @@
 """Prints a line for each change in the demo's tracker and pages."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """The demo's item with code: a real repository, and a model whose first fix fails the check."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

@@ -4,8 +4,6 @@ The model has no memory. It comments whenever its conversation shows no comment,
 log can keep it from commenting twice.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

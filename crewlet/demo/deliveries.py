@@ -3,8 +3,6 @@
 The *board* is the demo's imitation of a repository's issues and pull requests.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

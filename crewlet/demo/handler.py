@@ -1,7 +1,5 @@
 """A handler for trying a company: it answers each turn with one sentence about its events."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The demo's company file. It is in the data folder, so that the dashboard's changes last."""
 
-from __future__ import annotations
-
 import os
 import re
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Plays GitHub for the demo: posts each action on the board to the node as signed webhooks."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import Callable

@@ -3,8 +3,6 @@
 The rules read the board from the latest tool result, so a turn that is run again repeats no step.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import textwrap

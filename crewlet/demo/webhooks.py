@@ -1,7 +1,5 @@
 """Posts signed GitHub webhooks to a demo node over HTTP."""
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import json

@@ -3,8 +3,6 @@
 Each turn begins by reading the item, so a turn that is run again repeats no step.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from crewlet.demo.board import Json

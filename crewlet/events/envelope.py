@@ -4,8 +4,6 @@ Changes to the format only add keys. A node never decodes keys that it does not 
 them byte for byte, including numbers of any size.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import Final

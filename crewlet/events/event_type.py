@@ -1,7 +1,5 @@
 """How a body class states its event type, and how events of that type are stored and shown."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, ClassVar, Literal
 

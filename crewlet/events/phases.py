@@ -1,7 +1,5 @@
 """The model requests and tool calls of a turn, and their totals, as events record them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from datetime import datetime
 from typing import Annotated, TypeAlias

@@ -1,7 +1,5 @@
 """Takes the texts out of an event of an erased conversation. Its costs, counts and ids stay."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 import msgspec

@@ -1,7 +1,5 @@
 """W3C trace context (32 and 16 hex digits). Only the event envelope carries it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextvars import Context, copy_context
 

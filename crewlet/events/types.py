@@ -1,7 +1,5 @@
 """The lists of event types. Those that the engine publishes derive from the classes in `bodies`."""
 
-from __future__ import annotations
-
 from typing import Final, get_args
 
 from crewlet.events import bodies

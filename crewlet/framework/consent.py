@@ -5,8 +5,6 @@ creates an item or asks a colleague. The feature that merges work must know of e
 implements this class, so that the callers need not import that feature.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Iterable
 

@@ -4,8 +4,6 @@ The `Scope` that each method gets has the conversation's name, and the ids of it
 and questions (its *parts*).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Turns the error of a verb into the failure that its caller sees."""
 
-from __future__ import annotations
-
 from actors.admin import Failure
 from actors.ports import BrokerError, NoMailbox, Unavailable
 from crewlet.errors import CrewletError, StoreUnavailable

@@ -4,8 +4,6 @@ A feature is a function that gets a `Host`, with what it may use, and returns `P
 adds. `crewlet.node.features` lists the features.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
 from dataclasses import dataclass, field, fields

@@ -4,8 +4,6 @@ One declaration serves the node's socket, the command line, HTTP and an operator
 argument structs that several verbs share are here too.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Callable, Mapping
 from dataclasses import dataclass, replace
 from functools import partial

@@ -1,7 +1,5 @@
 """Pages a listing that has all open things, and only the latest of those that have ended."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from datetime import datetime
 from typing import Annotated

@@ -1,7 +1,5 @@
 """How a node calls a verb on another node."""
 
-from __future__ import annotations
-
 import contextlib
 from typing import Final
 

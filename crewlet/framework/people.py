@@ -1,7 +1,5 @@
 """Roles, and what the API asks about people. A feature answers through `Parts.people`."""
 
-from __future__ import annotations
-
 from typing import Final, Literal, Protocol, TypeAlias, get_args, runtime_checkable
 
 from msgspec import Struct

@@ -1,7 +1,5 @@
 """What a seat that was removed from the company still holds, and the advice for it. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import datetime
 from typing import Final

@@ -3,8 +3,6 @@
 The action must be safe to repeat. Its tries end with the node.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack

@@ -1,7 +1,5 @@
 """Lets a feature mark a waiting message as done without a turn, and records the reason."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from actors.delivery import ReceivedMessage

@@ -3,8 +3,6 @@
 The functions build it from an open request, such as an approval, or from failed work.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 from datetime import datetime
 from typing import Final, Literal, Self, TypeAlias

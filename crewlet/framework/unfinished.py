@@ -4,8 +4,6 @@ Work on an item needs no such row, because the item stays open. The rows are not
 history, which lacks the events of a node that is down.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection
 from datetime import datetime

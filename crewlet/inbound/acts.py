@@ -4,8 +4,6 @@ Other parts use this to tell whether a message is a person's answer, or whether 
 each other without making progress.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

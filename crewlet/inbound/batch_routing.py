@@ -1,7 +1,5 @@
 """Route a batch of webhook deliveries concurrently, in order within each conversation."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from typing import Final

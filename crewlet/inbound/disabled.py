@@ -1,7 +1,5 @@
 """The human seats whose person is disabled, removed or a viewer. Their accounts have no role."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Sequence, Set
 from typing import Final

@@ -1,7 +1,5 @@
 """Explain to an operator why a notification woke no seat."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from msgspec import structs

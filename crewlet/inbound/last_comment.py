@@ -3,8 +3,6 @@
 A lost write costs one count of the loop guard, so an unavailable store is no error.
 """
 
-from __future__ import annotations
-
 import hashlib
 from contextlib import suppress
 from typing import Final

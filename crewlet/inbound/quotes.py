@@ -3,8 +3,6 @@
 A reply that quotes `> crewlet approve` must not count as that command.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -4,8 +4,6 @@ The limit drops notifications, so it is off by default. Ordinary bursts are hand
 which keeps their content.
 """
 
-from __future__ import annotations
-
 import asyncio
 from datetime import datetime
 from functools import partial

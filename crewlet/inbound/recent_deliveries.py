@@ -4,8 +4,6 @@ With several routing nodes, each delivery gets a *claim*: a row in the shared st
 routed. A node that routes alone saves this write, and remembers the delivery in memory.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections import OrderedDict

@@ -1,7 +1,5 @@
 """Count the webhooks that this node refused, for `crewlet status`, and log them sparingly."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import datetime, timedelta
 from typing import Final

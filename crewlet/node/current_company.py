@@ -1,7 +1,5 @@
 """The company that a node runs now, with its handlers and its revision status."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Final

@@ -5,8 +5,6 @@ too, which names the node that runs it. Queries read a local cache of these leas
 request to the broker.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Final

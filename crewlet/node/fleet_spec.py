@@ -4,8 +4,6 @@ The fleet actors decide which node runs what. A *singleton* is a background task
 node of the fleet. A *companion* is a background task of one seat, on the node that owns the seat.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial

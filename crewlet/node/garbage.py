@@ -9,8 +9,6 @@ That holds for crewlet's own code. A user's code can leave buffers and connectio
 `crewlet up` collects as often as Python does while the company has Python handlers or lookups.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 from collections.abc import AsyncIterator

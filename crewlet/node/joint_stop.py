@@ -4,8 +4,6 @@ If the first nodes to finish took their servers along, the last one would have n
 could neither record its running turns nor release its leases.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Warns of open requests and logins whose seat is missing from a new company file."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from contextlib import suppress

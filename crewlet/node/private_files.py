@@ -1,7 +1,5 @@
 """The secrets and files of a node that its node file names. Turns get none of them."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

@@ -8,8 +8,6 @@ marks the record as retiring, so that a successor can finish an interrupted reti
 (docs/internals/adr/0016). `own_lease` is always the singleton's own lease, not the seat's.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress

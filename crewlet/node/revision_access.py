@@ -1,7 +1,5 @@
 """Gives features the revisions of the company, as `framework.feature.Revisions` describes."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from pathlib import Path
 from typing import Final

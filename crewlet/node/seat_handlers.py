@@ -1,7 +1,5 @@
 """Builds the handler of each agent seat of a company."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Callable

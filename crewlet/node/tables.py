@@ -4,8 +4,6 @@ A table registers itself when its module is imported. A node imports the modules
 first use, so they are imported here.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from importlib import import_module
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """The steps of the migration to the current storage format, in the order in which they run."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from crewlet.agents.conversation import upgrade as agents

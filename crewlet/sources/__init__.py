@@ -8,8 +8,6 @@ class, `notification` their result, and `registry` finds them by name. The other
 are helpers. Of other packages, it may import only `errors`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

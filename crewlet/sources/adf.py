@@ -1,7 +1,5 @@
 """Read the Atlassian Document Format, in which Forge and Jira's REST API version 3 send text."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Final
 

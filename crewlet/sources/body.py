@@ -3,8 +3,6 @@
 A pseudo-header starts with a colon. The node sets it; HTTP does not allow a sender to.
 """
 
-from __future__ import annotations
-
 import re
 from codecs import BOM_UTF8
 from collections.abc import Mapping

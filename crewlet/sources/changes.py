@@ -1,7 +1,5 @@
 """Format field changes for people to read, such as `state: Todo → Done`."""
 
-from __future__ import annotations
-
 from typing import Final
 
 NOTHING: Final = "(none)"

@@ -1,7 +1,5 @@
 """Code shared by the chat sources: conversation keys, mention helpers and timestamps."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime

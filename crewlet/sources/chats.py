@@ -4,8 +4,6 @@ Other code looks these facts up here and never tests for a vendor's name. So a n
 forgotten in one of those places.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec import Struct

@@ -4,8 +4,6 @@ The sender is removed from the addressed names. The verdict is `wake` if a name 
 `follow` requires a conversation.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 

@@ -5,8 +5,6 @@ reads beside the body. No event is known by name here, so a kind that a vendor a
 described too.
 """
 
-from __future__ import annotations
-
 import re
 from collections import deque
 from collections.abc import Collection, Iterable, Iterator

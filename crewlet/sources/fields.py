@@ -4,8 +4,6 @@ Vendors send null where they document an object, and numbers where they document
 raises on any decoded JSON value.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime
 from typing import Any, Final, TypeAlias

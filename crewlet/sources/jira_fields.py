@@ -1,7 +1,5 @@
 """Describe the fields that Jira shows beside an issue's text, and name those that are left out."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -4,8 +4,6 @@ The known types serve hints about misspelt names. Vendors add events, so the nod
 every other type too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from fnmatch import fnmatchcase
 from typing import Final

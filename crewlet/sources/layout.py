@@ -4,8 +4,6 @@ The reader walks the JSON and takes every value except those of known settings, 
 sizes. So a kind of block that it has never seen still gives its text.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Final

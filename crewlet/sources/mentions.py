@@ -5,8 +5,6 @@ addresses contain no mentions. Every step takes linear time, because a body can 
 runs on the event loop.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final, TypeAlias

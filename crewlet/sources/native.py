@@ -3,8 +3,6 @@
 Only `worker:wakes` publishes such deliveries. These sources have no webhook and verify nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The results of parsing a webhook (`Notification`, `Skip`) and a vendor's expected `Reply`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Literal, TypeAlias
 

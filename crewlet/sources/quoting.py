@@ -1,7 +1,5 @@
 """Quote text that comes with a person's message, so that it is not read as their words."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

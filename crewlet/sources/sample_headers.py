@@ -1,7 +1,5 @@
 """Sign a test delivery as its vendor does."""
 
-from __future__ import annotations
-
 import hmac
 
 from crewlet.sources.generic.rule import Rule

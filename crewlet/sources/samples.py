@@ -1,7 +1,5 @@
 """Build the small payloads that `crewlet webhook test` sends, in each vendor's shape."""
 
-from __future__ import annotations
-
 import json
 import uuid
 from collections.abc import Callable, Mapping

@@ -1,7 +1,5 @@
 """Check signatures and tokens in constant time, and mask tokens in bodies before storing them."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import hmac

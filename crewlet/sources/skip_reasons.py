@@ -1,7 +1,5 @@
 """The fixed reasons of a `notification_skipped` event. Programs match on these strings."""
 
-from __future__ import annotations
-
 from typing import Final
 
 UNREADABLE_PAYLOAD: Final = "unreadable payload"

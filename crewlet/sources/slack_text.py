@@ -1,7 +1,5 @@
 """Parse Slack's markup: mentions, readable text, blocks and attached files."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Any, Final

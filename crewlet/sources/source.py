@@ -1,7 +1,5 @@
 """`Source`: the base class of all vendors, with the defaults that most of them use."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Opens SQLite databases with apsw, which brings the same SQLite to every node."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from pathlib import Path

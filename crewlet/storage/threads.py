@@ -1,7 +1,5 @@
 """Runs a store's job in a pool of threads."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Runs a company file in a test: one node in memory, with a scripted model."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import json

@@ -1,7 +1,5 @@
 """Runs the conformance suites, or your own tests, on the in-memory broker."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from crewlet.broker.memory import MemoryBroker

@@ -1,7 +1,5 @@
 """Cuts a company off from the outside, for tests and the simulation."""
 
-from __future__ import annotations
-
 import inspect
 import json
 import re

@@ -7,8 +7,6 @@
 Each run checks the promises of docs/reference/simulation.md and your own invariants.
 """
 
-from __future__ import annotations
-
 import importlib
 import itertools
 import math

@@ -4,8 +4,6 @@ A `SessionStep` affects one node's session, and a `FleetStep` a fleet that share
 only data: the test applies them to its machine.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final, TypeAlias
 

@@ -8,8 +8,6 @@
 and `boards` the placement. `crewlet.testing.steps` describes the steps.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from string import ascii_lowercase, digits
 

@@ -4,8 +4,6 @@
 are retried, or wait.
 """
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import Final
 

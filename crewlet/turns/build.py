@@ -1,7 +1,5 @@
 """Builds the `Turn` that a handler receives, including its work item and its timeout."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from datetime import datetime

@@ -3,8 +3,6 @@
 The node that runs the seat reports it beside the text of `crewlet seats`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime
 from typing import Final

@@ -4,8 +4,6 @@ The turn has answered, was stopped, or has failed for the last time. A hook uses
 person, for example.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from msgspec import Struct

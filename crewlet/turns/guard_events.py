@@ -4,8 +4,6 @@ A message is skipped if an earlier turn has handled it, for example. A *guard* i
 safety rule that ends a turn. Without these events, such a message would vanish from the history.
 """
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from crewlet.broker.queue.decode import conversation_identity, event_of

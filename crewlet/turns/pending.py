@@ -4,8 +4,6 @@ Each stage of the pipeline gets it, and may mark some messages as done or postpo
 the turn's input. In the end it gives each message its own outcome.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Collection
 from contextlib import AsyncExitStack
 from typing import Protocol, TypeAlias

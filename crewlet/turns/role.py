@@ -1,7 +1,5 @@
 """Adds to a turn the texts of the company file about its seat, its units and the company."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from msgspec import structs

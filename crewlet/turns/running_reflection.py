@@ -3,8 +3,6 @@
 A reflection is a model's request or a user's function that looks back on a finished turn.
 """
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from msgspec import Struct

@@ -5,8 +5,6 @@ answers to a question. It may defer the rest, as while the seat is held, or merg
 turn's one input (its trigger). A stage returns None to pass the messages on.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import Final

@@ -4,8 +4,6 @@ If the node dies before the stopped turn has ended, the broker delivers its mess
 is stored by those messages' ids, so the next node finds it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime
 from typing import Final

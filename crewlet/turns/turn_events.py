@@ -1,7 +1,5 @@
 """Builds the events that record the start and the end of a turn."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import Final
 

@@ -1,7 +1,5 @@
 """HTTP/1.1 with a timeout for request heads and a connection limit, on uvicorn's two parsers."""
 
-from __future__ import annotations
-
 import asyncio
 import http
 import re

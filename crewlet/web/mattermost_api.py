@@ -1,7 +1,5 @@
 """The few calls of Mattermost's REST API that the websocket client needs."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Final

@@ -3,8 +3,6 @@
 The added facts are the frame's *context*. `crewlet.sources.mattermost.posts` reads them.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress

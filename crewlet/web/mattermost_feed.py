@@ -6,8 +6,6 @@ mentions, so both are routed; a seat is still woken once. A *gap* is a report th
 lost.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable, Mapping

@@ -4,8 +4,6 @@ After a short disconnect, the client asks the server for the frames it missed, b
 If the server no longer has them, `MattermostFeed` fetches the posts by the API.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import random

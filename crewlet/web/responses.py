@@ -1,7 +1,5 @@
 """HTTP responses, and the mapping of errors to `{"error": code, "message": text}`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

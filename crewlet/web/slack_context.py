@@ -5,8 +5,6 @@ does not name the thread of its message. Both decide the conversation key. The `
 have these facts, so they are kept in the coordination store, where every node finds them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections.abc import Callable

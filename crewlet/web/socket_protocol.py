@@ -1,7 +1,5 @@
 """uvicorn's WebSocket protocol, with a bound on how long a closed connection can linger."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from uvicorn.protocols.websockets.websockets_sansio_impl import WebSocketsSansIOProtocol

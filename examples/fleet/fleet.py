@@ -4,8 +4,6 @@ Usage: `python fleet.py [DATA]`; the data folders are below DATA (default .fleet
 nodes together. A second Ctrl-C kills them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """The watchdog, in this process and in a child process whose loop is blocked."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

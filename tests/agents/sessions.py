@@ -1,7 +1,5 @@
 """Sessions on an in-memory store, with a tool source that records its effects."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import itertools

@@ -1,7 +1,5 @@
 """Real nodes are killed or stopped at each step of a writing call to a real MCP server."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import random

@@ -1,7 +1,5 @@
 """The conversation log: reruns, folding, expiry, large rows and a node that lost its seat."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import json

@@ -1,7 +1,5 @@
 """The rules of a tool call: unknown outcomes, equal calls, limits, errors and insiders."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections import Counter

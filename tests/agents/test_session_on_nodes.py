@@ -1,7 +1,5 @@
 """Logs and tool calls on whole nodes, in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections import Counter

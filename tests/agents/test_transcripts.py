@@ -1,7 +1,5 @@
 """Folding finished turns: what it leaves, what a crash or a slow node changes, and migration."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import json

@@ -1,7 +1,5 @@
 """The parts of the `agents` benchmark that keep its figures honest."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """The wiring of the learning benchmark. Its scripted model says nothing about a real one."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

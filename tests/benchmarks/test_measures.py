@@ -1,7 +1,5 @@
 """What each benchmark measures, on sizes that show the shape and no speed."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """docs/benchmarks.md says what the stored results say, and nothing else in its tables."""
 
-from __future__ import annotations
-
 import pytest
 
 from benchmarks import page

@@ -1,7 +1,5 @@
 """What the benchmarks report, on sizes that show the shape and no speed."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

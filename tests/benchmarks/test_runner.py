@@ -1,7 +1,5 @@
 """Every benchmark runs by one command, and prints one object of one shape."""
 
-from __future__ import annotations
-
 import importlib
 import json
 

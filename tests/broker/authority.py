@@ -1,7 +1,5 @@
 """Certificates for loopback servers, signed by an authority that one test creates."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A cluster of three embedded servers on the loopback interface."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import os

@@ -1,7 +1,5 @@
 """A member that accepts leaves, and its leaves, all on the loopback interface."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

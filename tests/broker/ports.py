@@ -1,7 +1,5 @@
 """Ports for servers that must know their port before they start, or keep it across a restart."""
 
-from __future__ import annotations
-
 import itertools
 import os
 import socket

@@ -1,7 +1,5 @@
 """Embedded servers for tests, and helpers that wait with a deadline."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

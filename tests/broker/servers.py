@@ -1,7 +1,5 @@
 """Servers with an operator's configuration, and a proxy between a server and its clients."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator

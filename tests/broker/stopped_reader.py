@@ -1,7 +1,5 @@
 """A process that fetches from a shared mailbox until a test stops it. Arguments: URL PASSWORD."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 

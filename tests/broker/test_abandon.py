@@ -1,7 +1,5 @@
 """An abandoned attachment sends no more verdicts, not even those that waited for a connection."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A client learns of every message in the seats' stream, whatever happens to its announcer."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Iterator

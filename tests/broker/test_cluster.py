@@ -1,7 +1,5 @@
 """Three embedded servers form a cluster that loses no acknowledged write when a leader dies."""
 
-from __future__ import annotations
-
 import asyncio
 import stat
 import sys

@@ -1,7 +1,5 @@
 """Members and leaves that authenticate with certificates of one authority."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Another group on a seat's topic gets every message, although the owner deletes at once."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from pathlib import Path

@@ -3,8 +3,6 @@
 The test publishes the server's advisory itself, on one server. `test_cluster.py` kills leaders.
 """
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

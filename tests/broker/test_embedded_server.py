@@ -1,8 +1,6 @@
 """The embedded server: only its parent reaches it, it locks its folder, and it ends with its
 parent."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -1,7 +1,5 @@
 """The record of attempts on real servers, with an owner that does not know that it was replaced."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

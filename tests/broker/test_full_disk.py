@@ -1,7 +1,5 @@
 """A full disk loses no acknowledged message, and the server continues when there is room again."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

@@ -1,7 +1,5 @@
 """The JetStream client: dead letters, history, and its behaviour without a connection."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """No message is stranded when a fetch is cancelled or recalled, or when the server dies."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import random

@@ -1,7 +1,5 @@
 """The configuration of streams and durables, and the configurations that are refused."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 from pathlib import Path

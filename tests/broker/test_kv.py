@@ -1,7 +1,5 @@
 """The JetStream store beyond the conformance suite: lost answers, races and leftovers."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Fenced completions on JetStream: lost answers, takeovers and a stale leader."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from pathlib import Path

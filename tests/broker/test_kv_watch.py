@@ -1,7 +1,5 @@
 """A JetStream watch notices missed updates and leaves no consumer at the server."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

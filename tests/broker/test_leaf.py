@@ -1,7 +1,5 @@
 """A leaf is a server without storage that connects its node to the members."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

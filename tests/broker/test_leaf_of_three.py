@@ -1,7 +1,5 @@
 """A leaf of three members loses no acknowledged write when the member it is linked to dies."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Limits: the largest message, many failures at once, and ten thousand mailboxes."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The permissions in docs/reference/broker.md are enough for a user of a managed account."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

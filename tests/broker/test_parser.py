@@ -1,7 +1,5 @@
 """Messages reach their routes through nats-py's parser, and large ones are noticed."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """A publish to a real server ends within its deadline."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -3,8 +3,6 @@
 Three clients attach, fetch, recall, cancel, release and stop at random while messages arrive.
 Afterwards every unsettled message can be fetched at once."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections import Counter

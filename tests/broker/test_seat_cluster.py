@@ -1,7 +1,5 @@
 """Leased mailboxes on three servers, of which one is killed, stopped or behind."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

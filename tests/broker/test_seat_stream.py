@@ -1,7 +1,5 @@
 """Leased mailboxes on one real server: what the stream holds, and a stream that went back."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The embedded server's reserve, its restarts, and the programs that start it."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import os

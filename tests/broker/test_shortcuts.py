@@ -1,7 +1,5 @@
 """What the shortcuts of a turn need from a broker, in memory and on a real server."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """A node on a slow link gets messages of 8 MiB, each read once, and delays no other node."""
 
-from __future__ import annotations
-
 import asyncio
 import tracemalloc
 from pathlib import Path

@@ -4,8 +4,6 @@ A running server cannot be brought into this state, because deleting a message a
 pending ack. The test therefore raises the count in the server's answer by one, and checks that the
 stored messages survive."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """A listing has every confirmed message, whichever replica answers its direct gets."""
 
-from __future__ import annotations
-
 import asyncio
 from datetime import UTC, datetime
 

@@ -4,8 +4,6 @@ It writes no tombstones when it empties a file that it keeps for other tombstone
 such a file, and check that the server did bring something back.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import shutil

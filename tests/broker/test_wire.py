@@ -1,8 +1,6 @@
 """The connection against a scripted server, for cases that a real server cannot produce on
 demand."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

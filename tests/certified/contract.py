@@ -1,7 +1,5 @@
 """Reads the numbered lines of tests/contract.md."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -5,8 +5,6 @@ each number passed, failed or were skipped. Under pytest-xdist the workers send 
 their reports, and the main process writes the file.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Generator, Iterable
 from pathlib import Path

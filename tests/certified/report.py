@@ -4,8 +4,6 @@ Reads the files that `pytest --certified=FILE` wrote. Exits with 1 if a number i
 contract, or if a line has a failing test or no passing one.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """Tests of the plugin and the report, on a small generated suite."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

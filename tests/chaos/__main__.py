@@ -1,7 +1,5 @@
 """`python -m tests.chaos`: run real processes under faults and print a table of the results."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import sys

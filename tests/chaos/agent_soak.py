@@ -7,8 +7,6 @@ writes to the tracker, every tenth also to an MCP server, and then answers. The 
 The embedded broker does not sync, which changes nothing in the node and shortens the run.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import hmac

@@ -3,8 +3,6 @@
 This module does no I/O. Its input comes from the broker's streams and the recorders' files.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections import Counter
 from collections.abc import Mapping, Sequence

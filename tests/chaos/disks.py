@@ -3,8 +3,6 @@
 It is a tmpfs. Filling it lowers its size limit to what it holds.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

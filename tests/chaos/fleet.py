@@ -1,7 +1,5 @@
 """A fleet under observation: servers, a link and a process for each node, and stream readers."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import random

@@ -1,7 +1,5 @@
 """A proxy between one node and the servers, which a run can cut, silence or slow down."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Sequence

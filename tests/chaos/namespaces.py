@@ -4,8 +4,6 @@ The nodes reach the servers over one bridge. A server whose link is down is cut 
 and clients, and none of its connections is closed.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -3,8 +3,6 @@
 A victim has one fault at a time, and at least one node always has none.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import signal

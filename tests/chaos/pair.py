@@ -1,7 +1,5 @@
 """Two nodes of one company on one server, killed at a failpoint and restarted."""
 
-from __future__ import annotations
-
 import contextlib
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Draws the faults of a run and their order from its seed."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from typing import Literal, get_args

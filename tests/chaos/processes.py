@@ -1,7 +1,5 @@
 """One node of a chaos fleet: a real `crewlet up`, killed, stopped and started again."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import json

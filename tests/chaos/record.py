@@ -1,7 +1,5 @@
 """Compares the fleet's history with the events that the broker has stored."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import Counter

@@ -5,8 +5,6 @@ line is one write with O_APPEND, so a kill leaves whole lines. Times are CLOCK_M
 processes of a host share; `wall` is for comparison with the broker's times.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """Formats the results of a run as a table."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from tests.chaos.run import Outcome

@@ -1,7 +1,5 @@
 """One chaos run: load a fleet, inject faults, end them and check the results."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import random

@@ -1,7 +1,5 @@
 """One or three real nats-servers that can be killed, stopped, cut off and restarted."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import subprocess

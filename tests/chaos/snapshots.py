@@ -1,7 +1,5 @@
 """Copies the stores of running servers, and puts the copies in their place."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from collections.abc import Sequence

@@ -6,8 +6,6 @@ The node has 100 seats and an embedded server. One turn in twenty fails once. Th
 says whether every message was completed exactly once; the exit code is 1 if not.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import json

@@ -1,7 +1,5 @@
 """Diagnostics for a failed run: the state of each seat that still has messages."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

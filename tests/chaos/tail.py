@@ -3,8 +3,6 @@
 The position is kept here. After any failure a new consumer starts behind the last message read.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -4,8 +4,6 @@ Both nodes get the same failpoint, so the successor also dies there once. Both t
 it.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import sys

@@ -1,7 +1,5 @@
 """A small chaos run. The gate's part `chaos` is the long one."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The checks of a chaos run detect each kind of violation in made-up records."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.chaos.checks import (

@@ -1,7 +1,5 @@
 """Large faults on a cluster of three servers: a node with 3,000 seats dies; all servers die."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import time

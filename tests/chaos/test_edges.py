@@ -1,8 +1,6 @@
 """A kill -9 while a revision is applied, a schedule fires or a long run is opened: each happens
 once. Of two nodes, the first that reaches the failpoint dies."""
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Failpoints are refused outside test runs, fire at the armed count, and do nothing unarmed."""
 
-from __future__ import annotations
-
 import ast
 import os
 import signal

@@ -3,8 +3,6 @@
 Also covers a killed node that restarts at once under the same id.
 """
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import signal

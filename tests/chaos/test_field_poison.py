@@ -1,8 +1,6 @@
 """C16 in a fleet: a message that kills its process moves from node to node until it is a dead
 letter."""
 
-from __future__ import annotations
-
 import asyncio
 from itertools import pairwise
 from math import inf

@@ -1,7 +1,5 @@
 """C34 and C37 in a fleet: rolling restarts, and stops at arbitrary moments."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Sequence

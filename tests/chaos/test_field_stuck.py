@@ -1,8 +1,6 @@
 """C23 in a fleet: a handler ignores its cancellation while its seat moves, because its node is cut
 off or stops."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 from pathlib import Path

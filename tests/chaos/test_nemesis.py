@@ -1,7 +1,5 @@
 """The nemesis does not report the effects of its own faults as surprises."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

@@ -1,8 +1,6 @@
 """Three real nodes keep the promises of cancelled, delayed and expiring tasks through a kill and
 a drain. Starts are counted in the handler's files, and results in the broker's log."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import time

@@ -1,7 +1,5 @@
 """Takes a fleet under load from a release to today's code."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import sys

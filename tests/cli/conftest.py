@@ -1,7 +1,5 @@
 """Fixtures: a fake node with scripted replies, and the command line in a subprocess."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """A real node on the in-memory broker, with a real admin socket, for the shell's tests."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

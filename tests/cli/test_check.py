@@ -1,7 +1,5 @@
 """`crewlet check` finds what `crewlet up` refuses, and `crewlet init` writes what it accepts."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import json

@@ -1,7 +1,5 @@
 """The requests, output and exit codes of each command."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """A turn runs a command that waits for turns, without a deadlock. Uses real processes."""
 
-from __future__ import annotations
-
 import json
 import signal
 import subprocess

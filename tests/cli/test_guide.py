@@ -1,7 +1,5 @@
 """Every command has its help, and the page on the command line names only options that exist."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

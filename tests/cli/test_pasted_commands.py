@@ -1,7 +1,5 @@
 """A value in a command that crewlet prints is one word for the shell, and no option."""
 
-from __future__ import annotations
-
 import ast
 import asyncio
 import re

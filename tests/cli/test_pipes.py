@@ -1,7 +1,5 @@
 """Output to pipes, files, dumb terminals and readers that exit early (field report C40)."""
 
-from __future__ import annotations
-
 import fcntl
 import json
 import os

@@ -1,7 +1,5 @@
 """The shell at a terminal: a real pseudo-terminal, a real process, a real node."""
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os

@@ -1,7 +1,5 @@
 """What the commands show to a person: texts, answers, narrow terminals, a node that starts."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """`crewlet shell -c`, scripts, and the same verbs as commands: real processes, a real socket."""
 
-from __future__ import annotations
-
 import inspect
 import json
 import os

@@ -1,7 +1,5 @@
 """Stop signals work from the start of the process (field report C44)."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """`crewlet up`: the arguments that it passes to the node, and its exit codes."""
 
-from __future__ import annotations
-
 import json
 import sys
 import types

@@ -1,7 +1,5 @@
 """`crewlet webhook test`: its samples in process, and the command against a real node."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import tempfile

@@ -1,7 +1,5 @@
 """Renders the key tables of docs/reference/company.md from the key specifications."""
 
-from __future__ import annotations
-
 from crewlet.company.key import Key, Section
 
 SHAPES = {

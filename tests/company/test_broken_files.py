@@ -1,7 +1,5 @@
 """The exact error messages for the files in broken/."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

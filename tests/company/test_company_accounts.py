@@ -1,7 +1,5 @@
 """External accounts are compared ignoring case and belong to one seat each."""
 
-from __future__ import annotations
-
 import pytest
 
 from crewlet.company import Company, check_text, parse_company

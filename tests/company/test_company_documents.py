@@ -1,7 +1,5 @@
 """The demo, the example, the schema and the guide agree with the key specifications."""
 
-from __future__ import annotations
-
 import importlib.resources
 import json
 import re

@@ -1,7 +1,5 @@
 """The `openai` handler block of the company file."""
 
-from __future__ import annotations
-
 import pytest
 
 from crewlet.company import check_text, parse_company

@@ -1,7 +1,5 @@
 """Variables are expanded after parsing, only in values, and never shown in messages."""
 
-from __future__ import annotations
-
 import copy
 import pickle
 import traceback

@@ -1,7 +1,5 @@
 """A role uses its own placement, or else the whole placement of the innermost unit."""
 
-from __future__ import annotations
-
 import pytest
 
 from actors.machines.placement import Demand

@@ -1,7 +1,5 @@
 """Any input gives a company or a ConfigError whose problems have positions."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Seats: handles, ids, units, leads and lookup by name."""
 
-from __future__ import annotations
-
 import json
 import uuid
 

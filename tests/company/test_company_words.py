@@ -1,7 +1,5 @@
 """Unquoted scalars are read as typed, or refused with the advice to quote them."""
 
-from __future__ import annotations
-
 import pytest
 
 from crewlet.company import Seat, check_text, parse_company

@@ -1,7 +1,5 @@
 """YAML structure: unusual documents, size limits and positions."""
 
-from __future__ import annotations
-
 import pytest
 
 from crewlet.company import check_text, parse_company

@@ -1,7 +1,5 @@
 """A company of 10,000 seats: its file loads, and the work grows only with its size."""
 
-from __future__ import annotations
-
 import sys
 
 import pytest

@@ -1,7 +1,5 @@
 """Valid YAML is accepted, and a value that means something else than it seems gets a warning."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Reading and validating the node file."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Node files of leaves and of cluster members that accept leaves."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

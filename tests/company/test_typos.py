@@ -1,7 +1,5 @@
 """Everyday typing mistakes get a message with the cause, or a warning if the file is valid."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -4,8 +4,6 @@
 input is tried in every reachable situation with at most two conversations.
 """
 
-from __future__ import annotations
-
 import copy
 from collections import deque
 from pathlib import Path

@@ -3,8 +3,6 @@
 `python -m tests.docs.draw_handoff` writes the page, and a test checks that it is current.
 """
 
-from __future__ import annotations
-
 import copy
 import re
 from collections.abc import Hashable, Iterator

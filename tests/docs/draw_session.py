@@ -4,8 +4,6 @@
 fire on time. Replies arrive at once, after `confirm_s` or after `valid_s`.
 """
 
-from __future__ import annotations
-
 import copy
 from collections.abc import Hashable, Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Shared code of the generated state machine pages: exploration and diagram."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from typing import Any, TypeAlias
 

@@ -1,7 +1,5 @@
 """The generated state machine pages match the code."""
 
-from __future__ import annotations
-
 from types import ModuleType
 
 import pytest

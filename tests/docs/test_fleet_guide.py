@@ -1,7 +1,5 @@
 """The fleet guide's placement strategy runs and behaves as the guide says."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from pathlib import Path

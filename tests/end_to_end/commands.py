@@ -1,7 +1,5 @@
 """Helpers of the end-to-end tests for commands, node files and servers."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

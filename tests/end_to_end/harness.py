@@ -3,8 +3,6 @@
 Turns are counted in the recorder's file, never from the product's own counters.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import json

@@ -1,7 +1,5 @@
 """The procedures of docs/guide/backup.md on real data, and the stop of a whole fleet."""
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """The benchmarks run and print machine-readable output."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """kill -9 of the node and of its broker: nothing accepted is lost, nothing finished runs twice."""
 
-from __future__ import annotations
-
 import signal
 from pathlib import Path
 

@@ -4,8 +4,6 @@ Twenty-five failures take ten minutes of backoff, so a client uses up the first 
 deliveries before the node starts.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The Kubernetes manifest and the systemd steps agree with the product."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """A real node on a small disk that fills up or becomes read-only."""
 
-from __future__ import annotations
-
 import contextlib
 import subprocess
 import urllib.error

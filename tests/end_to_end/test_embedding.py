@@ -1,7 +1,5 @@
 """The program in docs/guide/embedding.md runs, and the guide lists every argument of a node."""
 
-from __future__ import annotations
-
 import inspect
 import os
 import re

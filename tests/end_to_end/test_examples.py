@@ -1,7 +1,5 @@
 """The files in examples/ and tests/field-reports.md agree with the product and the tests."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -1,8 +1,6 @@
 """Nodes on an external server share the seats and take over from a killed one. Two processes cannot
 share a data folder."""
 
-from __future__ import annotations
-
 import socket
 import time
 from pathlib import Path

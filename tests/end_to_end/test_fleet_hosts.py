@@ -3,8 +3,6 @@
 Docker is not run. The tests check that the files agree with each other, the image and the code.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A seat with a large backlog of very short turns obeys a drain or hold between two turns."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from pathlib import Path

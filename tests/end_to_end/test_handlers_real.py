@@ -2,8 +2,6 @@
 cancellation. The handlers count their own calls.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import signal

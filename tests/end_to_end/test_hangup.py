@@ -1,7 +1,5 @@
 """A closed terminal drains the node."""
 
-from __future__ import annotations
-
 import os
 import pty
 import signal

@@ -1,8 +1,6 @@
 """A leaf node in its own process acquires seats, runs turns, hands seats off, is taken over, and
 survives a kill of either server."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """A seat on a real leaf sees the change that woke it, and the leaf's commands use its member."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """With any data folder path, commands find the control socket and a node restarts after a kill."""
 
-from __future__ import annotations
-
 import json
 import os
 import stat

@@ -1,7 +1,5 @@
 """Output of the commands into pipes, files and plain terminals, against a real node."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,8 +1,6 @@
 """A message that kills its process uses up its attempts and then becomes a dead letter. Other
 messages keep theirs. The node is a real process, restarted as a service manager would."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

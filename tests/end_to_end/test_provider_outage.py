@@ -1,7 +1,5 @@
 """A real node with an embedded broker, whose model endpoint is down for a few seconds."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections import Counter

@@ -3,8 +3,6 @@
 Two nodes share one server. Turns are counted in the recorder's file.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor

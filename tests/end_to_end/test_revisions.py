@@ -1,7 +1,5 @@
 """A new revision is applied while two real nodes run on an external server."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,8 +1,6 @@
 """A command handler suspends its turn, the node is killed, and an outside worker completes the
 run."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

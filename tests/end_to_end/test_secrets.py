@@ -1,7 +1,5 @@
 """A secret full of characters that are special in configuration files works and is never shown."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

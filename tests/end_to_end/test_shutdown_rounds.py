@@ -4,8 +4,6 @@ The moments are drawn from the seed in the test's name. The sleeps choose those 
 used for synchronisation.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import random

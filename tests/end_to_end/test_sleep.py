@@ -1,7 +1,5 @@
 """A real node is suspended while a schedule comes due, as on a closed laptop."""
 
-from __future__ import annotations
-
 import signal
 import time
 from datetime import UTC, datetime, timedelta

@@ -1,7 +1,5 @@
 """Checks what a node exposes on its machine: sockets, files and command lines."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """A real `crewlet up` whose event loop is blocked for longer than the lease TTL."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

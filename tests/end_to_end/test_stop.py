@@ -1,8 +1,6 @@
 """A node obeys Ctrl-C and service stops at any moment, also as process 1, and repeats no finished
 turn."""
 
-from __future__ import annotations
-
 import os
 import pty
 import shutil

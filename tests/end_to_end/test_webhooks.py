@@ -3,8 +3,6 @@
 The test derives its expectations from the payloads, not from the router.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import urllib.parse

@@ -1,7 +1,5 @@
 """Shared data for event tests: a minimal event and corrupt bytes."""
 
-from __future__ import annotations
-
 import json
 
 from hypothesis import settings

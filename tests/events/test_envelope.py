@@ -1,7 +1,5 @@
 """Encoding and decoding events: lossless round trips, and one error for corrupt bytes."""
 
-from __future__ import annotations
-
 import json
 from datetime import UTC, datetime, timedelta
 from pathlib import Path

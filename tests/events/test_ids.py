@@ -1,7 +1,5 @@
 """Ids that are generated in blocks are random and unique."""
 
-from __future__ import annotations
-
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 

@@ -1,7 +1,5 @@
 """Lazy events: what is available before decoding, and that decoding later cannot fail."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Trace context: roots, children, and joining a request's `traceparent`."""
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, datetime
 

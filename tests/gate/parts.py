@@ -1,7 +1,5 @@
 """The parts of the gate, in the order in which they run."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from tests.explorers.__main__ import NAMES as EXPLORERS

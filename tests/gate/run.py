@@ -1,7 +1,5 @@
 """Runs parts of the gate, and keeps their results in one file for each commit."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

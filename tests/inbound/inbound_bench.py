@@ -1,8 +1,6 @@
 """Shared setup for inbound tests: an in-memory broker on virtual time, with ledger and
 followers."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 from datetime import UTC, datetime, timedelta

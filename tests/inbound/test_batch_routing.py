@@ -1,7 +1,5 @@
 """Batch routing: concurrent, ordered within a conversation, with an outcome per delivery."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Sequence
 

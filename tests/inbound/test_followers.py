@@ -1,7 +1,5 @@
 """Followers: at most fifty per conversation, kept for thirty days; a failed read is an error."""
 
-from __future__ import annotations
-
 import asyncio
 from datetime import timedelta
 

@@ -1,7 +1,5 @@
 """Lookups for payloads without a conversation: the result is routed, or a skip is recorded."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Awaitable, Callable, Mapping

@@ -1,7 +1,5 @@
 """From payload to inbox: an agent hears the replies to its own work, once, and never itself."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

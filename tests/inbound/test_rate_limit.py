@@ -1,7 +1,5 @@
 """The rate limit: off by default, fleet-wide, and open if the store is unavailable."""
 
-from __future__ import annotations
-
 import asyncio
 from datetime import timedelta
 from typing import Any

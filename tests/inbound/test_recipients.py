@@ -1,7 +1,5 @@
 """Recipients: addressed seats, followers and route targets, but never the sender."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

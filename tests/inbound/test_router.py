@@ -1,7 +1,5 @@
 """The router: each recipient is woken once, even on retries, and every skip is recorded."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """Lists the requests that nodes make to the in-memory broker, and fails the chosen one."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 from collections import Counter

@@ -1,7 +1,5 @@
 """The stories. Each asserts its own end; `play` then looks for what it has left behind."""
 
-from __future__ import annotations
-
 import asyncio
 
 import httpx2

@@ -1,7 +1,5 @@
 """The nodes of one story, on one in-memory broker, and the checks that end each story."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Awaitable, Callable

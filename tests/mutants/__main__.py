@@ -3,8 +3,6 @@
 Exits with 1 if a mutant is not caught or differs from baseline.txt, and with 2 for an unknown name.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import sys

@@ -3,8 +3,6 @@
 The file makes a dropped or renamed mutant, or a replaced test, visible in a commit's diff.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Final

@@ -1,7 +1,5 @@
 """Runs each mutant's tests without and with the mutant, and judges the results."""
 
-from __future__ import annotations
-
 import multiprocessing
 import os
 import tempfile

@@ -4,8 +4,6 @@ The product has no switches for mutants. A mutant is a function that patches the
 test run, and fails if its target is missing.
 """
 
-from __future__ import annotations
-
 import functools
 import inspect
 import traceback

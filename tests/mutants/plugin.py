@@ -3,8 +3,6 @@
 `--mutant-report=FILE` writes each test's result for the campaign.
 """
 
-from __future__ import annotations
-
 import os
 import traceback
 from collections.abc import Generator

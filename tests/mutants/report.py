@@ -1,7 +1,5 @@
 """The results of a test run, as the plugin writes them."""
 
-from __future__ import annotations
-
 from msgspec import Struct, field
 
 

@@ -1,7 +1,5 @@
 """Tests of the mutant catalogue and its runner. A few mutants run in every test run."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

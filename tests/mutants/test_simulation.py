@@ -3,8 +3,6 @@
 These tests run in this process; the campaign runs the same mutants in subprocesses.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """A node on the in-memory broker in virtual time, fed with GitHub and Slack webhooks."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections import defaultdict

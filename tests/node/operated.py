@@ -1,7 +1,5 @@
 """Nodes on one in-memory broker in virtual time, called through their admin verbs."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine, Mapping
 from contextlib import AsyncExitStack

@@ -1,7 +1,5 @@
 """A fleet on the in-memory broker in virtual time, for tests that apply revisions."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Callable, Coroutine, Mapping

@@ -1,7 +1,5 @@
 """Helpers for the tests of long runs."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Any

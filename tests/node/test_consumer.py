@@ -1,7 +1,5 @@
 """The gateway and a consumer together: attach, detach, settle and broker failures."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 from typing import Any

@@ -1,7 +1,5 @@
 """Messages that arrive while a seat is busy, from the webhook to the turn that answers them."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Property: every accepted event is completed at most once, and none disappears unrecorded."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any, Literal, TypeAlias
 

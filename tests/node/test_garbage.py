@@ -1,7 +1,5 @@
 """Full garbage collections run on a timer, not when many objects are created."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import weakref

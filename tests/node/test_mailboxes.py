@@ -1,7 +1,5 @@
 """Mailboxes exist before any is attached, runs are deterministic, and turns get their deadline."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A whole node on the in-memory broker in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import Callable, Coroutine

@@ -1,7 +1,5 @@
 """A seat is paused or resumed during its hand-off."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 

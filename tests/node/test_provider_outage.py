@@ -1,7 +1,5 @@
 """Provider outages on a whole node in virtual time, with the OpenAI handler and a mock endpoint."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import json

@@ -1,7 +1,5 @@
 """The start of a reflect turn costs a synced write only if there is a function to run."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

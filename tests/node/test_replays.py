@@ -3,8 +3,6 @@
 Any other id is refused with its ledger row. A replay never reports success without a turn.
 """
 
-from __future__ import annotations
-
 import asyncio
 from datetime import timedelta
 

@@ -3,8 +3,6 @@
 Each write is synced to disk before it is answered, so a new entry in these lists slows every turn.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections import Counter

@@ -1,7 +1,5 @@
 """Retirement of removed seats on whole nodes, over days of virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 from contextlib import AsyncExitStack

@@ -1,7 +1,5 @@
 """A seat is added again at each step of its retirement, and ends up with working mailboxes."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextvars import ContextVar

@@ -1,7 +1,5 @@
 """The `retry` block of the company file, on a node in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 

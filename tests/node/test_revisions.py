@@ -1,7 +1,5 @@
 """Revisions that are applied to running nodes, in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from pathlib import Path

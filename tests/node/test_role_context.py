@@ -1,7 +1,5 @@
 """What the company file says about a role reaches its handler."""
 
-from __future__ import annotations
-
 import asyncio
 
 import msgspec

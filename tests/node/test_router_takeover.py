@@ -1,7 +1,5 @@
 """A dead node's webhook deliveries are routed when its session ends."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 

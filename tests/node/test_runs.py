@@ -1,7 +1,5 @@
 """Turns that suspend into long runs, on whole nodes in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from typing import Any

@@ -1,7 +1,5 @@
 """A node dies before and after each write of a long run, and another node takes over."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Coroutine

@@ -1,7 +1,5 @@
 """`seat tell` on whole nodes in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """A turn skips writes and reads, and no reader, repeat or order is lost by that."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import string

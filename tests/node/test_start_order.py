@@ -1,7 +1,5 @@
 """What is ready before the first turn, and which message goes first."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

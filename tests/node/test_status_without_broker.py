@@ -1,7 +1,5 @@
 """Status verbs while the broker, the store or another node does not answer."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Any

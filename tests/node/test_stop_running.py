@@ -1,7 +1,5 @@
 """`seat pause --stop-running` and manual outage probes, on whole nodes in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

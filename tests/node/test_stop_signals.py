@@ -1,7 +1,5 @@
 """The first stop signal drains, and the second exits at once."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -1,7 +1,5 @@
 """Nodes with a custom placement strategy."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import AsyncExitStack
 

@@ -1,7 +1,5 @@
 """The verbs of one node: their answers, refusals and audit events."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Verbs across nodes: which node answers, what is forwarded, and where it is recorded."""
 
-from __future__ import annotations
-
 import asyncio
 
 import msgspec

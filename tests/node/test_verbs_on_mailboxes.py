@@ -1,7 +1,5 @@
 """Verbs that show or change a seat's mailbox give the same result on its owner and elsewhere."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Dead letters, removed seats, answers and remote states, as an operator sees them."""
 
-from __future__ import annotations
-
 import asyncio
 from datetime import timedelta
 

@@ -1,7 +1,5 @@
 """The rules of `why`: the state between delivery and turn, and a remedy for every problem."""
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, datetime
 from pathlib import Path

@@ -4,8 +4,6 @@ run.
 `agent_turn_started` records it before the handler runs.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A seat whose set-up is wrong, or whose provider is down, spends no attempts of its messages."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import Awaitable, Callable

@@ -5,8 +5,6 @@
 `gitea` gives each test a new repository in one server. All users may write to it, and ada owns it.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import socket

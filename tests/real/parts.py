@@ -6,8 +6,6 @@ Each part has a folder of its own below `.real/`, or below the folder that CREWL
 A test gets a part with `need` or `program`, which skip the test if the part is missing.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import shutil

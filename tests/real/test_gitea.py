@@ -1,7 +1,5 @@
 """A node and a real Gitea: its webhooks wake seats, and their answers become comments."""
 
-from __future__ import annotations
-
 import json
 import re
 import signal

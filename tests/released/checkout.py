@@ -1,7 +1,5 @@
 """The code of the release, taken from git, for tests that run it in a subprocess."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from pathlib import Path

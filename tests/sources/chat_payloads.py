@@ -1,7 +1,5 @@
 """Loads Slack and Mattermost fixtures, local and shared, with their expected results."""
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Loads GitHub fixtures and checks them against their expected results."""
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path

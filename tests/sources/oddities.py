@@ -1,7 +1,5 @@
 """Payload mutations for fuzz tests, and the invariants of every parse result."""
 
-from __future__ import annotations
-
 import copy
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Parsing of Slack and Mattermost payloads: event, conversation, sender, addressed, verdict."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -3,8 +3,6 @@
 Any input is parsed or skipped quickly, and a thread's keys depend only on its location.
 """
 
-from __future__ import annotations
-
 import copy
 import json
 import random

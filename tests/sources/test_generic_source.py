@@ -1,7 +1,5 @@
 """Generic sources: JSON paths, verification, parsing and their part of the company file."""
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import json

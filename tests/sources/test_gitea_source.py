@@ -1,7 +1,5 @@
 """Gitea's payloads, with the fields that Gitea 1.25.5 sends. tests/real has the server itself."""
 
-from __future__ import annotations
-
 import hmac
 import json
 from urllib.parse import urlencode

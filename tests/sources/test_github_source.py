@@ -1,8 +1,6 @@
 """Parsing of GitHub payloads: event, conversation, sender, addressed, verdict, text and
 metadata."""
 
-from __future__ import annotations
-
 import json
 
 import github_payloads as own

@@ -1,7 +1,5 @@
 """Verification of Mattermost tokens, in the body or a header, for one or several hooks."""
 
-from __future__ import annotations
-
 import json
 from urllib.parse import urlencode
 

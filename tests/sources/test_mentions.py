@@ -1,7 +1,5 @@
 """Mentions in Markdown. Code, quotes and URLs contain none."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

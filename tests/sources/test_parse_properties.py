@@ -1,7 +1,5 @@
 """Property tests for GitHub: any payload is parsed or skipped quickly."""
 
-from __future__ import annotations
-
 import json
 import random
 import time

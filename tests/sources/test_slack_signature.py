@@ -1,7 +1,5 @@
 """Slack's signature, its replay window, its forms, and the responses that Slack expects."""
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import json

@@ -1,7 +1,5 @@
 """The functions of `crewlet.sources`: signatures, delivery ids, decoding and unknown vendors."""
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 from urllib.parse import quote_plus, urlencode

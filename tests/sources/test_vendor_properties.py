@@ -3,8 +3,6 @@
 Any input is parsed or skipped quickly, and a conversation's key depends only on its ids.
 """
 
-from __future__ import annotations
-
 import gc
 import json
 import random

@@ -1,7 +1,5 @@
 """Signatures, tokens and delivery ids of GitLab, Jira, Confluence and Plane."""
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 

@@ -1,7 +1,5 @@
 """Parsing of GitLab, Jira, Confluence and Plane payloads."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

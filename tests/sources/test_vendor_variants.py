@@ -1,7 +1,5 @@
 """Variants of what vendors send: signing tokens, documents and odd names."""
 
-from __future__ import annotations
-
 import base64
 import hmac
 import json

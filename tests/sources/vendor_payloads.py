@@ -4,8 +4,6 @@ Local fixtures are in fixtures/VENDOR, with their headers and expected rows. Sha
 the folder that `CREWLET_WEBHOOK_DATA` names.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Builds digests from vendor payloads, as if each conversation had waited for a busy seat."""
 
-from __future__ import annotations
-
 import json
 import sys
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """Decoding deliveries into messages, and building a turn from messages."""
 
-from __future__ import annotations
-
 import json
 from datetime import UTC, datetime
 from typing import Any

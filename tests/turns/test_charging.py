@@ -1,7 +1,5 @@
 """Choosing the work item of a turn from its events."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Merging the events of a conversation into one trigger without losing text."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from typing import Any
 

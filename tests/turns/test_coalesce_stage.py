@@ -1,7 +1,5 @@
 """The pipeline stage that merges a partition, or splits it if it cannot be merged."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The turn pipeline: which messages run, which are skipped, and which events are recorded."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Any

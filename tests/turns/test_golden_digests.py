@@ -6,8 +6,6 @@ the open payloads. Regenerate the files with
 and review the diff.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Ledger rows and events for messages that a turn was shown and for abandoned turns."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

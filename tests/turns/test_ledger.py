@@ -1,7 +1,5 @@
 """The completion ledger: the first writer wins, and an unreadable ledger skips nothing."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """The backoff during a provider outage: Retry-After, delivery cost and stale outages."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 
 import pytest

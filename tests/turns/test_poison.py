@@ -1,7 +1,5 @@
 """Telling a provider outage from a message that the provider rejects."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 

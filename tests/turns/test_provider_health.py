@@ -1,7 +1,5 @@
 """A seat during a provider outage: the hold, the probes and the outage event."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 

@@ -1,7 +1,5 @@
 """`TurnRegistry`: the concurrency limit and the list of running turns."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Counting who wakes a seat, and detecting loops."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 
 import pytest

@@ -3,8 +3,6 @@
 Each user's access token is `token-NAME`, and its id `NAMEid`. It never resumes a websocket.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import AsyncIterator

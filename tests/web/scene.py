@@ -1,7 +1,5 @@
 """A node on the in-memory broker with its web app: post webhooks, then inspect the turns."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import hmac

@@ -1,7 +1,5 @@
 """Chat and generic deliveries, from the webhook to the turn, on the in-memory broker."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Awaitable, Callable

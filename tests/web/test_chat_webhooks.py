@@ -1,7 +1,5 @@
 """Chat and generic sources at the edge: challenge, forms, replay window and tokens."""
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import json

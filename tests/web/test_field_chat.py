@@ -1,7 +1,5 @@
 """Slack edits, link previews and files: scenarios from the field reports."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Two agents that thank each other through a tracker, with the loop guard turned off."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Tracker scenarios from the field reports: one comment in two deliveries, and unknown events."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A node that listens to Mattermost: mentions, replies, reactions, accounts and missed posts."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import AsyncIterator, Awaitable, Callable

@@ -1,7 +1,5 @@
 """The Mattermost websocket client, against a small fake server."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging

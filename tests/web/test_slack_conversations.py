@@ -1,7 +1,5 @@
 """Slack from the webhook to the turn: replies, reactions, several apps, groups and forwards."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import hmac

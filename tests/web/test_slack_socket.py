@@ -1,7 +1,5 @@
 """Slack's Socket Mode, against a small fake server on loopback."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """The server against malformed, slow and hanging clients."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 

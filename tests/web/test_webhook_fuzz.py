@@ -1,7 +1,5 @@
 """T20: the edge answers every request, signed or not, and never with a 5xx."""
 
-from __future__ import annotations
-
 import httpx2
 import msgspec
 import pytest

@@ -1,7 +1,5 @@
 """The edge with every vendor: URLs, verification and stored headers."""
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """The webhook edge over a real socket: every status, and only signed deliveries are published."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import hmac

@@ -1,7 +1,5 @@
 """Helpers for web tests: a fake edge, a running server, signed deliveries and raw sockets."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import hmac

@@ -1,7 +1,5 @@
 """`python -m tests.weeks [--seed N]`."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import tempfile

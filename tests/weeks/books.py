@@ -1,7 +1,5 @@
 """What was sent, cancelled and run, and what docs/reference/tasks.md concludes from it."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass
 from datetime import date, datetime, timedelta

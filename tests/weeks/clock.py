@@ -1,7 +1,5 @@
 """Makes a day pass in seconds, for a node in this process and for its real server."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import time

@@ -1,7 +1,5 @@
 """An interrupted turn and a dead letter, which wait for longer than any log or event is kept."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 

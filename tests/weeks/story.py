@@ -1,7 +1,5 @@
 """Plays the hundred days in steps of twelve hours, and checks the node after each."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -1,7 +1,5 @@
 """Checkers for the promises of docs/reference/simulation.md, one family in each file."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from actors.simulation.checkers.attempts import DeliveryCounts

@@ -5,8 +5,6 @@ Turns that were chosen in order may start in any order, because their reads of t
 So this checker reads the choices themselves, which `actors.simulation.choices` records.
 """
 
-from __future__ import annotations
-
 from msgspec import Struct, field
 
 from actors.simulation.checkers.checker import Checker, Fail, Rules, who

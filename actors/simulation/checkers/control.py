@@ -4,8 +4,6 @@ Commands that start, end or answer a long run arrive while the inbox may be held
 length of time.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from actors.simulation.checkers.checker import Audit, Checker, Fail, Rules

@@ -1,7 +1,5 @@
 """What a hand-off does to a running turn, and where the seat goes: S28, S29, L9 and L10."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec import Struct, field

@@ -1,7 +1,5 @@
 """Checks that a held or quiesced seat fetches nothing (S19 in docs/reference/simulation.md)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from actors.simulation.checkers.checker import Checker, Fail, Rules, who

@@ -4,8 +4,6 @@ docs/reference/simulation.md defines these invariants. The drills (a lost leader
 node that leaves, a kill) run one after the other, and each sets a deadline here.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -4,8 +4,6 @@ docs/reference/simulation.md defines these invariants. The "ledger" records whic
 completed, so that a redelivered one gets no second turn.
 """
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 from actors.simulation.checkers.checker import CORRUPT, Audit, Checker, Fail, Rules, who

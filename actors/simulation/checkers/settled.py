@@ -1,7 +1,5 @@
 """A settled message stays settled, whatever the broker brings back: S27."""
 
-from __future__ import annotations
-
 from actors.simulation.checkers.checker import Checker, Fail, Rules, who
 from actors.simulation.history import Record
 

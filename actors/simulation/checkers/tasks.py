@@ -4,8 +4,6 @@ These are the invariants S30 to S33, L11 and L12 of docs/reference/simulation.md
 the simulation's true time. Its `sent` is read from a node's wall clock, and those clocks differ.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec import Struct, field

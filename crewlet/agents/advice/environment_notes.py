@@ -5,8 +5,6 @@ to change. These are not warnings, because the same company file is right for a 
 need none of it.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -7,8 +7,6 @@ These are notes and not warnings, because such a company still works. No note sh
 value.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from pathlib import Path

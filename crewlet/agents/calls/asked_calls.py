@@ -5,8 +5,6 @@ Otherwise an edit of the file would let a refused call through. The stored reque
 call it was: it may show a preview in place of the arguments, and it is kept for only a day.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

@@ -1,7 +1,5 @@
 """Collects what a model is told and offered in a turn, beside the conversation."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Cuts long tool results for a model, and serves the rest through the tool `read_more`."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping
 from typing import Any, Final

@@ -4,8 +4,6 @@ Calls of `reply`, the tool with which a model gives its final answer, are only c
 handled last. A call is "open" while the log has no result for it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Sequence

@@ -5,8 +5,6 @@ value in that record, the write would destroy the value at the server. So the mo
 mask, and a write that repeats such a line is refused.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final

@@ -13,8 +13,6 @@ person. A *note* is a value that the log stores under a key. To *stage* a row is
 memory, so that the log's next write stores it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections import Counter

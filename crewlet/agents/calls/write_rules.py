@@ -1,7 +1,5 @@
 """Decides whether a writing call is made, given the turn's earlier writes. No I/O."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Callable, Collection, Iterable, Mapping

@@ -7,8 +7,6 @@ the last rounds. The cut lies between two rounds, so a call stays with its resul
 wrote it (memory/history.py).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from itertools import takewhile
 from typing import TYPE_CHECKING, Final, Protocol

@@ -6,8 +6,6 @@ touched. Rows are edited as plain JSON, so that the fields of a later version st
 their shapes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator
 from typing import Any
 

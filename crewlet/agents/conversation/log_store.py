@@ -3,8 +3,6 @@
 Each write is *fenced*: the store refuses it if this node has lost the seat meanwhile.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

@@ -1,7 +1,5 @@
 """Finds the entries of one turn in its seat's conversation logs."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from datetime import datetime, timedelta
 from typing import Final

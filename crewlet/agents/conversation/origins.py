@@ -4,8 +4,6 @@ A turn on a colleague's answer, or on the end of a run, belongs to the log of th
 it. So that turn leaves a small row, its *origin*, when it asks or is suspended.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from datetime import datetime, timedelta
 from typing import Final

@@ -4,8 +4,6 @@ A row's *position* is its number in the log. A *note* is here a stored key and v
 not a person's message to a running turn. A *writing call* is a tool call that has an effect.
 """
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import Any, Final, Literal, TypeAlias
 

@@ -1,7 +1,5 @@
 """Presents one turn's rows of a conversation log as the entries that a person follows. No I/O."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Iterable, Iterator
 from typing import Final, Literal

@@ -1,7 +1,5 @@
 """Migration: keeps the logs of the turns that releases up to 0.9.1 left open from expiring."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from functools import partial
 from typing import Final

@@ -5,8 +5,6 @@ finds such errors in its output. The agent and a person are then told which key 
 would allow the access.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """One HTTP/1.1 request and its answer. Both bodies are streamed."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterable, AsyncIterator, Iterable
 from http import HTTPStatus

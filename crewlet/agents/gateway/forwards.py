@@ -8,8 +8,6 @@ asks the node's gateway for a tunnel like any other client, so the gateway alone
 reached.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 from collections.abc import Iterable, Iterator

@@ -5,8 +5,6 @@ also reads which refs a push would change, and refuses the push if the seat may 
 them.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Mapping
 from typing import Final, TypeAlias

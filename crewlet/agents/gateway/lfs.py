@@ -5,8 +5,6 @@ credentials for each transfer, and some hosts repeat the workspace's token there
 not see that. So the gateway keeps the URL and the credentials, and gives git-lfs a URL of its own.
 """
 
-from __future__ import annotations
-
 import secrets
 from typing import Any, Final
 from urllib.parse import urljoin

@@ -5,8 +5,6 @@ gateway instead, and this route answers each one by running `git upload-pack` (a
 receive-pack` (a push) on the folder.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

@@ -1,7 +1,5 @@
 """A Git LFS server for the files of a repository on this machine, which the sandbox hides."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import os

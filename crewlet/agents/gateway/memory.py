@@ -3,8 +3,6 @@
 In a container, the node may use only its cgroup's limit, which can be far below the machine's.
 """
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Iterator
 from contextlib import suppress

@@ -5,8 +5,6 @@ module adds what a program needs: it makes requests concurrently, retries refuse
 outlive the node that started it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable, Sequence

@@ -7,8 +7,6 @@ Giving the sandbox a URL of the gateway would be simpler. But package managers w
 into lock files, and a lock file that already names the mirror would get no password.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Sequence

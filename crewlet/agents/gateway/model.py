@@ -4,8 +4,6 @@ It adds the API key, which the program never gets. It refuses models and web acc
 may not use, reserves what each request may cost, and charges the usage that the answer reports.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import AsyncIterator, Callable

@@ -3,8 +3,6 @@
 The gateway is the way out of a turn's sandbox.
 """
 
-from __future__ import annotations
-
 import errno
 import secrets
 import socket

@@ -1,7 +1,5 @@
 """What the gateway knows of the providers' APIs: paths, limits and fields. No I/O."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -6,8 +6,6 @@ capability `side-band`, the report is wrapped in further packets, whose first by
 report itself and 2 for messages to the user.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from typing import Final

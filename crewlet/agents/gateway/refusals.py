@@ -3,8 +3,6 @@
 Each refusal is also recorded once, with the edit that would allow it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

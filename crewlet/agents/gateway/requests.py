@@ -4,8 +4,6 @@ The gateway uses this to learn what a request can cost, whether it would make th
 web, and how many tokens the answer has used.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Collection

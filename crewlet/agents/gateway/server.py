@@ -4,8 +4,6 @@ It serves routes that add the node's secrets, and a proxy. A node that has lost 
 forwards nothing.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hmac
 import secrets

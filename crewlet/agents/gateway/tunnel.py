@@ -1,7 +1,5 @@
 """The HTTP proxy of a closed sandbox: `CONNECT` and plain requests, to listed hosts only."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

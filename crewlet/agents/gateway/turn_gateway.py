@@ -3,8 +3,6 @@
 The gateway is the way out of a sandbox, and a job is a turn or a check.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
 from functools import partial

@@ -1,7 +1,5 @@
 """Sends a turn's requests on to the git host or the model's provider."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterable, AsyncIterator, Mapping
 from contextlib import asynccontextmanager

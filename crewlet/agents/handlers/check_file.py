@@ -3,8 +3,6 @@
 Each mention of one is a `Reference`. One of the kind `nothing` marks an agent without a handler.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from functools import cache

@@ -1,7 +1,5 @@
 """Runs a command as a handler: the turn is JSON on stdin, the exit code is the outcome."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

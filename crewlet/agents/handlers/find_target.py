@@ -4,8 +4,6 @@ A problem is reported only if the source proves it. A name that a module may cre
 (`import *`, `__getattr__`, `globals()`) is taken on trust.
 """
 
-from __future__ import annotations
-
 import ast
 import importlib.util
 import sys

@@ -1,7 +1,5 @@
 """The `openai` handler: the loop of crewlet.agents on one endpoint."""
 
-from __future__ import annotations
-
 import httpx2
 
 from crewlet.agents.handler import LoopHandler

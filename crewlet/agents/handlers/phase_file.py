@@ -1,7 +1,5 @@
 """Reads the phases that a command wrote to the file CREWLET_PHASES, one JSON object a line."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
 from datetime import datetime, timedelta

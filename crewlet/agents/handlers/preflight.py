@@ -4,8 +4,6 @@ The system's own errors mislead here: a script whose interpreter is missing, or 
 ends in a carriage return, is reported as "No such file or directory" with the script's name.
 """
 
-from __future__ import annotations
-
 import codecs
 import os
 import re

@@ -5,8 +5,6 @@ connection of the main thread. The first call shows that by its error. The funct
 on the node's loop from now on, with a warning.
 """
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import inspect

@@ -1,7 +1,5 @@
 """The address of an MCP socket. `crewlet mcp` imports this module, so keep its imports light."""
 
-from __future__ import annotations
-
 VARIABLE = "CREWLET_MCP_SOCKET"
 """The environment variable that holds the path of a turn's socket."""
 

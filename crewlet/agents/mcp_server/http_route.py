@@ -6,8 +6,6 @@ node can answer the next request after a restart.
 Call `load_protocol` before importing this module.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """A Unix socket at which a turn's processes call the turn's tools over MCP."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Callable

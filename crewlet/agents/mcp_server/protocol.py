@@ -1,7 +1,5 @@
 """Serves tools on one connection with the `mcp` package. Import it through `load_protocol`."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import suppress

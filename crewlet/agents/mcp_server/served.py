@@ -1,7 +1,5 @@
 """The interface between an MCP socket and its tools."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, Protocol
 

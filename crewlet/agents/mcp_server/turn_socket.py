@@ -1,7 +1,5 @@
 """The MCP socket of a command's turn. A command that does not use it loads and stores nothing."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 

@@ -1,7 +1,5 @@
 """The tools of one turn, as its process sees them. Every call goes through the turn's session."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """Translates between chat messages and Anthropic's Messages API. This module does no I/O."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator, Sequence
 from typing import Final

@@ -3,8 +3,6 @@
 It does not stream. No other module imports that library.
 """
 
-from __future__ import annotations
-
 import contextlib
 import inspect
 from collections.abc import Callable

@@ -4,8 +4,6 @@ A client knows nothing about turns. A connection error is reported without its t
 quote the request and its key.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from abc import ABC, abstractmethod

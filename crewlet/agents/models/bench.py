@@ -1,7 +1,5 @@
 """Decides how long a failed model is skipped (*benched*) in favour of the next one. No I/O."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec import Struct

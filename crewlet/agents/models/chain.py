@@ -3,8 +3,6 @@
 A model that has failed is skipped (*benched*) for a while; `bench` decides how long.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import AsyncIterator, Iterable, Sequence

@@ -1,7 +1,5 @@
 """The HTTP connections of one model: CA bundle, proxy, keep-alive and a limit on size."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from typing import Final

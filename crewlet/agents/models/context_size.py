@@ -1,7 +1,5 @@
 """Decides which of the sizes that are known of a model's context counts. No I/O."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from crewlet.agents.models.prices import CONTEXT_TOKENS

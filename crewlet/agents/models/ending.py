@@ -4,8 +4,6 @@ The provider's own count is used if there is one. Otherwise it is estimated from
 what arrived, so that no budget is passed unseen.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec import Struct, structs

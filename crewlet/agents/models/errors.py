@@ -6,8 +6,6 @@ A refusal that no rule here explains gets the cause `unknown`. crewlet.agents.mo
 makes further requests to find out whether the message or the set-up is at fault.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """Classifies what httpx2 and the vendors' libraries raise, without importing those libraries."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator, Mapping
 from datetime import UTC, datetime

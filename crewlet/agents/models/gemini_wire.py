@@ -1,7 +1,5 @@
 """Translates between chat messages and Google's `generateContent`. This module does no I/O."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Collection, Iterator, Sequence

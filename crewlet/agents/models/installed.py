@@ -1,7 +1,5 @@
 """Finds out, without importing them, whether the packages of a provider are installed."""
 
-from __future__ import annotations
-
 from importlib.util import find_spec
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Measures a conversation and adapts it to the model that gets it. This module does no I/O."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterator, Sequence
 from typing import Final

@@ -3,8 +3,6 @@
 Source: openrouter.ai/docs/guides/best-practices/prompt-caching.
 """
 
-from __future__ import annotations
-
 from typing import Final
 from urllib.parse import urlsplit
 

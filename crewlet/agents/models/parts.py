@@ -5,8 +5,6 @@ but several times too much. A request mostly repeats the one before it, so the p
 that one, plus the bytes of the new parts, gives a tighter bound.
 """
 
-from __future__ import annotations
-
 import binascii
 import json
 import re

@@ -5,8 +5,6 @@ one by one. The model loop tests that with a request of its own. A program makes
 itself, so here the refusals of different conversations are compared instead.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

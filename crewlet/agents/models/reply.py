@@ -1,7 +1,5 @@
 """The result of one model request, in the same shape for every vendor and API."""
 
-from __future__ import annotations
-
 from typing import Any, Final, Literal, TypeAlias
 
 import msgspec

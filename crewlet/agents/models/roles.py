@@ -1,7 +1,5 @@
 """Adapts a request to servers that take no user message after a tool's result. No I/O."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Final

@@ -3,8 +3,6 @@
 A schema that they accept is sent unchanged.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 import msgspec

@@ -1,7 +1,5 @@
 """A model that follows a script, for tests, the simulation and the demo. It uses no socket."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import inspect

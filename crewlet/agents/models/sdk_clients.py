@@ -4,8 +4,6 @@ Bodies and events pass as plain JSON, because the SDKs' types drop what they do 
 take seconds to import, so that happens in a thread.
 """
 
-from __future__ import annotations
-
 import asyncio
 import importlib
 import os

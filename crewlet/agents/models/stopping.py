@@ -1,7 +1,5 @@
 """Cancels the wait for a model's answer when its `agent` or `openai` turn is asked to stop."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

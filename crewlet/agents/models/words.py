@@ -8,8 +8,6 @@ If the turn serves an outsider, prose is shown only if the request has no tools,
 be the model's note to itself before a call.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Collection

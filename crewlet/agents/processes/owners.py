@@ -3,8 +3,6 @@
 An environment variable would not do, because a process can change its own.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress

@@ -3,8 +3,6 @@
 uvloop would give a child sockets instead, on which opening /dev/stdin or /dev/stdout fails.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import weakref

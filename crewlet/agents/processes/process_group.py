@@ -1,7 +1,5 @@
 """Makes sure that a command's process group dies with the node, and counts what is left in it."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import subprocess

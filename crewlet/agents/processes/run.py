@@ -1,7 +1,5 @@
 """Runs a process to its end, with limited time and output. It dies with the node."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 from collections.abc import Mapping, Sequence

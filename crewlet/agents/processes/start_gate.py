@@ -7,8 +7,6 @@ The node starts a small wrapper, which reads one line from stdin and then replac
 program. If the node dies before it has sent the line, stdin closes and the program never runs.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import re

@@ -1,7 +1,5 @@
 """Splits a command's stderr into log lines, limited in length and number."""
 
-from __future__ import annotations
-
 import re
 from collections import deque
 from collections.abc import Callable

@@ -3,8 +3,6 @@
 The node starts `acp_client.py`, which runs the agent and prints the lines that are read here.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Iterator, Sequence

@@ -5,8 +5,6 @@ the agent no files and no terminal. Its task is JSON on standard input (`acp._cl
 JSON lines: the `session`, each `piece` of text, each `step`, and the `end`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

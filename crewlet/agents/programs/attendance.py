@@ -4,8 +4,6 @@ The node then *attends* the program: it serves its gateway and tools. A later no
 program that has outlived the node that started it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Names the commits and the files that a program's turn has changed in its checkout."""
 
-from __future__ import annotations
-
 import structlog
 
 from crewlet.agents.conversation.memory.conversation_log import ConversationLog

@@ -1,7 +1,5 @@
 """The preset for Claude Code: how to start it, and how to read its output."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from typing import Final

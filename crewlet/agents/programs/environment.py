@@ -1,7 +1,5 @@
 """Chooses the variables of the node that an agent program gets. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

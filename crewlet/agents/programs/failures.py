@@ -1,7 +1,5 @@
 """Decides the outcome of a turn whose program reported an error. No I/O."""
 
-from __future__ import annotations
-
 import re
 from datetime import datetime
 from typing import Final, Literal

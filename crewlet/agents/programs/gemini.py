@@ -1,7 +1,5 @@
 """The preset for Gemini CLI: how to start it, and how to read its output."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 A stranger's turn can write to the home. What a seat should keep belongs in its lessons.
 """
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Collection, Iterator
 from fnmatch import fnmatchcase

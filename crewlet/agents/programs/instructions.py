@@ -3,8 +3,6 @@
 They come from the base branch, so neither a turn nor a pull request can change them.
 """
 
-from __future__ import annotations
-
 import json
 import posixpath
 import re

@@ -1,7 +1,5 @@
 """Reads a running program's output, and writes what it does as rows of the turn's transcript."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import secrets

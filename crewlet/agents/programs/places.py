@@ -5,8 +5,6 @@ has the latter, because a program can read all sessions in its home. A run's fol
 the seat works in several conversations at once; otherwise each run must end the one before it.
 """
 
-from __future__ import annotations
-
 import hashlib
 from pathlib import Path
 from typing import Final

@@ -1,7 +1,5 @@
 """What crewlet knows about an agent program: how to start it, and how to read its output."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence

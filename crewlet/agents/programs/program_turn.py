@@ -8,8 +8,6 @@ Two kinds of session meet here. An `AgentSession` (always named `session`) has c
 tools. A `ProgramSession` is the program's own stored conversation, which a later start can resume.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial

@@ -4,8 +4,6 @@ Programs append a prompt to their session before they send it, and keep it if it
 the files back to their earlier ends needs no knowledge of their formats.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 from collections.abc import Iterator, Mapping

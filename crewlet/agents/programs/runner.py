@@ -13,8 +13,6 @@ Protocol 1, which a later node must still speak to the runners that it adopts:
 - Connections to `door/gateway.sock` and to the job's port are passed on to `node.sock`.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import select

@@ -1,7 +1,5 @@
 """A program's session for one conversation: its id is in the log, its transcript on the node."""
 
-from __future__ import annotations
-
 import time
 import uuid
 from collections.abc import Sequence

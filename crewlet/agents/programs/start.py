@@ -3,8 +3,6 @@
 It is stored in the run's folder, and an upgraded node reads it: changes may only add fields.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path

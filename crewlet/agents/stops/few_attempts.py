@@ -4,8 +4,6 @@ An example is a request that the model's provider calls invalid. A seat's own `r
 counts instead, if the company file sets it.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from crewlet.agents.services import agents_of

@@ -5,8 +5,6 @@ So each command is watched, and is ended when the free space is down to a reserv
 has caused that.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import os

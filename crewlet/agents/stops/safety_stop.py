@@ -6,8 +6,6 @@ abandoned until a person writes in the conversation. The report tells a person, 
 not merged without a person's approval.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from datetime import datetime
 from typing import Final

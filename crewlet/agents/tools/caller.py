@@ -3,8 +3,6 @@
 It gets the server's reports of progress, and answers the questions that the server asks meanwhile.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from pathlib import Path

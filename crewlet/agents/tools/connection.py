@@ -1,7 +1,5 @@
 """One connection to an MCP server. Importing this module loads the `mcp` package, which is slow."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager, suppress

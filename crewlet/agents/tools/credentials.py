@@ -1,7 +1,5 @@
 """What a request to a server at a URL needs to be accepted: headers and OAuth tokens."""
 
-from __future__ import annotations
-
 import asyncio
 import importlib
 from collections.abc import Awaitable, Callable

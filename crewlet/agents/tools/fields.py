@@ -4,8 +4,6 @@ Only the used fields are listed here, so one that a new version of the protocol 
 too. This module loads the `mcp` package.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any, Final, get_args
 

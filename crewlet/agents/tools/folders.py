@@ -5,8 +5,6 @@ server with `per: conversation` runs in the turn's checkout, or else in a tempor
 other gets a folder of its own in the node's data folder.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

@@ -4,8 +4,6 @@ During a tool call, a server may ask for input (an "elicitation"). The person an
 such as `yes`, `no`, or a line `name: value` for each field.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import re

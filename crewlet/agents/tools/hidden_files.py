@@ -1,7 +1,5 @@
 """Finds the files of a server's command that its sandbox hides, to explain a failed start."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Iterator, Sequence

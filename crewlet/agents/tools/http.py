@@ -4,8 +4,6 @@ They wrap those of the `mcp` package. They add the configured headers, limit the
 and turn HTTP errors into JSON-RPC errors whose text says what to do.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import AsyncIterator, Awaitable, Callable

@@ -1,7 +1,5 @@
 """Recognises the images that model providers accept. No I/O."""
 
-from __future__ import annotations
-
 import base64
 import re
 import struct

@@ -1,7 +1,5 @@
 """Limits on what a tool server may send, and the errors of a server."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Turns a tool of the protocol into a `ListedTool`. It loads the `mcp` package. No I/O."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 import msgspec

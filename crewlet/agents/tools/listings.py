@@ -1,7 +1,5 @@
 """Caches each MCP server's list of tools, so that a turn starts only those that it calls."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from typing import Final

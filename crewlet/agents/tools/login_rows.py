@@ -3,8 +3,6 @@
 It is a module of its own, so that a backup can list the table without the slow import of `mcp`.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from crewlet.broker.coordination.store import TOOL_LOGINS

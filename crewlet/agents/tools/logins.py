@@ -3,8 +3,6 @@
 That package is slow to import, so this module is loaded on demand, through `Credentials.logins`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 import time

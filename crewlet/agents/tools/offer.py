@@ -5,8 +5,6 @@ rules such as `approve` and `insiders` restrict them. The tool `search` of the s
 offered as `github__search`.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence

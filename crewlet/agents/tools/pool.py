@@ -1,7 +1,5 @@
 """The running tool servers of a node: starts them on demand and stops those it no longer needs."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import importlib

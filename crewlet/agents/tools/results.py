@@ -1,7 +1,5 @@
 """Turns a server's answer into a `ToolResult`. It loads the `mcp` package. No I/O."""
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Iterable, Sequence

@@ -4,8 +4,6 @@ During a call, the server may ask for input with a `Form`. The call runs in its 
 it can outlast the turn while a person answers.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 from collections import deque

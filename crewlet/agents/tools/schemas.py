@@ -5,8 +5,6 @@ the whole request for one such schema. The server still checks each call against
 a fitted one may be wider.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Mapping

@@ -4,8 +4,6 @@ Before the `mcp` package refreshes a token, it takes a lock in the token's row w
 `compare_and_set`. So only one node refreshes at a time.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Final
 

@@ -1,7 +1,5 @@
 """`Toolbox` gives turns the tools of the MCP servers that the company file names for their seat."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path

@@ -7,8 +7,6 @@ a *note*, a value that the conversation log stores under a key, so that they out
 The model is also told if the server was restarted since its last call.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping

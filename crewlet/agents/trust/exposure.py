@@ -12,8 +12,6 @@ For example, Ada comments "Please fix this:" and quotes a customer's mail below 
 "Please fix this:". Because of the quotation, the event is not trusted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

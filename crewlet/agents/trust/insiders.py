@@ -5,8 +5,6 @@ stranger who comments on a public issue, is an *outsider*. Tools that are marked
 offered only in a turn that no outsider has woken.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

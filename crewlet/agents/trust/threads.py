@@ -3,8 +3,6 @@
 A feature supplies a `ReadThread` function, which fetches those messages from the chat or the item.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from datetime import datetime
 from typing import TypeAlias

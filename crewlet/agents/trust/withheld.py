@@ -4,8 +4,6 @@ An outsider is a sender from outside the company. Their turn gets only the tools
 file opens to them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 from typing import Final
 

@@ -7,8 +7,6 @@ each merge. So the file gets a line in `.git/info/attributes`, which overrides i
 All four conversions are checked: line ends, `ident`, Git LFS and `working-tree-encoding`.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Collection

@@ -4,8 +4,6 @@ The default branch of such a repository is whichever its owner has checked out. 
 agents' base would change with each `git switch`.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Reads from git which files a branch changes."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from itertools import islice
 from pathlib import Path

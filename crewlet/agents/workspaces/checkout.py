@@ -8,8 +8,6 @@ git configuration anew (`Tree.reclaim`). What the node must remember about a che
 beside its folder, such as `NAME.refusal`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Mapping

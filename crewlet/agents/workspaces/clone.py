@@ -1,7 +1,5 @@
 """The bare clone of a repository. Only the node writes it; checkouts borrow its objects."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

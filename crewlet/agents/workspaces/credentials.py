@@ -1,7 +1,5 @@
 """Gives git a workspace's token, in a form that reaches the shell of every agent program."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 from collections.abc import Iterable
 from typing import Final

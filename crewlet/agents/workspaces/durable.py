@@ -5,8 +5,6 @@ before renaming it into place, so a cut leaves no half-written file. It never fl
 so the rename itself may be lost: `flush_repository` does that.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

@@ -5,8 +5,6 @@ the node's folders they apply only to commands that reach a server, which do non
 may need the user's proxy or credential helper.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

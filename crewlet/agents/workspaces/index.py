@@ -1,7 +1,5 @@
 """The files that a checkout tracks. Git is asked again only when its index has changed."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections.abc import Sequence

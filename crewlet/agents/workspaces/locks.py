@@ -1,7 +1,5 @@
 """Removes what a killed git leaves behind, but never the lock of a git that still runs."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

@@ -4,8 +4,6 @@ For example, main had A and B, and a branch added C. Then a forced push removed 
 of the branch would bring B back. Here C is the branch's own commit, and B is lost.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from typing import Final
 

@@ -5,8 +5,6 @@ a revert changes the pointer but leaves the submodule's files alone. Git shows t
 `git add --all` would undo the move of the pointer.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from itertools import pairwise

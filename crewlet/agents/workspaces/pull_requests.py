@@ -1,7 +1,5 @@
 """Finds the pull request that a turn is about. No I/O."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

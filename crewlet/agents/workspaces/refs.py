@@ -7,8 +7,6 @@ A turn can write to the git folder. "Reclaim" below means `Tree.reclaim`, which 
 that it may have put there.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import stat

@@ -1,7 +1,5 @@
 """Answers questions about a repository from its bare clone, which no turn can write."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Mapping, Sequence

@@ -3,8 +3,6 @@
 Checkouts borrow objects from the clone, and may need some that can no longer be fetched.
 """
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import zlib

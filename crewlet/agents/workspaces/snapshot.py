@@ -6,8 +6,6 @@ snapshot before the script runs. Restoring it puts the lock file back and has gi
 in the middle of the script.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import shutil

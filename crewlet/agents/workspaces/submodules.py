@@ -4,8 +4,6 @@ That command would run git under each submodule's configuration, which a turn ma
 each tree is first reclaimed: `Tree.reclaim` replaces its configuration with the node's own.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

@@ -4,8 +4,6 @@ The node runs git outside the sandbox. So `reclaim` first removes all that could
 program or write elsewhere.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

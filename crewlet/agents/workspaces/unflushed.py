@@ -5,8 +5,6 @@ mark) for each checkout whose edits may be only in memory. If a node finds the f
 boot, the machine went down, and the checkouts marked there cannot be trusted.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from functools import cached_property

@@ -1,7 +1,5 @@
 """Finds the conversations whose checkouts must stay, because work in them will go on."""
 
-from __future__ import annotations
-
 from crewlet.errors import StoreUnavailable
 from crewlet.turns.running import TurnRegistry
 from crewlet.turns.runs.runs import Runs

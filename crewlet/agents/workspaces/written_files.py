@@ -4,8 +4,6 @@ A command may both edit source files and run away, for example with an endless l
 free the space and keep the edits.
 """
 
-from __future__ import annotations
-
 import os
 import stat
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """Stores the fleet's leases as rows of a bucket: `node.ID`, `seat.HANDLE` and `worker.NAME`."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Final

@@ -3,8 +3,6 @@
 A user's own broker may have such a store. This builds `Archive` from the methods of `Store`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 

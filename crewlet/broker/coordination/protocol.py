@@ -1,7 +1,5 @@
 """The check at start that no node of a lower protocol is alive. It needs only the lease rows."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from typing import Final

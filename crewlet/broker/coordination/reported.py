@@ -1,7 +1,5 @@
 """What a watch has told its listener, so that it never reports an older value after a newer one."""
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from typing import Final
 

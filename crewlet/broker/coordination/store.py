@@ -1,7 +1,5 @@
 """The interface of the coordination store, its buckets, and helpers for updates and keys."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping, Sequence
 from functools import lru_cache

@@ -4,8 +4,6 @@ The broker can erase all rows up to a revision with one request. So the few rows
 first written again, which gives them a later revision (docs/internals/adr/0041).
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import aclosing, suppress
 from datetime import datetime, timedelta

@@ -7,8 +7,6 @@ A row that cannot be read may be damaged, or of a later version. It is reported,
 replaced nor taken for an absent one: a method that needs its value raises UnreadableRow.
 """
 
-from __future__ import annotations
-
 import copy
 import re
 from collections.abc import Callable

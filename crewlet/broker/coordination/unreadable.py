@@ -4,8 +4,6 @@ Such a row is never taken for an absent one, so it may hold up work until a pers
 alarm ends when the row has changed or is gone.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Final
 from weakref import WeakKeyDictionary

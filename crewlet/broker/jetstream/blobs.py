@@ -1,7 +1,5 @@
 """Blobs on JetStream: one message each, in a stream that is configured like a state log."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Broadcast subscriptions: each subscriber gets the messages published while it is connected."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -5,8 +5,6 @@ itself. A durable source consumer feeds the copy, and its ack floor says how far
 A `digest` here is the short hash of a mailbox from which the names of both are made.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from functools import partial

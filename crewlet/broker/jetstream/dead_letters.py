@@ -5,8 +5,6 @@ why. A dead letter's id is its sequence in that stream. A `Place` is a cursor in
 sequence, and the time at which it was stored.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import AsyncGenerator, Sequence

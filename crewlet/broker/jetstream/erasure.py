@@ -4,8 +4,6 @@ It does not ask the server to overwrite them. For each such message the server w
 a block of up to 8 MB and only unlinks the old file, so the bytes would stay on the disk anyway.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from itertools import batched

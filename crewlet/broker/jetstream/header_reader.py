@@ -4,8 +4,6 @@ A listing of dead letters would otherwise download each one whole. Only a consum
 out, so each read creates a temporary one.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import secrets

@@ -1,7 +1,5 @@
 """Publishes a message durably and waits for the stream's acknowledgement."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Iterable

@@ -12,8 +12,6 @@ A pull is *young* while unsubscribing could lose a message in spite of the barri
 `BRIEF_EXPIRY_S`). A *route* is a subscription, and a *verdict* an ack or a nak.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

@@ -6,8 +6,6 @@ other requeued ones. So pulls that expect a backlog get a large limit and take t
 pulls that wait at an empty mailbox get a small one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

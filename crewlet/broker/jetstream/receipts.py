@@ -1,7 +1,5 @@
 """The receipt of a delivery: JetStream's ack subject, which also identifies the message."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from typing import Final
 

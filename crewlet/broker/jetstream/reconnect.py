@@ -4,8 +4,6 @@ A broken connection loses deliveries on their way here, and verdicts (acks and n
 the server. Either way the message would stay in flight until its ack window ends.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable, Sequence
 from typing import Final

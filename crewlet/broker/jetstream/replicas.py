@@ -1,7 +1,5 @@
 """Finds the replicas of streams that are not current, and waits until they are."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import secrets

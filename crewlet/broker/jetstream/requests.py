@@ -1,7 +1,5 @@
 """Request and reply between nodes over plain NATS. Nothing is stored."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from typing import Final

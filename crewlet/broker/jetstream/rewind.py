@@ -6,8 +6,6 @@ While that check runs, the coordination store's requests wait. Otherwise a condi
 name a revision that the restored broker has given to another value.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import copy

@@ -5,8 +5,6 @@ ack subject. A verdict may be lost with a connection, so the last ones are kept 
 a reconnect.
 """
 
-from __future__ import annotations
-
 import time
 from collections import deque
 from collections.abc import Sequence

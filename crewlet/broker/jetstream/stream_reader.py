@@ -5,8 +5,6 @@ more. The server does not say which messages those are. But while nothing is in 
 is the durable's `num_redelivered` (measured on 2.15.1, across restarts and behind the ack floor).
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import AsyncGenerator, AsyncIterator, Container, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Knows whether a shared mailbox is the only one on its topic, mostly without a request."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from typing import Final

@@ -4,8 +4,6 @@ The consumer pushes the last value of each key and then every write, without ack
 numbered and heartbeats repeat the last number, so a loss is noticed. The new consumer delivers all
 values again."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

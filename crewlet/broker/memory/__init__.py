@@ -4,8 +4,6 @@ All nodes share one `MemoryBroker`, and each gets its own `client()`. Messages, 
 letters stay when a client stops. On a virtual loop no real time passes and runs are repeatable.
 """
 
-from __future__ import annotations
-
 from crewlet.broker.memory.client import MemoryClient
 from crewlet.broker.memory.server import MemoryServer
 

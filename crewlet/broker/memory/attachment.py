@@ -1,7 +1,5 @@
 """A client's attachment to a shared mailbox of the in-memory broker."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager

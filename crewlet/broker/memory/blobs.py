@@ -1,7 +1,5 @@
 """Blobs on the in-memory broker."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Broadcasts of the in-memory broker. Handlers run in order, outside the publisher's context."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 from collections import deque

@@ -5,8 +5,6 @@ under a lease (an epoch above 0) goes to `LeasedMailboxes`. Any other is shared,
 keeps its state.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Collection, Container, Iterable, Sequence
 from datetime import datetime

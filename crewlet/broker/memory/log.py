@@ -1,7 +1,5 @@
 """Positions, recent message ids and retained messages of the in-memory broker."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Mapping, Set
 from dataclasses import dataclass, field

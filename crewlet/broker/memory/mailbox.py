@@ -5,8 +5,6 @@ redelivery queue, first in first out, precedes new messages. The owner of a leas
 order itself and only reads and removes messages here.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable, Container, Sequence

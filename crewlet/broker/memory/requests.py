@@ -1,7 +1,5 @@
 """Request and reply on the in-memory broker. Every responder gets every request; none is stored."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 

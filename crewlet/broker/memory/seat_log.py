@@ -1,7 +1,5 @@
 """`actors.ports.MailboxLog` on the in-memory broker."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 
 from actors.delivery import Delivery, Mailbox

@@ -1,7 +1,5 @@
 """The state that all clients of the in-memory broker share."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """State logs on the in-memory broker, with the operator actions and faults of a real server."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import secrets

@@ -1,7 +1,5 @@
 """What a subscriber's handler receives and returns."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, TypeAlias
 

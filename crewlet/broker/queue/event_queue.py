@@ -5,8 +5,6 @@ ends this client's subscription and keeps the mailbox, and `delete` removes the 
 work independently of `quiesce`. Local calls also work while the broker is down.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Publishes events durably, calls listeners and subscribes to broadcasts."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from contextlib import suppress

@@ -4,8 +4,6 @@ All paths are relative to the server's working folder, so that a user's path nev
 in nats-server's syntax.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec import Struct

@@ -4,8 +4,6 @@ By default it listens on a free port of 127.0.0.1 and requires credentials gener
 It dies with its parent (docs/internals/adr/0002).
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

@@ -1,7 +1,5 @@
 """The embedded server's files: executable, configuration, port file and logs."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import importlib.metadata

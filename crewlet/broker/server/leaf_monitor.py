@@ -6,8 +6,6 @@ its loss as a disconnect of its own. The server reports a loss only in its log; 
 by a request to the members.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from typing import Final

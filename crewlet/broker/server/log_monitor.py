@@ -4,8 +4,6 @@ A peer is refused for a wrong certificate authority, a wrong secret or a duplica
 log says so; otherwise a refused member would wait for a leader without a reason.
 """
 
-from __future__ import annotations
-
 import contextlib
 import re
 from collections.abc import Callable

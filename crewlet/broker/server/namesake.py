@@ -5,8 +5,6 @@ identity, so the check has to come before the second server starts. It is repeat
 listens, because two that start together both pass it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import ssl

@@ -4,8 +4,6 @@ A server reads its whole store at a start after a kill, and writes an index of i
 take as long as the store is large, so neither has a fixed time limit.
 """
 
-from __future__ import annotations
-
 import time
 from typing import Final
 

@@ -4,8 +4,6 @@ Handling a message writes before it frees: the session, the attempt, the complet
 are refused while there is still room for those writes.
 """
 
-from __future__ import annotations
-
 import shutil
 from itertools import chain
 from pathlib import Path

@@ -4,8 +4,6 @@ nats-server takes no lock, and two servers on one folder both acknowledge the sa
 (measured).
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import fcntl

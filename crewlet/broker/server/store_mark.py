@@ -5,8 +5,6 @@ joins again, the cluster silently drops what it has stored meanwhile. Two member
 copies of one store could both vote with the same history.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

@@ -3,8 +3,6 @@
 The server tells this only to a system account, which an embedded cluster does not have.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

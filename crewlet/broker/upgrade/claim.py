@@ -1,7 +1,5 @@
 """The row `fleet/migration`: the steps that are done, and the node that does the others."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import Collection, Iterable

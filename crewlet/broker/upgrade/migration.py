@@ -8,8 +8,6 @@
 A start after a kill goes on with the first step whose name is not stored.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from contextlib import suppress

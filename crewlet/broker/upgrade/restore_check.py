@@ -1,7 +1,5 @@
 """Stops a running node whose broker was restored to data from before the migration."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """One step of the migration of a company's stored data to a new release, and what it may use."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ The kernel discards a signal without a handler for process 1 of a container, so 
 imports would be lost.
 """
 
-from __future__ import annotations
-
 import signal
 from types import FrameType
 

@@ -1,7 +1,5 @@
 """The exit codes, and the exception that ends a command with one."""
 
-from __future__ import annotations
-
 from typing import Final
 
 OK: Final = 0

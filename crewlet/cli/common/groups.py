@@ -1,7 +1,5 @@
 """The command group of crewlet: ordered help, synonyms, and free text that begins with a dash."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """What the history commands share: time options, cursors and the report of a partial answer."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Mapping

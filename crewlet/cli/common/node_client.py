@@ -1,7 +1,5 @@
 """Sends requests to the node of a data folder and converts failures to error messages."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import sys

@@ -1,7 +1,5 @@
 """Shows the requests to people that a chat or a task waits on, each with its command."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress

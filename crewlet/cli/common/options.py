@@ -1,7 +1,5 @@
 """The options that commands share."""
 
-from __future__ import annotations
-
 import codecs
 import re
 from collections.abc import Callable

@@ -5,8 +5,6 @@ not wrapped; only characters that would control a terminal are escaped. Tables u
 locale's encoding.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Declares commands that send one request to a node, with their help text and output columns."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Runs one command line and maps each kind of failure to an exit code."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import sys

@@ -3,8 +3,6 @@
 `shlex` does not tell which characters were quoted, on which `#`, `~` and `>` depend.
 """
 
-from __future__ import annotations
-
 import os.path
 import re
 from collections.abc import Iterator

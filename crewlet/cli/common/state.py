@@ -3,8 +3,6 @@
 These commands read or write a state log, so they take a level of freshness or an operation id.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Reads a text from standard input by the rule for files: it is UTF-8, or it is refused."""
 
-from __future__ import annotations
-
 import io
 import sys
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Writes to standard output completely, including to slow and non-blocking pipes."""
 
-from __future__ import annotations
-
 import os
 import sys
 

@@ -3,8 +3,6 @@
 Plain text is never truncated, because a program may read it.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

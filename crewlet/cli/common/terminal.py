@@ -1,7 +1,5 @@
 """Detects a terminal, and escapes and measures untrusted text for display."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Final, TextIO

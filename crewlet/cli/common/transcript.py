@@ -1,7 +1,5 @@
 """Prints the entries of a turn for `crewlet turn show --follow` and `crewlet seat log`."""
 
-from __future__ import annotations
-
 import json
 import re
 import textwrap

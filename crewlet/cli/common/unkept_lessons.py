@@ -4,8 +4,6 @@ A line that begins with `remember:` in a message to an agent is stored as a less
 turns. In the wrong place, or for a seat without memory, it would silently be only text.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress

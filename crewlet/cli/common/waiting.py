@@ -1,7 +1,5 @@
 """Lets a command that follows a program's run wait while the node restarts."""
 
-from __future__ import annotations
-
 import threading
 import time
 from contextlib import suppress

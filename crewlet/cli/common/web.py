@@ -1,7 +1,5 @@
 """Links to pages of the dashboard, and `--web`, which opens one."""
 
-from __future__ import annotations
-
 import json
 import os
 import sys

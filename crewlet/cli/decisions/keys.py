@@ -1,7 +1,5 @@
 """Asks for one key press or a text in a terminal, for `crewlet review`."""
 
-from __future__ import annotations
-
 import os
 import select
 import sys

@@ -3,8 +3,6 @@
 That list is the person's *inbox*: merges, tool calls to approve, questions and failures.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from pathlib import Path

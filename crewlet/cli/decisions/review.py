@@ -1,7 +1,5 @@
 """`crewlet review`: goes through what waits for a person, one row at a time."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import sys

@@ -28,8 +28,6 @@ Three kinds of JSON object occur here. A `row` is an entry of the person's inbox
 when it is called, and has no options. The public functions return rows to print, or raise Failed.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Mapping

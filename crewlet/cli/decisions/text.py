@@ -5,8 +5,6 @@ Each line that an agent or a person wrote begins with `|`, so that it cannot pas
 A `row` is an entry of the person's inbox. A `review` describes a branch that waits for a yes.
 """
 
-from __future__ import annotations
-
 import textwrap
 from collections.abc import Iterable, Iterator
 from datetime import datetime

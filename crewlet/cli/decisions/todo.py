@@ -1,7 +1,5 @@
 """`crewlet todo`, `answer`, `approve` and `refuse`: what waits for a person, and the answers."""
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Iterator, Sequence

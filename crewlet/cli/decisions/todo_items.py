@@ -1,7 +1,5 @@
 """Reads the tracker's rows of `crewlet todo`, for a caller that is refused the report."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Final

@@ -1,7 +1,5 @@
 """The command `crewlet eval`: its options and its report."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import nullcontext
 from pathlib import Path

@@ -4,8 +4,6 @@ It copies the handler, models and role of the seat under test from the user's co
 is fixed, so the seat cannot reach the user's repository, tools or integrations.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

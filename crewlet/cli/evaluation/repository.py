@@ -1,7 +1,5 @@
 """Makes the repository of a task, and reads what was pushed to it."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from pathlib import Path

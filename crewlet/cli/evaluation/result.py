@@ -1,7 +1,5 @@
 """Judges a played task, and sums up the results. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, Literal, TypeAlias
 

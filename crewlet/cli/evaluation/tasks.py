@@ -1,7 +1,5 @@
 """The tasks of `crewlet eval`. A check reads only what a person would find afterwards."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -3,8 +3,6 @@
 It drives the node with the same requests that a person's commands send.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

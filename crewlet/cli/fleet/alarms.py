@@ -1,7 +1,5 @@
 """`crewlet alarms`: what is wrong in the fleet, and the way out."""
 
-from __future__ import annotations
-
 import json
 import textwrap
 from pathlib import Path

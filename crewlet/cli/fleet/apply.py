@@ -1,7 +1,5 @@
 """`crewlet apply`: makes a company file the active revision of the fleet."""
 
-from __future__ import annotations
-
 import json
 import sys
 import threading

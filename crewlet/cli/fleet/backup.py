@@ -1,7 +1,5 @@
 """`crewlet backup` and `crewlet restore`: a copy of all that a fleet stores."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import shlex

@@ -3,8 +3,6 @@
 They are `tree`, `ps`, `consumer ls`, `inflight`, `inbox peek`, `why`, `trace` and `tell`.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import click

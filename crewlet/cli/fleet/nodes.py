@@ -1,7 +1,5 @@
 """`crewlet node`, `lease`, `status` and `drain`: commands for nodes and leases."""
 
-from __future__ import annotations
-
 import json
 import os
 import threading

@@ -5,8 +5,6 @@ need, up to a position called the floor. To evict a node is to stop waiting for 
 re-anchor a log is to make one node's copy its new start, after the broker lost data.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import sys

@@ -1,7 +1,5 @@
 """`crewlet revision`: lists, shows and compares the revisions of the company."""
 
-from __future__ import annotations
-
 import json
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`crewlet top`: a node's load and busiest seats, live on a terminal and once in a pipe."""
 
-from __future__ import annotations
-
 import json
 import os
 import select

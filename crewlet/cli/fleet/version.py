@@ -1,7 +1,5 @@
 """`crewlet version`: prints the installed versions."""
 
-from __future__ import annotations
-
 import platform
 from importlib import metadata
 from typing import Final

@@ -1,7 +1,5 @@
 """`crewlet artifact`: publish, fetch, share and delete artifacts."""
 
-from __future__ import annotations
-
 import hashlib
 import sys
 from base64 import b64decode, b64encode

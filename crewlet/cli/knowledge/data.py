@@ -1,7 +1,5 @@
 """`crewlet data`: read, change, import and export the shared tables."""
 
-from __future__ import annotations
-
 import codecs
 import sys
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """`crewlet lesson`: lists, adds, decides and undoes what seats have learned."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 import click

@@ -1,7 +1,5 @@
 """`crewlet page`: the group, and its commands that read the knowledge base."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from typing import Any, Final

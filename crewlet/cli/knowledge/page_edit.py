@@ -1,7 +1,5 @@
 """`crewlet page new` and `edit`. Text typed into the editor is kept until the node has it."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import subprocess

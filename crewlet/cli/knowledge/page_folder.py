@@ -1,7 +1,5 @@
 """`crewlet page import` and `export`."""
 
-from __future__ import annotations
-
 import sys
 import time
 from collections import Counter

@@ -1,7 +1,5 @@
 """What the commands of `crewlet page` share."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

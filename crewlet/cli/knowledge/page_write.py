@@ -1,7 +1,5 @@
 """The commands of `crewlet page` that change a page's place or state."""
 
-from __future__ import annotations
-
 import sys
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`crewlet skill`: lists, shows, imports, exports, drafts and promotes skills."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Iterator, Mapping

@@ -1,7 +1,5 @@
 """`crewlet dashboard` and `crewlet invite`: print a link that logs a browser in."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """`crewlet iam`: the people of a company with `iam: true`, and the history of their changes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """`crewlet token`: creates, lists and revokes the tokens of the HTTP API."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Final

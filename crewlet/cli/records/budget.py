@@ -1,7 +1,5 @@
 """`crewlet budget`: lists the budgets."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Final

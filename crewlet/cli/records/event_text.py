@@ -1,7 +1,5 @@
 """Describes a recorded event in one line of the `events` table."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """`crewlet events`: searches past events and follows new ones. `crewlet event show`."""
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Iterator, Mapping

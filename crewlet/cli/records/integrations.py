@@ -1,7 +1,5 @@
 """`crewlet integrations`: shows what each integration delivered, and what became of it."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any, Final
 

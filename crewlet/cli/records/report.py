@@ -1,7 +1,5 @@
 """`crewlet report`: what needs a person, what is stuck, what was done, and the cost."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import textwrap

@@ -1,7 +1,5 @@
 """`crewlet spend`: shows what the fleet's model requests cost."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final

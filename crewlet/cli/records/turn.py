@@ -1,7 +1,5 @@
 """`crewlet turn`: lists the fleet's turns, and draws, follows or stops one."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final

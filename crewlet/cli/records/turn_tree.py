@@ -3,8 +3,6 @@
 Its steps form a tree: the turn, then its phases, then each phase's model and tool calls.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime

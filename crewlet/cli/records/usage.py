@@ -1,7 +1,5 @@
 """`crewlet usage`: shows turns, tokens and cost by the company's days."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import datetime
 from pathlib import Path

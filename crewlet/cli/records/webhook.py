@@ -1,7 +1,5 @@
 """`crewlet webhook test`: send a signed test delivery and show whom it woke."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any, BinaryIO

@@ -1,7 +1,5 @@
 """`crewlet demo`: companies that need no key and no network."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

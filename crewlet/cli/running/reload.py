@@ -1,7 +1,5 @@
 """`crewlet up --reload`: runs the node in a child process, and restarts it when a file changes."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

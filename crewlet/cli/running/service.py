@@ -1,7 +1,5 @@
 """`crewlet service`: keeps a node running without a terminal, by systemd or launchd."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import platform

@@ -1,7 +1,5 @@
 """Sorts a shell's variables into those that a service gets, and those that it will miss."""
 
-from __future__ import annotations
-
 import os
 import re
 from typing import Final

@@ -1,7 +1,5 @@
 """`crewlet up`: run a node in the foreground."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

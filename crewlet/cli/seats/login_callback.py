@@ -1,7 +1,5 @@
 """Receives the browser at the end of an OAuth login, or the address that a person pastes."""
 
-from __future__ import annotations
-
 import os
 import queue
 import threading

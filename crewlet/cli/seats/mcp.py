@@ -1,7 +1,5 @@
 """`crewlet mcp`: the node's tools for an MCP client."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

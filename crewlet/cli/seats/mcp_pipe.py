@@ -3,8 +3,6 @@
 Keep this module's imports light: agent programs give an MCP server little time to start.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import sys

@@ -1,7 +1,5 @@
 """Relays an operator's MCP client to the node, and connects again after the node's restart."""
 
-from __future__ import annotations
-
 import json
 import os
 import select

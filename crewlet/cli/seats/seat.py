@@ -1,7 +1,5 @@
 """`crewlet seats` lists all seats; `crewlet seat` inspects and controls one."""
 
-from __future__ import annotations
-
 import json
 import re
 import sys

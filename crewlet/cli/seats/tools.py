@@ -1,7 +1,5 @@
 """`crewlet tools`: list, show and call the MCP tools of a seat, and log in to their servers."""
 
-from __future__ import annotations
-
 import json
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`crewlet workspace`: lists the git checkouts of a node."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import click

@@ -1,7 +1,5 @@
 """`crewlet check`: lists all problems of a company file."""
 
-from __future__ import annotations
-
 import sys
 from contextlib import redirect_stdout
 from pathlib import Path

@@ -3,8 +3,6 @@
 Agents' checkouts lie below that folder, and some tools skip or misread certain folder names.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

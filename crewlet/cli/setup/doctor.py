@@ -1,7 +1,5 @@
 """`crewlet doctor`: tries the keys, models, programs, repositories, sandbox and tool servers."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

@@ -3,8 +3,6 @@
 Each line is a tuple of the state, the name of the check, what was found, and the fix.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterator
 from contextlib import suppress
 from typing import Final

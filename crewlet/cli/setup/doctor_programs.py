@@ -4,8 +4,6 @@ Only the program knows its model and the size of its instructions. Its endpoint 
 process that refuses every request, so nothing is paid for.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import shutil

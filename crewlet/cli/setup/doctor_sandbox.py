@@ -1,7 +1,5 @@
 """Tries in a seat's sandbox what ordinary tests do."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import sys

@@ -4,8 +4,6 @@ That finds a wrong token, a failing `setup` or a missing tool before real work d
 in for models, programs and the user's code, so nothing is paid for or pushed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import shlex

@@ -1,7 +1,5 @@
 """The warnings of `crewlet doctor` about dropped files, split work and logins without a seat."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """`crewlet init`: writes a new company and its handler."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Iterable, Mapping

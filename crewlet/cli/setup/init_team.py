@@ -1,7 +1,5 @@
 """What `crewlet init` finds on this machine and asks, and what it writes beside the company."""
 
-from __future__ import annotations
-
 import getpass
 import os
 import shutil

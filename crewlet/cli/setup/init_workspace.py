@@ -1,7 +1,5 @@
 """What `crewlet init` learns from the repository and its forge, and how it tells the user."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Reads a repository on this machine, for `init` and `doctor`."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from collections.abc import Iterator, Mapping

@@ -1,7 +1,5 @@
 """What `init` and `doctor` do about `notify`: ask for its URL, find the time zone, send a test."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from contextlib import suppress

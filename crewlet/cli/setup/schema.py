@@ -1,7 +1,5 @@
 """`crewlet schema`: prints the JSON schemas of files, turns and events."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """`crewlet secret`: the keys and tokens in `.env`."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Finds the set-ups in which turns succeed, but their work is dropped or split. No I/O."""
 
-from __future__ import annotations
-
 import posixpath
 from collections import defaultdict
 from collections.abc import Iterator

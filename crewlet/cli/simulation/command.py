@@ -4,8 +4,6 @@ A `Task` here is one seed to run, and a *campaign* is the run of all of them. A 
 are its random choices of faults. To *shrink* a failed seed is to find the fewest that still fail.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import re

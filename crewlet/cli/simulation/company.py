@@ -1,7 +1,5 @@
 """`crewlet simulate COMPANY.yaml`: runs the file's own seats under faults."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Final

@@ -1,7 +1,5 @@
 """Formats the results of `crewlet simulate` and handles its stop signals."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Iterator, Sequence

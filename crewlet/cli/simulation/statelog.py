@@ -1,7 +1,5 @@
 """The profile `statelog` of `crewlet simulate`: the replicas of a state log under faults."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`crewlet channel` and `crewlet ask`: questions from one seat to another."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

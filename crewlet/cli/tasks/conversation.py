@@ -1,7 +1,5 @@
 """`crewlet history` and `crewlet erase`: show a conversation with a seat, or erase it."""
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """`crewlet dlq`: lists, shows, replays and drops dead letters."""
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Iterable, Sequence

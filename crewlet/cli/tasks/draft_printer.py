@@ -1,7 +1,5 @@
 """Prints a turn's text as it is written (the draft), and at the end the rest of its answer."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`crewlet run`: inspects and stops long runs, and reports their results."""
 
-from __future__ import annotations
-
 import json
 import threading
 from collections.abc import Iterator, Mapping

@@ -1,7 +1,5 @@
 """`crewlet schedule`: lists the schedules, and runs one now."""
 
-from __future__ import annotations
-
 import json
 import textwrap
 from collections.abc import Iterator, Mapping

@@ -1,7 +1,5 @@
 """`crewlet send` and `crewlet chat`: put tasks into a seat's inbox."""
 
-from __future__ import annotations
-
 import json
 import secrets
 import shlex

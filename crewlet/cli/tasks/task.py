@@ -1,7 +1,5 @@
 """`crewlet task`: shows, lists, signals, cancels, retries and reschedules tasks that have an id."""
 
-from __future__ import annotations
-
 import json
 import re
 import sys

@@ -1,7 +1,5 @@
 """Waits for the end of a task, reports its progress, and prints its answer."""
 
-from __future__ import annotations
-
 import json
 import queue
 import sys

@@ -5,8 +5,6 @@ request to the person: a question or an approval. If the only such request is a 
 line answers it instead.
 """
 
-from __future__ import annotations
-
 import json
 import select
 import sys

@@ -1,7 +1,5 @@
 """The code of an item in a terminal: its branches in `work show`, and `work diff`."""
 
-from __future__ import annotations
-
 import base64
 import json
 import re

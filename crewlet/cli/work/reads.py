@@ -1,7 +1,5 @@
 """`crewlet work`: the group, and its commands that read the tracker."""
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Iterator

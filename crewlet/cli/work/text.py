@@ -1,7 +1,5 @@
 """Formats a work item and its changes for a terminal. Users' text cannot control the terminal."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The commands of `crewlet work` that change the tracker."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Mapping
 from pathlib import Path

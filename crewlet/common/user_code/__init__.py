@@ -1,7 +1,5 @@
 """Imports a user's `module:function`, and calls it on the loop or in a thread."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import functools

@@ -6,8 +6,6 @@ connections fail or leak. Reusing the threads would solve that too, but a thread
 transaction into the next turn.
 """
 
-from __future__ import annotations
-
 import asyncio
 import atexit
 import inspect

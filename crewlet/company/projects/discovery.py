@@ -3,8 +3,6 @@
 A project is a folder that one ecosystem's tool can build, such as one with a `package.json`.
 """
 
-from __future__ import annotations
-
 import fnmatch
 import re
 import shlex

@@ -1,7 +1,5 @@
 """The table of build tools: how each is recognised, installs packages and runs tests."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial

@@ -1,7 +1,5 @@
 """One folder of a commit, and the files of settings in it."""
 
-from __future__ import annotations
-
 import json
 import posixpath
 import tomllib

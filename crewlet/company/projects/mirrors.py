@@ -4,8 +4,6 @@ The sandbox reaches only the hosts that the company file lists, so an install fr
 mirror would fail. No I/O.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 from contextlib import suppress

@@ -5,8 +5,6 @@ back for that run. If a source file matched, its new faults would be hidden ther
 whole names match, and not every name that contains "test".
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable
 from fnmatch import fnmatchcase

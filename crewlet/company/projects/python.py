@@ -1,7 +1,5 @@
 """Guesses from a Python project's files which commands install it and run its tests."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Iterator, Mapping

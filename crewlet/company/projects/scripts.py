@@ -5,8 +5,6 @@ needs a browser. Nothing is executed. This is a guess from the words, good enoug
 that a person reads.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """`agent`: the handler that uses the company's `models`."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec import Struct

@@ -1,7 +1,5 @@
 """`answers`, `tokens`, `api_urls` and `github_apps`: which seats post, as whom and where."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -1,7 +1,5 @@
 """`approvers`, `approvals`, `notify`, `loop_guard` and `stalled_after_s`: who is asked and when."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

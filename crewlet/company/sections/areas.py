@@ -1,7 +1,5 @@
 """`project`, `space` and `skill_space`, and the keys that say which seats get their tools."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from functools import partial

@@ -1,7 +1,5 @@
 """`artifacts`, which turns on artifacts and artifact data, and who gets their tools."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

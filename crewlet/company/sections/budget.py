@@ -1,7 +1,5 @@
 """`budget`: spending limits. The limits of all levels apply together."""
 
-from __future__ import annotations
-
 import re
 from decimal import Decimal
 from typing import Final, Literal, TypeAlias

@@ -1,7 +1,5 @@
 """The keys of `workspace` that say what a seat's sandbox allows."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import Final

@@ -1,7 +1,5 @@
 """`dead_letters` and `notification_*`: how messages reach the seats."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from actors.delivery import MAX_BATCH, MAX_LINGER_S

@@ -1,7 +1,5 @@
 """`openai`: an OpenAI-compatible model endpoint."""
 
-from __future__ import annotations
-
 import re
 from typing import Final, Literal
 

@@ -1,7 +1,5 @@
 """`workspace.forge`: the server on which a seat's work becomes a pull request."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import Final

@@ -1,7 +1,5 @@
 """`handler`: what runs a seat's turns. A role's handler replaces the company's."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -1,7 +1,5 @@
 """`iam` and `first_admin`: whether people have logins and roles of their own."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from crewlet.company.key import Key

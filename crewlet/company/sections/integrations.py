@@ -1,7 +1,5 @@
 """`integrations`: the external systems that send events, and the secrets that verify them."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any, Final, TypeAlias

@@ -1,7 +1,5 @@
 """`learning` and `auxiliary_model`: what a seat learns beside its lessons, and with which model."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec import Struct

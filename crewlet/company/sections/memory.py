@@ -1,7 +1,5 @@
 """`memory`: which seats may keep lessons."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

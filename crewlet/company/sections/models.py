@@ -1,7 +1,5 @@
 """`models`: the named models that handlers use."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

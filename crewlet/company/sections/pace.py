@@ -1,7 +1,5 @@
 """`rate` and `background`: how often a seat's turns start, and which slots they may take."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec import Struct

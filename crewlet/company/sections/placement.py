@@ -1,7 +1,5 @@
 """`placement`: which nodes may run a seat."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

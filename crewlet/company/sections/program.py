@@ -1,7 +1,5 @@
 """`program` and the keys beside it in a `handler` block: an agent program of a vendor."""
 
-from __future__ import annotations
-
 import re
 from fnmatch import fnmatchcase
 from typing import Final

@@ -1,7 +1,5 @@
 """`retry`: the attempts of a failing message. An inner level replaces single keys."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from actors.delivery import MAX_DELIVERIES

@@ -1,7 +1,5 @@
 """`routes`: rules that send events to further seats, and warnings of rules that match no event."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Mapping
 from fnmatch import fnmatchcase

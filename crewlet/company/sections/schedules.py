@@ -1,7 +1,5 @@
 """`schedules` and `scheduling`: cron expressions, time zones and target agents."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 

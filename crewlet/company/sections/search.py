@@ -1,7 +1,5 @@
 """`search`: the model with which pages and work items are found by meaning."""
 
-from __future__ import annotations
-
 from importlib.util import find_spec
 from typing import Final
 

@@ -1,7 +1,5 @@
 """`oauth` of a tool server: how its tokens are obtained."""
 
-from __future__ import annotations
-
 from typing import Final, Literal
 from urllib.parse import urlsplit
 

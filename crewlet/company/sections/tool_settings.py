@@ -1,7 +1,5 @@
 """The values of the keys that say which turns get a group of built-in tools."""
 
-from __future__ import annotations
-
 from typing import Final
 
 PRIVATE: Final = "private"

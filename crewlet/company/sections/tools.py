@@ -1,7 +1,5 @@
 """`tools`: the MCP servers of a seat. An inner level adds to the inherited ones."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from fnmatch import fnmatchcase

@@ -1,7 +1,5 @@
 """Questions and answers between seats."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from msgspec import UNSET, UnsetType

@@ -1,7 +1,5 @@
 """What a seat learns, and what it reads of that. No event holds the text of a lesson."""
 
-from __future__ import annotations
-
 from typing import Literal, TypeAlias
 
 from msgspec import UNSET, Struct, UnsetType

@@ -1,7 +1,5 @@
 """Changes of a node, of the company and of its seats, and the acts of operators."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from crewlet.events.envelope import Event

@@ -1,7 +1,5 @@
 """The way of an external event: from its webhook to a seat, and of the answer back."""
 
-from __future__ import annotations
-
 from base64 import b64decode, b64encode
 from collections.abc import Mapping
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """What a turn did with models and tools."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from msgspec import UNSET, Struct, UnsetType

@@ -1,7 +1,5 @@
 """Long runs: work that goes on while its turn is suspended."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from functools import partial
 from typing import Final, Literal, TypeAlias

@@ -1,7 +1,5 @@
 """The start and the end of a turn, and what interrupts one."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import Literal, TypeAlias
 

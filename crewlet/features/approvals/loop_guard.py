@@ -7,8 +7,6 @@ At the limit, the row names one seat, which asks a person in a long run. Until t
 conversation's messages for all seats are moved into that run. A yes returns them to their inboxes.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Sequence
 from datetime import datetime, timedelta

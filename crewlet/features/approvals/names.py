@@ -4,8 +4,6 @@
 the writer may only be telling Ann what to type.
 """
 
-from __future__ import annotations
-
 from collections.abc import Set
 
 from msgspec.structs import astuple

@@ -3,8 +3,6 @@
 Their comment on an item cannot approve anything, and they are told why.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from actors.admin import Refused

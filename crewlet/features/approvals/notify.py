@@ -5,8 +5,6 @@ the company file's `notify`. The methods that send return one entry for each way
 its error, or '' if it worked.
 """
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial

@@ -3,8 +3,6 @@
 A question there is a comment and no run. The request for a plan is renewed when the plan changes.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 
 from actors.admin import Caller

@@ -4,8 +4,6 @@ The owner of a seat does this from the rows of its runs, so the work moves with 
 without an open request has no task.
 """
 
-from __future__ import annotations
-
 import asyncio
 from datetime import datetime, timedelta
 from functools import partial

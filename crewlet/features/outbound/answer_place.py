@@ -1,7 +1,5 @@
 """Finds the thread or the item in which a turn's answer is posted, from outside that turn."""
 
-from __future__ import annotations
-
 from crewlet.agents.conversation.origins import origin_of
 from crewlet.features.outbound.place import Place, notifications, place_of
 from crewlet.framework.feature import Host

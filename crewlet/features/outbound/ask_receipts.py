@@ -3,8 +3,6 @@
 A receipt is the result of `turn.ask`, or the output of `crewlet ask` in any format.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

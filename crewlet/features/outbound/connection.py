@@ -1,7 +1,5 @@
 """Connects a seat to a vendor, with the token and the URL of the company file."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from base64 import b64encode

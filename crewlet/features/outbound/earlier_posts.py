@@ -1,7 +1,5 @@
 """Reads the earlier posts of a chat thread, for an agent that is called into it."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Builds the event that records whether a seat's answer was posted at a vendor."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import Final
 

@@ -3,8 +3,6 @@
 With `answers: post`, a seat's answer is posted in the conversation that woke it.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from crewlet.agents.posting import posts_answer, posts_result

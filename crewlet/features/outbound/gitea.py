@@ -1,7 +1,5 @@
 """Comments on the issues and pull requests of Gitea and Forgejo, and reads their reviews."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import UTC, datetime
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Comments on GitHub's issues, pull requests, review threads and commits (REST)."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from datetime import datetime

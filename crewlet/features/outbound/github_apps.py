@@ -1,7 +1,5 @@
 """Mints the installation tokens of GitHub Apps, which GitHub lets expire after an hour."""
 
-from __future__ import annotations
-
 import asyncio
 from datetime import datetime, timedelta
 from typing import Any, Final

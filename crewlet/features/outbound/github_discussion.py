@@ -1,7 +1,5 @@
 """Comments on GitHub's discussions, which only the GraphQL API offers."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Reads and posts comments, which GitLab calls notes, on its issues and merge requests."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from datetime import datetime

@@ -1,7 +1,5 @@
 """Decides whether an answer is the result of an item, and so worth posting unasked. No I/O."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Final
 

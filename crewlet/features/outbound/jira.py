@@ -4,8 +4,6 @@ Both Jira Cloud and self-hosted servers have that version. A post's *marker*, th
 crewlet finds it again after a crash, is stored as a property of the comment.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from datetime import datetime

@@ -1,7 +1,5 @@
 """Adds a review's line comments to its event. Gitea and Forgejo send no webhook for them."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec.structs import replace

@@ -9,8 +9,6 @@ Gitea may send smaller pages than we ask for, and its headers lack a count for s
 neither a short page nor a header shows that a list has ended there.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from itertools import count
 from typing import Any, Final

@@ -4,8 +4,6 @@ A post's marker, by which crewlet finds it again, is stored in its `props`. It i
 `pending_post_id`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Sequence

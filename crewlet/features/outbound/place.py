@@ -1,7 +1,5 @@
 """Decides where in a conversation a post goes. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 from urllib.parse import urlsplit

@@ -4,8 +4,6 @@ Each post carries a hidden *marker*. If an earlier attempt may have posted, the 
 for that marker first, so that the answer appears once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from datetime import datetime
 from functools import partial

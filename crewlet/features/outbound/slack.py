@@ -1,7 +1,5 @@
 """Posts in Slack. A post's marker, by which crewlet finds it again, is in its metadata."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from contextlib import suppress

@@ -4,8 +4,6 @@ The posts fit the vendor's limit on length. They are made *inert*: nothing in th
 as `/merge` would at GitLab, or notifies a whole channel, as `@all` would.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Final

@@ -1,7 +1,5 @@
 """The interface of a conversation at a vendor, and the helpers that its implementations share."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from datetime import UTC, datetime

@@ -4,8 +4,6 @@ The notice is stored before it is posted. So after a crash, a node that starts p
 still owed.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from functools import partial

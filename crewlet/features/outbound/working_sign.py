@@ -3,8 +3,6 @@
 The sign must be renewed, so it goes away by itself if the node dies.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

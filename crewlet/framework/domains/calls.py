@@ -1,7 +1,5 @@
 """What verbs and tools share: reading arguments, naming the author, and describing refusals."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Mapping

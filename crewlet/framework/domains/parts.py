@@ -4,8 +4,6 @@ A domain is one kind of data on a state log. `Access` is what its functions get,
 that log for one caller.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, TypeAlias

@@ -4,8 +4,6 @@ A model or an MCP client may fill the arguments that it does not use with empty 
 value means "not given", and erasing a field needs the argument `clear`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from typing import Any, Final
 

@@ -3,8 +3,6 @@
 `Domains` knows which of them the company file turns on. Only those are imported and run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """The JSON form of a read's answer and of a write's outcome, for every surface. No I/O."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Callable
 from typing import Any, Final, Literal, TypeAlias

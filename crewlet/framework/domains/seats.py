@@ -1,7 +1,5 @@
 """Finds the seat that a caller names in a write or a filter."""
 
-from __future__ import annotations
-
 import difflib
 from typing import Final
 

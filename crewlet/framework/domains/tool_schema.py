@@ -1,7 +1,5 @@
 """Makes a tool's JSON schema. A model reads it in every round, so it is kept short. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

@@ -4,8 +4,6 @@ A *domain* is a feature with a state log of its own, such as the tracker or the 
 reads are linearizable: each sees all writes that ended before it, on any node.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from functools import cache

@@ -5,8 +5,6 @@ verbs is fixed at its start, but a revision can turn a domain on later. So these
 domain's verb up at each call.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any, Final
 

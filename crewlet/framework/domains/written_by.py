@@ -3,8 +3,6 @@
 An erasure does not remove these, and tells the person that they stay.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

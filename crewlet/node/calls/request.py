@@ -1,7 +1,5 @@
 """Waits for the answer to one task, for `Node.request` and `Node.answer`."""
 
-from __future__ import annotations
-
 from crewlet.broker.queue.decode import conversation_identity
 from crewlet.broker.queue.publisher import UNKNOWN_AFTER_S
 from crewlet.common.display_names import outcome_text

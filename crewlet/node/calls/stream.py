@@ -1,7 +1,5 @@
 """Streams a task to a reader: the pieces of its *draft*, the text so far, and then its end."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine

@@ -1,7 +1,5 @@
 """The end of the greeting of `crewlet up`: the dashboard's address or a login link."""
 
-from __future__ import annotations
-
 import asyncio
 import getpass
 import os

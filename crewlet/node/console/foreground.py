@@ -4,8 +4,6 @@ The first stop signal drains the node, and the second exits at once. That loses 
 finished turns are acknowledged, and the next start reclaims what was in flight.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import secrets

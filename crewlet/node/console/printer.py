@@ -1,7 +1,5 @@
 """The terminal output of `crewlet up`: a banner, finished turns, and questions for people."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shlex

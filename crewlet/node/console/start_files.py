@@ -1,7 +1,5 @@
 """Reads the files of `crewlet up`, and prints the warnings that `crewlet check` would print."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from crewlet import logs

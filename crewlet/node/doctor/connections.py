@@ -1,7 +1,5 @@
 """The lines of `crewlet doctor` about the network's settings and about tool servers."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator, Mapping
 from pathlib import Path

@@ -3,8 +3,6 @@
 They need no running node. Each check gives a `Finding`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

@@ -1,7 +1,5 @@
 """The parts of a node that an erasure uses."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 
 from msgspec import Struct

@@ -1,7 +1,5 @@
 """Deletes a conversation's log, and those of the colleagues' turns on its questions."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 
 from crewlet.agents.conversation.rows import Events

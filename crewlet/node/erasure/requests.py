@@ -3,8 +3,6 @@
 service.py carries the erasure out.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

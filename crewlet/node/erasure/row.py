@@ -4,8 +4,6 @@ Those ids, of messages, turns, logs and so on, are its *parts*. They are stored 
 from the erasure's own row. None of these rows has a text of the conversation.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Sequence
 from datetime import datetime
 from functools import partial

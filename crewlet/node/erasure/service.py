@@ -15,8 +15,6 @@ them. They are stored apart from the row, in batches called *pages*, which have 
 the knowledge base. `row.pages` names the batches, so it changes whenever more parts are found.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
 from datetime import datetime

@@ -4,8 +4,6 @@
 unfinished when the erasure found it, and `message` is any other.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from datetime import datetime

@@ -3,8 +3,6 @@
 The buckets of the coordination store say it table by table (`StoreTable`). A test fails for a
 stream or an entry that a node makes and that is missing here."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final, Literal, TypeAlias
 

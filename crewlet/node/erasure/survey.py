@@ -11,8 +11,6 @@ Each find is a `Part` in the erasure's `Scope`: a kind, a seat's handle and an i
 kind `open` if it was unfinished when it was found.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 
 from crewlet import topics

@@ -1,7 +1,5 @@
 """Keeps a laptop from falling asleep while the node has work."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 from collections.abc import Callable, Sequence

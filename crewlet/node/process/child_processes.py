@@ -4,8 +4,6 @@ A process that outlives its parent becomes a child of process 1 and stays a zomb
 reaped. Only children that this process did not start are reaped: asyncio waits for its own.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -1,7 +1,5 @@
 """The event loop of a node that owns its process. An embedded node runs on its host's loop."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -4,8 +4,6 @@ A closed terminal, a pipe without a reader and a log file on a full disk all mak
 exception would surface in the actor that logs, or in the handler that prints.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import sys

@@ -1,7 +1,5 @@
 """Compares two versions of a company. The result names what changed and contains no secrets."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Final
 

@@ -3,8 +3,6 @@
 A nudge only makes a node read the store. If one is lost, the node's next poll finds the change.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import structlog

@@ -1,7 +1,5 @@
 """A node's status relative to the active revision: applied, behind or stuck."""
 
-from __future__ import annotations
-
 from typing import Final, Literal, TypeAlias
 
 from msgspec import Struct

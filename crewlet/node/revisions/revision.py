@@ -1,7 +1,5 @@
 """A revision: one applied version of the company file, with its number, author and time."""
 
-from __future__ import annotations
-
 import hashlib
 from datetime import datetime
 from typing import Final

@@ -5,8 +5,6 @@ company file no longer names the seat then, so the roster is how its mailboxes a
 end, deleted (crewlet.node.retire).
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Decides whether a node starts with its own company file or with the active revision."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Literal, TypeAlias
 

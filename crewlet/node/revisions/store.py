@@ -5,8 +5,6 @@ overwrite each other. The active revision is copied to the past first. After a c
 missing, and none is stored that was never active.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Final
 

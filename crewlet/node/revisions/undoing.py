@@ -4,8 +4,6 @@ For example, a node starts with its file, a person adds a seat with `crewlet app
 copy, and the node restarts with the first file. That start removes the seat again.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from itertools import pairwise

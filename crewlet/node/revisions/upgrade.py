@@ -1,7 +1,5 @@
 """Upgrades a stored revision that uses a value which company files no longer allow."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Final

@@ -5,8 +5,6 @@ of its runs, and `reflect` for finished turns. A *hold* is a named reason for wh
 out nothing. The handlers are built earlier, with their company (crewlet.node.seat_handlers).
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Awaitable, Callable, Sequence

@@ -1,7 +1,5 @@
 """Builds the rows of `crewlet seats`: each seat of the company and its state."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Mapping, Sequence

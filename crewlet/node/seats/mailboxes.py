@@ -1,7 +1,5 @@
 """Creates mailboxes before anything is published to them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable, Sequence
 

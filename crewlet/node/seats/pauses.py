@@ -5,8 +5,6 @@ seat that is on another node, or whose pause changed while it was being attached
 behind the command, so it reads the row again before it acts.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from datetime import datetime

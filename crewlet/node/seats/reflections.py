@@ -4,8 +4,6 @@ Each finished turn is a message in the seat's reflect mailbox. It goes first to 
 reflectors, and then to the `reflect` function that an embedding program gave to `Node`, if any.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final

@@ -1,7 +1,5 @@
 """Finds the seats that were removed from the company, and what they still hold."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Final, TypeAlias

@@ -1,7 +1,5 @@
 """Tells every node which seats have a new transcript entry, so that the dashboard need not poll."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Final

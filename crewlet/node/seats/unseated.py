@@ -1,7 +1,5 @@
 """Finds the people whose login is bound to a seat that the company lacks. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 

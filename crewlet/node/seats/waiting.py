@@ -3,8 +3,6 @@
 A *partition* is the group of messages of one conversation that would start one turn together.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Mapping, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """A node's API: serves its verbs, its live stream and its metrics on the dashboard's port."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import cached_property, partial
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """Runs the dashboard's live stream, from its first client until its last one leaves."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine, Sequence
 from typing import TYPE_CHECKING

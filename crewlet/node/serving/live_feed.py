@@ -1,7 +1,5 @@
 """Collects what the dashboard's live view shows: events, seats, alarms and recent history."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Mapping, Sequence

@@ -4,8 +4,6 @@ Each node stores only its own events. So a read of the history asks every node a
 answers.
 """
 
-from __future__ import annotations
-
 from contextlib import AsyncExitStack
 from typing import Final
 

@@ -3,8 +3,6 @@
 A node that has a copy is a *holder*. This module is imported only once the company uses a log.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from actors.tasks import cancel_and_wait

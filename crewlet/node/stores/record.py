@@ -3,8 +3,6 @@
 A leaf is a node without storage. It sends its events to the cluster's members, which store them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from contextlib import AsyncExitStack

@@ -5,8 +5,6 @@ that a node builds from it. A node runs only the copies that the company file us
 after each revision.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final

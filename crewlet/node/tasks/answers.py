@@ -10,8 +10,6 @@ connected. A caller on that node therefore *rests*: it stops reading until the n
 connection or the seat. Without that, each waiting caller would poll the store.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Collection, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress

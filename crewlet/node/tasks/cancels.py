@@ -5,8 +5,6 @@ cancel here and drops the message. So a cancel is kept for as long as a message 
 come. The node reads the rows only once after it acquires the seat, so that a turn needs no read.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from datetime import datetime, timedelta

@@ -6,8 +6,6 @@ after storing it. Event ids derive from the dead letter, so a successor that ann
 starts no second turn.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable

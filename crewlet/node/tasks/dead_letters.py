@@ -5,8 +5,6 @@ then drops the letter. It first writes a row into the ledger of finished turns, 
 that a crash has *cut* (interrupted) is finished later, and never runs twice.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable, Sequence
 from contextlib import aclosing, suppress

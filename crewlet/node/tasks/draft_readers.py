@@ -6,8 +6,6 @@ The owner replies as soon as it has new text for any reader, or after ASK_EVERY_
 the readers' cursors, so the owner keeps no state between questions.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Callable, Iterator
 from contextlib import aclosing, contextmanager, suppress

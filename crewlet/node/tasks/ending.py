@@ -7,8 +7,6 @@ next node, because the ledger keeps the first result and ignores later ones.
 Here `task` is the id of a task's event, and `id` is the id that its sender gave.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
 from functools import partial

@@ -5,8 +5,6 @@ dead letter, becomes a `Mark`. The first mark that ends the task for good gives 
 is none, the latest mark does.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from datetime import datetime
 from typing import Final

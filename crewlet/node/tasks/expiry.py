@@ -4,8 +4,6 @@ A task that has begun never expires. Without the record, a retry after the deadl
 task that is half done.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 

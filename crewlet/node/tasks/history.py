@@ -5,8 +5,6 @@ there shows how a task has ended, its state comes from the shared store, as for 
 crash may have lost a task or an answer, the page says that it is not `complete`.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """`TaskHost` bundles the parts of a node that this package uses, so that it needs no `Node`."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Final
 

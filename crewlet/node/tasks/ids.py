@@ -4,8 +4,6 @@ An id is free seven days after its task has ended. The periodic sweep erases suc
 may run hours later. Without this check, a send in those hours would be turned away as a repeat.
 """
 
-from __future__ import annotations
-
 from datetime import datetime, timedelta
 from typing import Final
 

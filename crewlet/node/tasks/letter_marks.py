@@ -5,8 +5,6 @@ would still read `waiting`. So code that is about to conclude from a row that it
 failed first calls `catch_up`. Any node may call it, also several nodes at once.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator
 from contextlib import aclosing, suppress

@@ -4,8 +4,6 @@ Work is open while it is in an inbox, has a timer or a run, is a dead letter, or
 colleague. Its age does not matter: a task that has waited a month still needs its rows.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Awaitable, Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 from datetime import datetime

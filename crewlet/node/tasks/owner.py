@@ -12,8 +12,6 @@ cancels. A cancel is first stored and then looks for a turn. So one of them alwa
 without a lock.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Collection, Iterable
 from contextlib import suppress
 from datetime import datetime

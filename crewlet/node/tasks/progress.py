@@ -4,8 +4,6 @@ One task may take several turns: a retry, a resumed run, or a turn on a colleagu
 `TaskTracker` follows those, and marks the update that ends the task as `final`.
 """
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import Final
 

@@ -4,8 +4,6 @@ Only a dead letter, a message that has failed for good, still has the task's tex
 that letter and replays it.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from crewlet import topics

@@ -5,8 +5,6 @@ cannot do that, because it forgets an id after two minutes. The task's answer is
 the ledger of finished turns (docs/internals/adr/0037).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from datetime import datetime
 from functools import partial

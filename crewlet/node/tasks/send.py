@@ -4,8 +4,6 @@ A task with an id is stored once, however often it is sent. A task with a delay 
 row instead, and `timers` puts it into the inbox when it is due.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections.abc import Awaitable, Callable

@@ -5,8 +5,6 @@ whether a turn is running and can stop it. So `Tasks` sends a `Question` to that
 answers the questions of other nodes.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import aclosing, suppress

@@ -4,8 +4,6 @@ No single row has that state. It follows from the task's own row, its result in 
 finished turns, and what the node that runs its seat sees.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec import Struct, structs

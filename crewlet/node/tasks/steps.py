@@ -4,8 +4,6 @@ A task's id can be used again after a week. So steps are stored under both the i
 the task was sent. The steps of an earlier task with the same id are neither listed nor kept.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from datetime import datetime
 

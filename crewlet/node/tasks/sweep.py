@@ -7,8 +7,6 @@ A task's result is erased first, and then its row. If a crash leaves the row beh
 frees the task's id. A result that was left behind would answer a new task with the same id.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Sequence
 from contextlib import suppress

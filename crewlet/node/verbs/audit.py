@@ -3,8 +3,6 @@
 The arguments are left out, because they may hold private text.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Final

@@ -4,8 +4,6 @@ This stops an agent that runs `crewlet run answer`. It is no security boundary: 
 node's user can leave the node's process tree (docs/reference/approvals.md).
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import suppress

@@ -3,8 +3,6 @@
 They are admin verbs, and the tools of the *domains*, such as the tracker and the pages.
 """
 
-from __future__ import annotations
-
 import asyncio
 import tempfile
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Asks other nodes for the details that only they know, to complete a listing."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Sequence

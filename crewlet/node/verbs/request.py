@@ -1,7 +1,5 @@
 """`request`, on the socket only: `send` and then `answer`, in one round trip."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import aclosing
 from typing import Annotated, Any

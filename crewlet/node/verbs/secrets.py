@@ -1,7 +1,5 @@
 """Verbs for the keys and tokens in `.env`. No verb returns a value."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Verbs that show a turn's words as they come. A row of None says only that the node is alive."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from typing import Annotated, Any, Final

@@ -1,7 +1,5 @@
 """Verbs for tasks that have an id: show, list, signal, cancel, retry and reschedule them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Annotated, Any, Final

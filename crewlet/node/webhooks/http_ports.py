@@ -1,7 +1,5 @@
 """A node's two HTTP ports, for webhooks and for the dashboard, and their addresses."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 from typing import Final

@@ -1,7 +1,5 @@
 """The node's side of ingress: publish verified webhooks and chat messages for the router."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Requeues the webhook deliveries that a dead node was routing, when its session has ended."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

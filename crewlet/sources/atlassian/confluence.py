@@ -1,7 +1,5 @@
 """The Confluence source, for webhooks of servers, Connect apps and Forge apps."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

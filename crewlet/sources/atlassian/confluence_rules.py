@@ -5,8 +5,6 @@ names the event only in the URL. Forge sends `eventType` and puts the object in 
 names are normalised to the form `page_created`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from typing import Final

@@ -1,7 +1,5 @@
 """The Jira source, for webhooks of the cloud, of servers and of Forge apps."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

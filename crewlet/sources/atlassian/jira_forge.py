@@ -1,7 +1,5 @@
 """Convert the Jira events that a Forge app forwards to the shape of Jira's webhooks."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

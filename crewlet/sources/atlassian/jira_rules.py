@@ -4,8 +4,6 @@ Jira delivers each comment twice: as `comment_created` (without its issue, on a 
 and as `jira:issue_updated`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from typing import Final

@@ -1,7 +1,5 @@
 """Code shared by Jira and Confluence: verifying a delivery and reading a user's names."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from crewlet.sources import fields

@@ -3,8 +3,6 @@
 A key that contains a dot, bracket, quote or space is quoted: `["a.b"].c`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from functools import lru_cache

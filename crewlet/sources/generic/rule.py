@@ -4,8 +4,6 @@ The node that receives a webhook stores the rule, without the secret, among its 
 therefore parses the delivery with the rule that was in force when it arrived.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final, Literal, TypeAlias
 

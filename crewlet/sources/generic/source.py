@@ -1,7 +1,5 @@
 """The generic source: JSON from any sender, verified and parsed by a rule in the company file."""
 
-from __future__ import annotations
-
 import hashlib
 import unicodedata
 from base64 import b64decode

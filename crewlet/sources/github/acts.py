@@ -1,7 +1,5 @@
 """Recognise the several events that GitHub sends for one act, so that the act wakes a seat once."""
 
-from __future__ import annotations
-
 import hashlib
 from datetime import UTC, datetime, timedelta
 from typing import Final

@@ -1,7 +1,5 @@
 """Recognises a failed CI run. A forge names the pusher as its sender, but did the act itself."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 

@@ -1,7 +1,5 @@
 """The source for Gitea and Forgejo. It rewrites their payloads as GitHub's, and parses those."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 

@@ -3,8 +3,6 @@
 An event or action that no table lists wakes a seat only through a route.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Mapping
 from typing import Final, TypeAlias

@@ -1,7 +1,5 @@
 """The GitHub source: verifies the signature and builds notifications."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from typing import Final

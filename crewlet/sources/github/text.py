@@ -1,7 +1,5 @@
 """Build the subject, body and metadata of a GitHub notification."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

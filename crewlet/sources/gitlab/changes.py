@@ -1,7 +1,5 @@
 """Format GitLab's `changes` object, which has the previous and current value of each field."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from crewlet.sources import fields

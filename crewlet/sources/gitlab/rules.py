@@ -5,8 +5,6 @@ sends merge requests and pushes. Numbers are the `iid` that users see, not the i
 `id`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final

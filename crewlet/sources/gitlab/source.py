@@ -1,7 +1,5 @@
 """The GitLab source: verifies the token or signature and builds a notification."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Final
 

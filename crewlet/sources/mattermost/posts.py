@@ -7,8 +7,6 @@ The websocket client adds what it asked the server's API to a frame, under the k
 `user_ids` by mentioned name, the `root_author` of a reply, and the `post` that a reaction answers.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from typing import Any, Final

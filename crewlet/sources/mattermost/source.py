@@ -1,7 +1,5 @@
 """The Mattermost source: outgoing webhooks, slash commands and websocket frames."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any, Final

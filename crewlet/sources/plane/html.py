@@ -3,8 +3,6 @@
 It does not use `html.parser`, which takes quadratic time on unclosed tags in some Python releases.
 """
 
-from __future__ import annotations
-
 import re
 from html import unescape
 from itertools import islice

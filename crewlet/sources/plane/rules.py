@@ -5,8 +5,6 @@ under two field names. Version 2 sends `workitem.updated` and `previous_attribut
 called `name` is the event type that `event` returns.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final

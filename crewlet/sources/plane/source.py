@@ -1,7 +1,5 @@
 """The Plane source: verifies the signature and builds a notification."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Mapping

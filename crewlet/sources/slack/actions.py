@@ -1,7 +1,5 @@
 """Parse Slack's forms: slash commands, buttons, menus and submitted dialogs."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from crewlet.sources import fields

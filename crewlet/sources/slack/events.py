@@ -4,8 +4,6 @@ Only messages from people wake seats. Posts of bots, including our own agents, d
 would answer each other forever. Joins, topics, deletions and link previews add no text.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any, Final

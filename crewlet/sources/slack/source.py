@@ -1,7 +1,5 @@
 """The Slack source: Events API, slash commands and interactivity, signed with a timestamp."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Reads a day's events in the order of their insertion, for readers that keep a cursor."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
 

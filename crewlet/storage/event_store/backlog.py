@@ -1,7 +1,5 @@
 """The bounded queue between publishers and the writer, and the thread that empties it."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections import deque

@@ -1,7 +1,5 @@
 """Turns a filter into SQL conditions and chooses their index. All values are bound."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from msgspec import Struct

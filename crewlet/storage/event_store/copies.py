@@ -1,7 +1,5 @@
 """Copies the day files of a running event store, and takes such copies over after a restore."""
 
-from __future__ import annotations
-
 import contextlib
 from pathlib import Path
 from typing import Final

@@ -6,8 +6,6 @@ So a batch is on a disk before it is acknowledged, and in one store only, which 
 sums exact.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

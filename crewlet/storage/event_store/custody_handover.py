@@ -1,7 +1,5 @@
 """Sends the events of a node that has no event store to the data nodes, in batches."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections import deque

@@ -3,8 +3,6 @@
 They come from nodes without a disk of their own (see custody.py).
 """
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from typing import Protocol

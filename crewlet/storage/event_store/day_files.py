@@ -1,7 +1,5 @@
 """The SQLite databases of the store, one for each UTC day. A day is a number of days since 1970."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

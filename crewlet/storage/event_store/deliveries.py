@@ -1,7 +1,5 @@
 """The body of a webhook as the store keeps it: the provider's bytes, with secrets masked."""
 
-from __future__ import annotations
-
 import re
 from codecs import BOM_UTF8
 from typing import Final

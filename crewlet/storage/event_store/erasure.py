@@ -3,8 +3,6 @@
 The events themselves stay, so counts and costs still add up.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 import apsw

@@ -3,8 +3,6 @@
 It also knows from when they must be copied again from the broker. A file keeps both over restarts.
 """
 
-from __future__ import annotations
-
 import contextlib
 import threading
 from collections.abc import Callable

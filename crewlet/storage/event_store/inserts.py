@@ -2,8 +2,6 @@
 
 # ruff: noqa: S608 - statements are built from constants; all values are bound
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Sequence
 from itertools import chain

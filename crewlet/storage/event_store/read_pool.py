@@ -3,8 +3,6 @@
 Opening thirty files would add 14 ms to a read.
 """
 
-from __future__ import annotations
-
 import contextlib
 import threading
 import time

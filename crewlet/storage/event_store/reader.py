@@ -6,8 +6,6 @@ a `day` is such a time divided by DAY, and `floor` is the oldest time that a que
 
 # ruff: noqa: S608 - statements are built from constants; all values are bound
 
-from __future__ import annotations
-
 import zlib
 from collections import Counter
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """Copies the events that the store has missed from the broker, at the start and after trouble."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Decides which days have expired, without trusting a clock that has just jumped."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

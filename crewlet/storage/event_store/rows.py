@@ -1,7 +1,5 @@
 """The rows of the event store, the filter that selects them, and what its reads return."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from typing import Final, Literal, TypeAlias
 

@@ -1,7 +1,5 @@
 """The tables of a day's file, and the conversion between events and their columns."""
 
-from __future__ import annotations
-
 import re
 import zlib
 from collections.abc import Sequence

@@ -7,8 +7,6 @@ The *root* of a turn or an event is the conversation whose work it does, as `HAN
 If a chat makes one seat ask another, the second seat's turn has that chat as its root.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """`EventStore`: the events that one node has published in the last `keep_days` days."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time

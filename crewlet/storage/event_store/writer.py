@@ -5,8 +5,6 @@ failure to the publisher of an event. It notes a gap, which is a period whose ev
 and sets `trouble`. Times without a unit in their name are microseconds.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """The answers of the history verbs. Each has the `coverage` of the nodes that contributed."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import Literal, TypeAlias
 

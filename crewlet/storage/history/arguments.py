@@ -1,7 +1,5 @@
 """The arguments of the history verbs. They are flat, so that a query string can spell them."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import Annotated, Final, Literal, TypeAlias
 

@@ -1,7 +1,5 @@
 """Decides whether an answer is complete, and says what each node did not contribute."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from datetime import datetime
 from fnmatch import fnmatchcase

@@ -1,7 +1,5 @@
 """Cursors: a position in a listing, as an opaque text that every node can read."""
 
-from __future__ import annotations
-
 import hashlib
 from base64 import urlsafe_b64decode, urlsafe_b64encode
 from contextlib import suppress

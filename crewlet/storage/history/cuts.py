@@ -1,7 +1,5 @@
 """Fits a reply into its size limit by dropping the least important part."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 import msgspec

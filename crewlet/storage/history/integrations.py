@@ -1,7 +1,5 @@
 """Counts the deliveries of each integration, and what became of them."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator
 

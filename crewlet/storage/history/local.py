@@ -1,7 +1,5 @@
 """Answers a question from this node's event store."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from fnmatch import fnmatchcase

@@ -1,7 +1,5 @@
 """Merges of pages, traces and counts. No result depends on the order of the replies."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final

@@ -8,8 +8,6 @@ oldest time that it looks at. Pages run from new to old. The `edge` of a page is
 the next page goes on, or None on the last page.
 """
 
-from __future__ import annotations
-
 import re
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence

@@ -1,7 +1,5 @@
 """Remembers when nodes left the fleet. Their leases do not say."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path

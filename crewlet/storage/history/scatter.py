@@ -4,8 +4,6 @@ Each node is asked on its own subject. So a node whose process is gone causes no
 which node sent an unreadable reply. The broker stores neither questions nor replies.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Final, TypeAlias

@@ -1,7 +1,5 @@
 """Sums of spend by day, seat, model and work item."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final

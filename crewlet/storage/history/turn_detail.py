@@ -1,7 +1,5 @@
 """Reads a turn's input, phases and answer from its events."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from datetime import datetime

@@ -4,8 +4,6 @@ Each node reduces the relevant events to *marks*: a turn's start, its end, or an
 node that asks merges the marks of all nodes. A *share* is one node's sums for one conversation.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import pairwise

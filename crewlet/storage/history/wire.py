@@ -3,8 +3,6 @@
 Times are microseconds since 1970.
 """
 
-from __future__ import annotations
-
 from typing import Final, Literal, TypeAlias
 
 from msgspec import Raw, Struct, field

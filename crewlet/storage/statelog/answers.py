@@ -1,7 +1,5 @@
 """What a caller asks of a read, and what reads and writes answer."""
 
-from __future__ import annotations
-
 from typing import Any, Literal, TypeAlias
 
 from msgspec import Struct, field

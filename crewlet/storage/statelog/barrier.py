@@ -4,8 +4,6 @@ A read that must see all earlier writes waits until its copy has reached a barri
 on one that was sent after it arrived.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 DEADLINE_S: Final = 5.0

@@ -1,7 +1,5 @@
 """The time of a record, which the broker counts in microseconds since 1970."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from typing import Final
 

@@ -7,8 +7,6 @@ again whenever it may have missed something, so a log that was restored or delet
 operator.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from contextlib import suppress

@@ -9,8 +9,6 @@ A domain's functions get no clock, no randomness and no other domain, so that ev
 the same rows from the same records.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass
 from typing import Any, Protocol, TypeAlias

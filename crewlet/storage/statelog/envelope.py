@@ -1,7 +1,5 @@
 """The envelope of a record on a state log. Every later version must be able to read it."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

@@ -4,8 +4,6 @@ That *floor* covers the node's own writes, and the changes that woke its seats. 
 could be woken for a comment and then not find it.
 """
 
-from __future__ import annotations
-
 from crewlet.storage.statelog.position import Position
 
 

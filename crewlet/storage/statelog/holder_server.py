@@ -3,8 +3,6 @@
 A node without data, or with a broken copy of a state log, asks such a *holder*.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Any
 

@@ -8,8 +8,6 @@ The facts must be read in this order: the copy's checkpoint, the peers' position
 the record at the checkpoint, the floor. Otherwise a concurrent append or trim looks like a fault.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from typing import Final, Literal, TypeAlias
 

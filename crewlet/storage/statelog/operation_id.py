@@ -4,8 +4,6 @@ An id is a UUID of version 7, a dot, and a name for one write of that operation.
 time.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

@@ -4,8 +4,6 @@ They are repairs: an eviction of a node, a new generation after a lost history, 
 cancels the earlier attempts of one write.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

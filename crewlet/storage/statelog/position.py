@@ -1,7 +1,5 @@
 """The position of a record on a state log."""
 
-from __future__ import annotations
-
 import re
 from typing import Final, TypeAlias
 

@@ -1,7 +1,5 @@
 """Tracks how far a copy has come on its log, how far it lags, and how full the log is."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
 from itertools import islice

@@ -4,8 +4,6 @@ A copy is one node's SQLite database of a state log. It may lag behind the log, 
 fresh it must be.
 """
 
-from __future__ import annotations
-
 from typing import Final, Literal, TypeAlias
 
 from msgspec import Struct

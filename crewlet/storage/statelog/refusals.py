@@ -4,8 +4,6 @@ REST, OpenAPI, the tools, the command line and the tables in docs/reference/erro
 from `READ_REFUSALS` and `WRITE_REFUSALS`.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from typing import Any, ClassVar, Final, Literal

@@ -1,7 +1,5 @@
 """Lists the state logs, each with its name and whether it allows linearizable reads."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 
 from msgspec import Struct

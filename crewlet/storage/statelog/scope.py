@@ -3,8 +3,6 @@
 Paths that start with `@` belong to the state log itself.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Final
 

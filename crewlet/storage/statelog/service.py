@@ -6,8 +6,6 @@ its restarts. The *floors* here are not trim floors: each is a position that lat
 include, such as that of this node's last write.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path

@@ -4,8 +4,6 @@ That depends on what the caller asked for, and on the way by which the read came
 such as a seat's tool or REST.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Annotated, Final
 

@@ -15,8 +15,6 @@ the purge sees the node.
 - An *evicted* node is one for which no records are kept any more.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from typing import Final
 

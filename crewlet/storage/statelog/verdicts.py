@@ -8,8 +8,6 @@ got on the nodes that could read it at once, because each later record that coul
 facts was retained behind it (`footprint`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final, Literal, TypeAlias
 

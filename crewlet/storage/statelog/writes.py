@@ -1,7 +1,5 @@
 """Decides whether a node may write, and what the broker's answer to an append means."""
 
-from __future__ import annotations
-
 import hashlib
 from typing import Final, TypeAlias
 

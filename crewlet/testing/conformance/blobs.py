@@ -3,8 +3,6 @@
 The numbers of a case are the lines of tests/contract.md that it checks.
 """
 
-from __future__ import annotations
-
 import asyncio
 from random import Random
 from typing import Final

@@ -1,7 +1,5 @@
 """Cases for compacted logs, which keep one record for each subject, and for their copies."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

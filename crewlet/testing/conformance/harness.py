@@ -1,7 +1,5 @@
 """The harness, the case type and the helpers of the broker suites. Needs no test framework."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence

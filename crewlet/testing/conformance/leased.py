@@ -5,8 +5,6 @@ that attach no seat's mailbox, and those that describe a consumer: competing rea
 window, the broker's own delivery limit, reclaim, sweep, and due retries before new messages.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

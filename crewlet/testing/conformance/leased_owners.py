@@ -5,8 +5,6 @@ A crash is played by `abandon`, which writes as little as a process that dies.
 The numbers of a case are the lines of tests/contract.md that it checks.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Cases for `peek`: it shows the unsettled messages and changes nothing."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from actors.delivery import Requeue

@@ -1,7 +1,5 @@
 """Cases for state logs: conditional appends, reads from the leader, followers and purges."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Sequence

@@ -3,8 +3,6 @@
 A watch reports writes in their order: a client that has heard of one has heard of all before it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import functools
 from collections.abc import Callable

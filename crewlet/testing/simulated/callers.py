@@ -3,8 +3,6 @@
 They run outside the fleet. Like a client, each repeats its call on another node until one answers.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress

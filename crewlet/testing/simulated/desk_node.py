@@ -4,8 +4,6 @@ They run a node's own code for the dispatch, timers, cancels and reflection, joi
 `crewlet.node.parts`.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime

@@ -4,8 +4,6 @@ A desk is an extra seat that takes tasks with ids, which can be delayed, cancell
 ordinary workload sends it nothing, and the history has only the records of its tasks.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from contextlib import suppress

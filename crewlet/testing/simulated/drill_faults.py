@@ -1,7 +1,5 @@
 """Finds the drills' faults, for the report of a violation that needs no decision."""
 
-from __future__ import annotations
-
 from actors.simulation.fault_plan import plan
 from actors.simulation.timeline import Faults, format_lines
 from crewlet.testing.simulated.campaign import Task, play_plan

@@ -1,7 +1,5 @@
 """Collects why the turns of a user's handler failed, for the report."""
 
-from __future__ import annotations
-
 import asyncio
 import traceback
 from collections.abc import Mapping

@@ -4,8 +4,6 @@ Python fixes the order of a set of texts when a process starts, so two runs in o
 show that a handler depends on it.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

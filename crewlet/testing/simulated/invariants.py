@@ -1,7 +1,5 @@
 """Runs a user's invariants on every record."""
 
-from __future__ import annotations
-
 import traceback
 from asyncio import CancelledError
 from collections.abc import Callable, Mapping

@@ -1,7 +1,5 @@
 """Requests between simulated processes. Each crosses both connections in both directions."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Silences the logs of a simulated fleet, which is expected to fail all the time."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterator
 from contextlib import contextmanager

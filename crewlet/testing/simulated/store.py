@@ -1,7 +1,5 @@
 """The coordination store of one simulated process: each call crosses its connection."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from functools import partial

@@ -3,8 +3,6 @@
 A *domain* is what one state log holds, such as the tracker: its tables, commands and questions.
 """
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The history of calls on replicated objects, as their callers saw it."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable
 from typing import Literal, TypeAlias

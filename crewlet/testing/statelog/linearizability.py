@@ -4,8 +4,6 @@ For each object it searches for an order of the calls that respects real time an
 result. It depends on nothing but the history, so it also checks runs of real processes.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, TypeAlias

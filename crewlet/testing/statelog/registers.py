@@ -3,8 +3,6 @@
 A name such as `a` or `shelf/a` is also the register's scope.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final, cast
 

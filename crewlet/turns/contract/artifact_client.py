@@ -1,7 +1,5 @@
 """`turn.artifacts` and `turn.data`: the tools of artifacts and of stores as methods."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 from collections.abc import Mapping, Sequence
 from datetime import date

@@ -3,8 +3,6 @@
 The node reads it from git. So a person sees what was really committed, whatever the model says.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

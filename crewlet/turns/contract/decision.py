@@ -1,7 +1,5 @@
 """The three answers to whether a tool call may be made: yes, no, or a person was asked."""
 
-from __future__ import annotations
-
 from typing import TypeAlias
 
 from msgspec import Struct

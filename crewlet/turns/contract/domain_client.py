@@ -4,8 +4,6 @@ Their methods call the same tools as a model does. This module turns a tool's re
 an exception.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine, Mapping
 from datetime import date
 from typing import Any, TypeAlias

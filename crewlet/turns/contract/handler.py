@@ -1,7 +1,5 @@
 """The handler protocol, its specification, and the helpers that all handlers share."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Protocol, TypeAlias
 

@@ -1,7 +1,5 @@
 """`turn.pages`: the tools of the knowledge base as methods."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from crewlet.turns.contract.domain_client import ToolClient

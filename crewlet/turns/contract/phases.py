@@ -1,7 +1,5 @@
 """Records the phases of a turn: their model rounds, tool calls and cost."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Callable, Coroutine, Iterable

@@ -4,8 +4,6 @@ This is the part that needs no node: it checks the step's name, derives its idem
 encodes its value. `Steps` stores nothing; on a node, `turns.durable` extends it with storage.
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import reprlib

@@ -1,7 +1,5 @@
 """A tool, the result of a call, and the error of a source that cannot list its tools."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Any
 

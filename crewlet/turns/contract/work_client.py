@@ -1,7 +1,5 @@
 """`turn.work`: the tracker's tools as methods. It imports nothing of the tracker itself."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from crewlet.turns.contract.domain_client import ToolClient

@@ -1,7 +1,5 @@
 """`Workspace` describes a turn's git checkout, and what its processes need to use it."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 

@@ -4,8 +4,6 @@ To mask each piece alone would show both halves. So an end that could begin a se
 until the next piece decides.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from bisect import bisect_left

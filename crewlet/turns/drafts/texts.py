@@ -4,8 +4,6 @@ A write only appends to a list. The text is masked when it is read, so a turn wi
 not pay for that, and a slow reader gets larger pieces.
 """
 
-from __future__ import annotations
-
 import asyncio
 import io
 import re

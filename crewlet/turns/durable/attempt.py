@@ -5,8 +5,6 @@ value cannot be stored, no further step begins, and the attempt ends with that f
 handler has caught it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress

@@ -24,8 +24,6 @@ A signal has 0 in that place, and its SINCE in the row. Its sender may know anot
 task, with a slightly different time, and both must arrive at one key.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence

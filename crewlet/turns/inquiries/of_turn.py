@@ -8,8 +8,6 @@ has asked a question, has a colleague's reply among its messages, or runs again 
 noted in the conversation log.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager

@@ -8,8 +8,6 @@ message is due: neither a colleague's reply, nor the caller's own if its turn mu
 I/O.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Collection

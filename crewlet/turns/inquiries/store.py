@@ -11,8 +11,6 @@ An inquiry is erased when the node has forgotten all its messages: none belongs 
 and none is left in the ledger of finished turns.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Final
 

@@ -4,8 +4,6 @@ Before each turn, the node must know whether its messages were already handled. 
 filter says for certain which keys have no row, so only the others are read.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Iterable
 from functools import cached_property

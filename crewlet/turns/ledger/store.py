@@ -8,8 +8,6 @@ of each thread message that the turn was shown. If the ledger cannot be read, th
 duplicate is safer than a loss.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress

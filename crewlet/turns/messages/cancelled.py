@@ -8,8 +8,6 @@ So the time of the cancel is stored for each message, for as long as a log or a 
 work. An expired task counts as cancelled.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from datetime import datetime, timedelta
 from typing import Final

@@ -4,8 +4,6 @@ That input is the *trigger*, and its text the *digest*. Texts are never truncate
 handler would answer half a conversation. The digest omits only repeated and superseded text.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Final

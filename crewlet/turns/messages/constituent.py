@@ -4,8 +4,6 @@ Tasks, chat messages and webhooks all differ, and `coalesce` needs one shape to 
 event is read leniently. An event that is merged with others must match its type.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 from datetime import UTC, datetime

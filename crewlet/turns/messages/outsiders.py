@@ -6,8 +6,6 @@ colleagues, to their answers, and to the ends of its long runs. Otherwise an out
 tool by way of a colleague.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

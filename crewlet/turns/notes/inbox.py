@@ -3,8 +3,6 @@
 An event records each note's *fate*: it was delivered, or it expired because the turn had ended.
 """
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Callable, Collection, Iterator, Sequence

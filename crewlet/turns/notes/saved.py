@@ -4,8 +4,6 @@ A seat has one row. A note is added before the turn gets it, and is removed once
 recorded whether the turn read it. The functions raise StoreUnavailable.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Final
 

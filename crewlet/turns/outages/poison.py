@@ -4,8 +4,6 @@ Within one turn both look the same, for example a 5xx response. The difference i
 turns with the same provider succeeded in the meantime.
 """
 
-from __future__ import annotations
-
 from typing import Final, Literal, TypeAlias
 
 from msgspec import Struct

@@ -4,8 +4,6 @@ The hold is `provider`, or `setup` if the seat's set-up is wrong, or `budget`. O
 on the node that saw it: a seat that moves starts without a hold, and its first turn is the probe.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection
 from contextlib import suppress

@@ -7,8 +7,6 @@ cap, they would use all 25 deliveries of a message in four hours.
 A wrong set-up is an outage too, with its own hold.
 """
 
-from __future__ import annotations
-
 import hashlib
 from datetime import datetime, timedelta
 from typing import Final

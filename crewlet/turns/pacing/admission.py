@@ -4,8 +4,6 @@ pace.py defines the limits. Some time passes between a turn's admission and its 
 time the turn has a *place* reserved at each limit, so that two turns cannot both take the last one.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import ExitStack

@@ -8,8 +8,6 @@ a hold, a hand-off or a crash during the wait uses up no attempt, and the stages
 have decided meanwhile.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import AsyncIterator, Callable

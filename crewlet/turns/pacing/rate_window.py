@@ -3,8 +3,6 @@
 It keeps the times of the latest starts, as a sliding window. Times are monotonic seconds.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Iterable

@@ -3,8 +3,6 @@
 The monotonic clock of `asyncio.sleep` stands still meanwhile, but the wall clock goes on.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from datetime import timedelta

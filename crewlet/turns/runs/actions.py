@@ -4,8 +4,6 @@ The node's own requests are put into words. Any other tool call is shown as its 
 invisible characters escaped.
 """
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 from typing import Final

@@ -4,8 +4,6 @@ A long run is work that outlasts its turn. While the `run` hold is set, the seat
 The cache is loaded when the node acquires a seat, so checking for the hold needs no store read.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Callable, Sequence

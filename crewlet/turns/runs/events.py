@@ -3,8 +3,6 @@
 The ids of a run's events derive from their cause, so a repeated publish is a duplicate.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime
 from typing import Any, Final, TypeAlias

@@ -5,8 +5,6 @@ the inbox, publishes the result to the inbox and the event log, and marks the ro
 action may be repeated after a crash.
 """
 
-from __future__ import annotations
-
 from datetime import datetime, timedelta
 from typing import Final
 

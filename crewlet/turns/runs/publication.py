@@ -3,8 +3,6 @@
 It is part of the request's arguments, so a yes holds for exactly this change. No I/O.
 """
 
-from __future__ import annotations
-
 from bisect import bisect
 from collections.abc import Sequence
 from itertools import accumulate

@@ -3,8 +3,6 @@
 When a budget is used up, each turn that needs it opens such a request. People see the oldest.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from crewlet.turns.runs.actions import Raise, raise_of

@@ -3,8 +3,6 @@
 Both are stored in the row of a long run, which keeps the turn waiting meanwhile.
 """
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import Literal, TypeAlias
 

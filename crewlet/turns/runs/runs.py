@@ -4,8 +4,6 @@ Any node may report a run's result or question. That travels as a message in the
 mailbox, and the node that runs the seat applies it to the run's row.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Reads and conditionally writes the rows of runs in the coordination store."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Sequence
 from typing import Final

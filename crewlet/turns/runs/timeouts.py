@@ -5,8 +5,6 @@ through the seat's control mailbox, like a worker's report. So a result that was
 node ran comes first, and wins.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from datetime import datetime

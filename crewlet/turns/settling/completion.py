@@ -5,8 +5,6 @@ turns. If the node crashes after that, the seat's next node can send the replies
 the turn again.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final

@@ -3,8 +3,6 @@
 It also checks that the log has worked throughout. If not, the turn runs again.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Final
 

@@ -8,8 +8,6 @@ If the node dies in between, the turn's messages come again, and their row in th
 stored event. If the node had lost the seat, no row names it, so a sweep erases it unsent.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Container
 from contextlib import suppress

@@ -5,8 +5,6 @@ write is *fenced*: if another node owns the seat by then, the store refuses it a
 done for the turn.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

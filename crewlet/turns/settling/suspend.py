@@ -4,8 +4,6 @@ If this is interrupted, the row proves that the turn suspended. The node that ac
 ends the run then records the triggers in the ledger.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

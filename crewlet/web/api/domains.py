@@ -3,8 +3,6 @@
 A version becomes `ETag` and `If-Match`. A write that may not have taken effect yet answers 202.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 from urllib.parse import unquote

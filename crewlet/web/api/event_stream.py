@@ -1,7 +1,5 @@
 """Serves the rows of a verb as server-sent events."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import aclosing, suppress
 from typing import Final

@@ -1,7 +1,5 @@
 """What every request passes: the Host and Origin checks, the login, limits and response headers."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """`POST /operator/mcp`: tools for a person's assistant, as streamable HTTP without a session."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """The client of an OpenID Connect provider: the code flow with PKCE. It needs the extra `oidc`."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import AsyncIterator

@@ -3,8 +3,6 @@
 The client's address is never trusted: behind a tunnel or a proxy every client is on loopback.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 from urllib.parse import urlsplit

@@ -1,7 +1,5 @@
 """Decides which human seat a browser session acts as. No I/O."""
 
-from __future__ import annotations
-
 from actors.admin import Refused
 from crewlet.company import Company
 from crewlet.framework.operation import KNOWN, SHOWN

@@ -4,8 +4,6 @@ The proxy proves itself with a shared secret. Its IP address would prove nothing
 on the same machine.
 """
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from starlette.requests import HTTPConnection

@@ -1,7 +1,5 @@
 """A token bucket that limits requests. The caller supplies the time."""
 
-from __future__ import annotations
-
 from typing import Final
 
 PER_SECOND: Final = 20

@@ -5,8 +5,6 @@ the node's own secrets and crewlet's tokens are masked there. The answer then ha
 and a write that would store the mask is refused.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Turns errors into the codes of the command line, and codes into HTTP statuses."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import structlog

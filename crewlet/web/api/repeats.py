@@ -7,8 +7,6 @@ A write to a state log needs this only if its answer has a secret, because the l
 a repeated operation id.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import re

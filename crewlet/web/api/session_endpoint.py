@@ -1,7 +1,5 @@
 """`/session`: a browser logs in with the code of a login link, asks who it is, and logs out."""
 
-from __future__ import annotations
-
 import msgspec
 from msgspec import Struct
 from starlette.requests import Request

@@ -4,8 +4,6 @@ An attempt is a row in the coordination store, so the callback may reach any nod
 the digest of a cookie, so only the browser that began an attempt can end it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import hmac

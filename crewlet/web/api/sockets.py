@@ -1,7 +1,5 @@
 """Admits WebSockets to the live stream, and closes each when its login ends."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Serves the dashboard's files. They contain no data, so they need no login."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 from pathlib import Path

@@ -4,8 +4,6 @@ A secret is `crewlet_NAME_RANDOM`, and its row has the key NAME. A login link be
 conditional write to its row, so it works once in the whole fleet.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import re

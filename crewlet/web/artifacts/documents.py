@@ -1,7 +1,5 @@
 """The HTML that the listener writes itself: the page of a share, and rendered Markdown."""
 
-from __future__ import annotations
-
 from html import escape
 from typing import Final
 from urllib.parse import quote

@@ -3,8 +3,6 @@
 Cookies ignore ports, so browsers send the dashboard's cookie here too. This module never reads it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Sends a file, within a limit on the bytes that wait for slow clients."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from pathlib import PurePosixPath

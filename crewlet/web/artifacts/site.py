@@ -1,7 +1,5 @@
 """What artifacts add to a node's HTTP: three routes on the API's port, and the second port."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import cached_property

@@ -1,7 +1,5 @@
 """Tickets: secrets in a URL that open one version of an artifact for a login, on any node."""
 
-from __future__ import annotations
-
 import hashlib
 import secrets
 from datetime import datetime, timedelta

@@ -1,7 +1,5 @@
 """Reads a multipart form into the arguments of `artifact.publish`."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator
 from typing import Any, Final

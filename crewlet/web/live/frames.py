@@ -1,7 +1,5 @@
 """The JSON frames of `/ws/stream`. The key `type` names each frame (docs/reference/stream.md)."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import datetime
 from typing import Any, TypeAlias

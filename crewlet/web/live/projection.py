@@ -1,7 +1,5 @@
 """The state that all clients of the live stream share. No I/O: the caller supplies the time."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from datetime import datetime

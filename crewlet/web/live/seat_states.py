@@ -1,7 +1,5 @@
 """Turns the condition of a seat into what a browser shows: its state, and the way out."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

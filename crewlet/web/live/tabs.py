@@ -1,7 +1,5 @@
 """Sends frames to the clients of the live stream. Each has its own bounded queue and writer."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections import deque

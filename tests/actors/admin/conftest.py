@@ -1,7 +1,5 @@
 """A temporary folder with a short path: pytest's own paths are too long for a socket."""
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """An endpoint with test verbs, on a loop in a thread. It stands in for a node."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import threading

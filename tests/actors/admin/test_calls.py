@@ -1,7 +1,5 @@
 """Calls through a real socket: one request, its rows and exactly one last line."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """The endpoint's start and stop: access control, stale sockets and closing connections."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

@@ -1,7 +1,5 @@
 """The client promptly reports a node whose process is stopped (SIGSTOP, Ctrl-Z)."""
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

@@ -1,7 +1,5 @@
 """The socket's path for data folders of any length (field report C05)."""
 
-from __future__ import annotations
-
 import os
 import stat
 from pathlib import Path

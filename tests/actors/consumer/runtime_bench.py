@@ -1,7 +1,5 @@
 """One node's runtime on the in-memory broker in virtual time, with a consumer that can crash."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine, Sequence
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Detach and drain under faults: a mailbox is reported as released only when it is."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Misuse and overload: unknown names, callbacks that raise, and full actor queues."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

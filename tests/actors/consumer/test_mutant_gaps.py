@@ -1,7 +1,5 @@
 """Cases for mutants that no other test detected (tests/mutants)."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

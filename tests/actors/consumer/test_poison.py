@@ -1,7 +1,5 @@
 """A message that always crashes the process reaches the delivery limit without its neighbours."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Random crashes, outages, holds and detaches lose no message and repeat no finished turn."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Coroutine
 from random import Random

@@ -1,7 +1,5 @@
 """A consumer that crashes restarts with its desired state, and its messages are requeued."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """The runtime calls `begin` before each turn, so a crash counts only for turns that ran."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Several runtimes on one in-memory broker and one lease table, in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine, Sequence
 from typing import Any, Final

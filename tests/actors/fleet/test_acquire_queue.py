@@ -1,7 +1,5 @@
 """The acquire queue keeps its order and limits how many seats are acquired at once."""
 
-from __future__ import annotations
-
 from actors.fleet.messages import AcquireSeat
 from actors.fleet.seat_supervisor import AcquireQueue
 from actors.machines.pacing import FIRST

@@ -1,7 +1,5 @@
 """Seats of a fleet are shared, moved and taken over, and never run on two nodes."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

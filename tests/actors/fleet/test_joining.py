@@ -1,7 +1,5 @@
 """A joining node waits before it acquires free seats, except those released for it."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """A node whose watch lags makes no write that it knows will conflict."""
 
-from __future__ import annotations
-
 import asyncio
 
 from actors.fleet.lease import Lease, LeaseConflict

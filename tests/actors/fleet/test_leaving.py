@@ -1,7 +1,5 @@
 """In a drain, each seat is only briefly without an owner, however many there are."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

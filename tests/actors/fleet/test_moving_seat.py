@@ -1,7 +1,5 @@
 """A seat that is released for another node is reserved for that node for a while."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

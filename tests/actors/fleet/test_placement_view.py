@@ -1,7 +1,5 @@
 """The reasons that an operator is given for a refused move."""
 
-from __future__ import annotations
-
 import pytest
 
 from actors.fleet.placement_view import why_not

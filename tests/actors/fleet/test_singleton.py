@@ -1,7 +1,5 @@
 """A singleton runs on one node at a time, and moves when that node dies."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """An embedder's placement strategy is followed and limited, and its errors are survived."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """An operator gives a new command before the previous one has taken effect."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 from typing import Any

@@ -1,7 +1,5 @@
 """A dead node's seats that the first attempt has left without an owner."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

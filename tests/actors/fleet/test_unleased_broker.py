@@ -1,7 +1,5 @@
 """A fleet on a broker that keeps a consumer for every mailbox."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

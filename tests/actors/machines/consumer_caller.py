@@ -3,8 +3,6 @@
 It tracks holds from the inputs alone, so its checks do not depend on the machine's own state.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 

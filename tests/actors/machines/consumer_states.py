@@ -1,7 +1,5 @@
 """Builds a consumer in each of its states."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from consumer_caller import SLOW, Caller, received

@@ -4,8 +4,6 @@ Each node decides from its own view. As in the store, a write succeeds only if t
 changed since; otherwise a seat could end up on two nodes.
 """
 
-from __future__ import annotations
-
 from functools import singledispatchmethod
 
 from small_fleet import SHED_LIMIT, SmallFleet

@@ -4,8 +4,6 @@ The store has the true time. Each process and peer has its own clock, with an of
 drift, and no two clocks are compared.
 """
 
-from __future__ import annotations
-
 from msgspec import Struct
 from msgspec.structs import replace
 

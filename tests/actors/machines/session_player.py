@@ -4,8 +4,6 @@ The process's clock is the true time. Peers follow the protocol: they overwrite 
 only after it went unrenewed for the TTL that it states.
 """
 
-from __future__ import annotations
-
 from functools import singledispatchmethod
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """A fleet that runs in rounds: all nodes decide on the same board, then all moves are applied."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from actors.machines.placement import Board, Demand, Member, Moves, Place, fair_shares, may_work

@@ -1,7 +1,5 @@
 """The adaptive concurrency limit."""
 
-from __future__ import annotations
-
 import pytest
 
 from actors.machines.pacing import FIRST, LEAST, MOST, AdaptiveLimit

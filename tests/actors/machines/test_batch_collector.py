@@ -1,7 +1,5 @@
 """Collecting a batch: the probe, the linger, the cap and the surplus."""
 
-from __future__ import annotations
-
 import pytest
 from consumer_caller import FULL, PROBE, SLOW, SWIFT, Caller, received
 

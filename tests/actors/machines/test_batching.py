@@ -1,7 +1,5 @@
 """Splitting a batch into partitions: one conversation each, nothing lost, the oldest first."""
 
-from __future__ import annotations
-
 import pytest
 from consumer_caller import received
 from hypothesis import given, settings

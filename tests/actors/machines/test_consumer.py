@@ -1,7 +1,5 @@
 """The consumer machine against the contract: fetch, dispatch, settle."""
 
-from __future__ import annotations
-
 import pytest
 from consumer_caller import BOX, FULL, PROBE, SLOW, SWIFT, Caller, received
 

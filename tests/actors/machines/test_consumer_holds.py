@@ -1,7 +1,5 @@
 """Holds, quiesce, pause, drain and detach in every state, and illegal inputs."""
 
-from __future__ import annotations
-
 import copy
 from typing import Any
 

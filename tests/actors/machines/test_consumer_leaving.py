@@ -1,7 +1,5 @@
 """Releasing a mailbox at any moment: detach, cut and drain."""
 
-from __future__ import annotations
-
 import pytest
 from consumer_caller import PROBE, positions, received
 from consumer_states import STATES, running

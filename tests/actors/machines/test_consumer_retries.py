@@ -1,7 +1,5 @@
 """The consumer's delivery limit and deferrals."""
 
-from __future__ import annotations
-
 import pytest
 from consumer_caller import FULL, PROBE, Caller, positions, received
 

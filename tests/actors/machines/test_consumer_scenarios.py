@@ -5,8 +5,6 @@ POSITION:CONVERSATION@TIMESTAMP#DELIVERY. `and wait` marks a settlement that mus
 before the consumer continues. `#` starts a comment.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

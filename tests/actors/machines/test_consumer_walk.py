@@ -1,7 +1,5 @@
 """Random walks of the consumer: a correct broker, all outcomes, and holds at any moment."""
 
-from __future__ import annotations
-
 import pytest
 from consumer_caller import BOX, Caller, received
 from hypothesis import HealthCheck, settings

@@ -1,7 +1,5 @@
 """`decide` enforces the placement rules on a custom strategy."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Any

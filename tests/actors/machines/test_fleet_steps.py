@@ -1,7 +1,5 @@
 """Placement under the steps that `crewlet.testing.strategies` generates."""
 
-from __future__ import annotations
-
 import pytest
 from fleet_player import Player
 from hypothesis import HealthCheck, given, settings

@@ -1,8 +1,6 @@
 """The hand-off machine: for any order of inputs a seat leaves once, and writes nothing once it is
 fenced."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st

@@ -4,8 +4,6 @@ The nodes share a row. The store accepts a claim only on the latest revision, an
 was released or its owner's session has ended. Inputs may arrive at any time.
 """
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """A session under faults: two processes with one node id, a lossy store and drifting clocks."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st

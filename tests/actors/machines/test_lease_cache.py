@@ -1,7 +1,5 @@
 """The lease cache: a prefix of the written rows, with the times at which sessions expire."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

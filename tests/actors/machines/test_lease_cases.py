@@ -1,7 +1,5 @@
 """The session machine, case by case: the effect and timing of each reply."""
 
-from __future__ import annotations
-
 import pytest
 from lease_store import TIMING
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """Fair shares: exact, consistent across nodes without communication, and stable."""
 
-from __future__ import annotations
-
 from itertools import permutations
 
 import pytest

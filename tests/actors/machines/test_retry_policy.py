@@ -1,7 +1,5 @@
 """The retry policy: backoff counts failures, and the delivery limit counts deliveries."""
 
-from __future__ import annotations
-
 import pytest
 from consumer_caller import received
 from hypothesis import given, settings

@@ -1,7 +1,5 @@
 """A session under the steps that `crewlet.testing.strategies` generates."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule

@@ -1,7 +1,5 @@
 """Lease timing: valid combinations, and the TTL that a row states."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Messages and actors shared by the actor system's tests."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 from typing import Any

@@ -1,7 +1,5 @@
 """Random actions in a tree of actors: everything that starts ends, and no message runs twice."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from random import Random

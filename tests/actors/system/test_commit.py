@@ -1,7 +1,5 @@
 """A handler's actions happen in order when it returns, or not at all."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

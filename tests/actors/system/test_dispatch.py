@@ -1,7 +1,5 @@
 """Typed dispatch, precedence, bounds and fairness."""
 
-from __future__ import annotations
-
 import logging
 
 import pytest

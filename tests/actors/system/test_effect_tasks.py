@@ -1,7 +1,5 @@
 """Each effect has a task and a context of its own."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import gc

@@ -1,7 +1,5 @@
 """Effects: coroutines that run concurrently with an actor's handlers."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 

@@ -1,7 +1,5 @@
 """The guide's first example runs and prints the documented output."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """Stopping actors: children first, without delay, and with a notice to watchers."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 

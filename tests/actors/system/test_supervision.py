@@ -1,7 +1,5 @@
 """Supervision of an actor whose handler raised."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 

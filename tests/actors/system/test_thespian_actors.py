@@ -1,7 +1,5 @@
 """Unmodified Thespian actors on the asyncio base. Thespian's own tests cover the rest."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from datetime import timedelta

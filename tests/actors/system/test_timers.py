@@ -1,7 +1,5 @@
 """Named timers, in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """The virtual loop: it uses no wall time, detects deadlocks and repeats a run for a seed."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import subprocess

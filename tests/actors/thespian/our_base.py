@@ -5,8 +5,6 @@ under its own name and as `simpleSystemBase`. Tests that match a pattern in not_
 deselected. A pattern that matches nothing is an error.
 """
 
-from __future__ import annotations
-
 import fnmatch
 import json
 import os

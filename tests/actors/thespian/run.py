@@ -6,8 +6,6 @@ Exits with 0 if at least MINIMUM passed and no applicable test failed, and other
 last lines of the output are the counts.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

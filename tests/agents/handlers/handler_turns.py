@@ -1,7 +1,5 @@
 """Sample turns and polling helpers for the handler tests."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable

@@ -4,8 +4,6 @@ Use `Models(...).transport` inside one process (also in virtual time), or `servi
 Each request must first pass the rules of tests/doubles.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import socket

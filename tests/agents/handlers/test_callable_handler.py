@@ -1,7 +1,5 @@
 """Python callables as handlers: outcomes, ignored timeouts and cancellation."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import subprocess

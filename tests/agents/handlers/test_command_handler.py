@@ -1,7 +1,5 @@
 """Commands as handlers: real processes, their exit codes, pipes, groups and environment."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

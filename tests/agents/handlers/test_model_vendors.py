@@ -1,7 +1,5 @@
 """The model handler and its client against the answers and errors of different vendors."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """The model handler against a fake endpoint on a real port, including server faults."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging

@@ -1,7 +1,5 @@
 """The exact text of the model's prompt."""
 
-from __future__ import annotations
-
 import pytest
 from handler_turns import a_turn
 from msgspec import structs

@@ -1,7 +1,5 @@
 """A command's outcome comes only from its outcome file, never from printed text."""
 
-from __future__ import annotations
-
 import asyncio
 import tempfile
 from pathlib import Path

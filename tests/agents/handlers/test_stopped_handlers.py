@@ -1,7 +1,5 @@
 """An operator stops a running turn: the effect on a process, a coroutine and a thread."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The `agent` handler on a node in virtual time, with a scripted model and scripted tools."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

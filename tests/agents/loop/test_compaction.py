@@ -1,7 +1,5 @@
 """Compaction of long turns, against a model that refuses what a real one would."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 

@@ -1,7 +1,5 @@
 """A context that is too small: for the seat, in unknown words, or without any error."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 

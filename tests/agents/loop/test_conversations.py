@@ -1,7 +1,5 @@
 """Random conversations against the vendors' doubles, which must accept every request."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import random

@@ -1,7 +1,5 @@
 """The rounds of the `agent` handler: calls, retries, people, limits and the prompt."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 

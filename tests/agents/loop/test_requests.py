@@ -1,7 +1,5 @@
 """Requests only grow, so that providers can cache them and signed reasoning stays valid."""
 
-from __future__ import annotations
-
 import asyncio
 from datetime import UTC, datetime, timedelta
 from itertools import pairwise

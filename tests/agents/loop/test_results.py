@@ -1,7 +1,5 @@
 """No result or answer is replaced or dropped without a word."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """A hidden value is named by `check`, told to the model, and not written back to its server."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 

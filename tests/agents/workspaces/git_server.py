@@ -1,7 +1,5 @@
 """`git http-backend` behind a token, and a Git LFS server, on loopback."""
 
-from __future__ import annotations
-
 import base64
 import json
 import os

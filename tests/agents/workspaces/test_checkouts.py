@@ -1,7 +1,5 @@
 """Checkouts of real repositories in temporary folders."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import http.server

@@ -1,7 +1,5 @@
 """Commands in a closed sandbox. All that they connect to are this file's loopback listeners."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

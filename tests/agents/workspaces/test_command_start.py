@@ -1,7 +1,5 @@
 """The work around each sandboxed command, counted."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """What the node's children inherit, and which secrets leave an answer."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import subprocess

@@ -1,7 +1,5 @@
 """A checkout equals what `git clone` gives, and follows its repository."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

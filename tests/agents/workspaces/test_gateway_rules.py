@@ -1,7 +1,5 @@
 """The gateway's decisions, as functions. No test here opens a connection."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Commands and functions in a workspace, on a real node."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -1,7 +1,5 @@
 """An `agent` seat reads, edits, runs and pushes, on a real node with real git and bwrap."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """Checkouts that the first release with workspaces made keep their work."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -1,7 +1,5 @@
 """The tools let an `agent` read enough, and finish its work. On a real node, with real git."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

@@ -1,7 +1,5 @@
 """What a sandboxed command sees of nodes, and whose turn a caller may act for."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

@@ -1,7 +1,5 @@
 """The `workspace` key."""
 
-from __future__ import annotations
-
 import pytest
 
 from crewlet.company import parse_company

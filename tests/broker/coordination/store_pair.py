@@ -4,8 +4,6 @@ Time passes in memory only at `pass_time`, but always on the server. If a stall 
 come near its end before that, the calls so far are played again in new buckets.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Runs one test on both stores: in memory in virtual time, and on its own JetStream server."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The fenced ledger: only the seat's owner can record a completion, and only once."""
 
-from __future__ import annotations
-
 import asyncio
 from datetime import UTC, datetime
 from pathlib import Path

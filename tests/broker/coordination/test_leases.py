@@ -1,7 +1,5 @@
 """Leases in their bucket: one holder each, unreadable rows and an unavailable store."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The memory store answers as a real server does. Its docstring has the exceptions."""
 
-from __future__ import annotations
-
 from contextlib import AsyncExitStack
 
 import pytest

@@ -1,7 +1,5 @@
 """Across an outage, an in-memory watch behaves like a JetStream watch after a reconnect."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """All scripts of a file share one server. Hypothesis keeps no state between runs."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from typing import Final

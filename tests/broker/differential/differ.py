@@ -1,7 +1,5 @@
 """Runs a script on both brokers and reports the first difference."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import secrets

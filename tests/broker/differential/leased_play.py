@@ -4,8 +4,6 @@ After each step it also records how both clients list and peek the mailbox. Anot
 same topic is read at the end. Positions are not compared: JetStream's markers take some.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 from actors.delivery import Mailbox, Retry

@@ -1,7 +1,5 @@
 """The steps of a script for one leased mailbox, and how hypothesis draws a script."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from hypothesis import strategies as st

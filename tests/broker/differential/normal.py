@@ -1,7 +1,5 @@
 """Restrictions on scripts and allowed differences between the brokers, each with its reason."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

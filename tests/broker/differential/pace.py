@@ -4,8 +4,6 @@ A retry that is due at about the time of a step may be seen by only one broker, 
 difference. The recording run therefore delays a step until such a moment has passed.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable
 from typing import Final, Protocol

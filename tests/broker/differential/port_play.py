@@ -1,7 +1,5 @@
 """Plays a script of broker port calls on one broker and records the answers."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Final, TypeAlias

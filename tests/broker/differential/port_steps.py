@@ -1,7 +1,5 @@
 """The steps of a script for the broker port, and how hypothesis draws a script."""
 
-from __future__ import annotations
-
 from typing import Any, Final, TypeAlias
 
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Plays a script of queue calls on one broker and records what each handler received."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable

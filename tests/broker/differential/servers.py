@@ -1,7 +1,5 @@
 """The server for the scripts. It can be killed and restarted on the same port."""
 
-from __future__ import annotations
-
 from tests.testing.conformance.server import NatsServer
 
 

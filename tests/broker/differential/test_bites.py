@@ -1,7 +1,5 @@
 """Each fault planted in the in-memory broker makes its script differ from JetStream."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Regression scripts, each shrunk from a longer one on which the two brokers differed."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Scripts for a leased mailbox get the same answers from JetStream and the in-memory broker."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import Phase, given, seed, settings
 

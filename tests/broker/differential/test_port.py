@@ -1,7 +1,5 @@
 """Random scripts for the broker port: publish, fetch, settle, recall, reclaim, restarts, time."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import HealthCheck, Phase, given, seed, settings
 

@@ -1,7 +1,5 @@
 """Random scripts for the queue, comparing each handler's messages, their order and headroom."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, seed, settings
 

@@ -1,7 +1,5 @@
 """The two brokers that scripts run on, with the crashes and barriers that the port lacks."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable

@@ -3,8 +3,6 @@
 An unknown result is not reported as a failure.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 from datetime import UTC, datetime, timedelta

@@ -1,7 +1,5 @@
 """`python -m tests.chaos.state_logs`: tracker and pages on three real nodes, under faults."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import signal

@@ -2,8 +2,6 @@
 
 The faults of servers hit the leaders of both logs and of the blobs."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import signal

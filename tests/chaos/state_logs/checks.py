@@ -1,7 +1,5 @@
 """Judges what a run observed. No I/O."""
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections import Counter, defaultdict
 from collections.abc import Iterator

@@ -11,8 +11,6 @@ Each object is one field of an item or page:
 | `journal`  | a page's added lines | append                                 |
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import math

@@ -1,7 +1,5 @@
 """Reads the nodes' copies: their digests while they run, and the final history."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time

@@ -1,7 +1,5 @@
 """Usage and vectors in a run: they are read under the faults, and must end whole on every node."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import threading

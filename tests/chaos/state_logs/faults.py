@@ -1,7 +1,5 @@
 """The faults of a run. One node and one server are in trouble at a time."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import signal

@@ -1,7 +1,5 @@
 """Three data nodes with tracker and pages on three servers, and calls to their HTTP API."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

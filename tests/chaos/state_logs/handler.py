@@ -3,8 +3,6 @@
 It is copied beside the company file and imported there, so it imports nothing from the tests.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from typing import Any

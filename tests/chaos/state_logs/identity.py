@@ -3,8 +3,6 @@
 It has a fleet of its own: with `iam: true`, a refusal of the identity log would hide those of the
 tracker and the pages from their clients."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import signal

@@ -1,7 +1,5 @@
 """One run: start the fleet and its clients, inject the faults, and judge what was observed."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import Counter

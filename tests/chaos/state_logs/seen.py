@@ -1,7 +1,5 @@
 """What a run observed. Times are CLOCK_MONOTONIC; a mark is a generation and a sequence."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from msgspec import Struct, field

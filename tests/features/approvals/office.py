@@ -1,7 +1,5 @@
 """Nodes on one in-memory broker in virtual time, with a fake GitHub that delivers comments."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import AsyncExitStack
 from itertools import count

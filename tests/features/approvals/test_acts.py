@@ -1,7 +1,5 @@
 """Each vendor's new message is read as its sender's words, and no other event is."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 import msgspec

@@ -1,7 +1,5 @@
 """A call waits for a person's verdict, which only an approver can give and one call can use."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """The node refuses verbs that are for people to the processes of turns."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """What a question and its answers cause in a conversation that several seats follow."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 

@@ -1,7 +1,5 @@
 """Agents that keep waking one another in a conversation are held there until a person acts."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Approvals with `crewlet up`, a scripted model and a real tool server."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """The rules without I/O: who approves, what a clear answer is, and what a person is shown."""
 
-from __future__ import annotations
-
 import pytest
 
 from crewlet.company import check_text, parse_company

@@ -1,7 +1,5 @@
 """Seats that ask each other, on nodes that share an in-memory broker in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any

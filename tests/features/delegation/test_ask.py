@@ -1,7 +1,5 @@
 """Questions and answers between seats, on a whole node in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

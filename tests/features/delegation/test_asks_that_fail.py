@@ -1,7 +1,5 @@
 """Field report C26: an asker gets exactly one reply, either the answer or a failure notice."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The state machine of a channel and the sweep rules."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from itertools import product
 

@@ -1,7 +1,5 @@
 """The channel commands, and asking from a handler's process or thread."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The channel sweep, and answers from turns that lost their seat."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from datetime import datetime, timedelta
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Which seats a turn may ask, and in which order."""
 
-from __future__ import annotations
-
 import pytest
 
 from crewlet.company import parse_company

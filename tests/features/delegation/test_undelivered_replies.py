@@ -1,7 +1,5 @@
 """When and how often undelivered answers are checked."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """An embeddings endpoint that refuses what OpenAI's reference refuses, and knows a few synonyms."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

@@ -1,7 +1,5 @@
 """Usage and vectors on three whole nodes, under seeded faults of their logs, in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from random import Random

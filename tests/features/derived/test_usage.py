@@ -1,7 +1,5 @@
 """Usage on whole nodes with an in-memory broker, in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 from datetime import UTC, date, datetime, timedelta
 

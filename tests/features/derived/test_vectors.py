@@ -1,7 +1,5 @@
 """Search by meaning on whole nodes with a scripted endpoint, in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import AsyncExitStack
 

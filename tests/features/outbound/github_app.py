@@ -4,8 +4,6 @@ The rules are from "Generating a JSON Web Token (JWT) for a GitHub App" and "Gen
 installation access token for a GitHub App".
 """
 
-from __future__ import annotations
-
 import json
 from datetime import timedelta
 from email.utils import format_datetime

@@ -1,7 +1,5 @@
 """A node in virtual time whose seat `dev` posts to the fake vendors, and a webhook of each."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from itertools import count

@@ -1,7 +1,5 @@
 """`answers: post` on whole nodes in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 from datetime import timedelta
 

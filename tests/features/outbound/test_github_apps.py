@@ -1,7 +1,5 @@
 """A seat that is a GitHub App: its tokens are minted, renewed and hidden."""
 
-from __future__ import annotations
-
 import asyncio
 from datetime import timedelta
 

@@ -1,7 +1,5 @@
 """Notices over real connections, the text of posts, and the keys of the company file."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 

@@ -1,7 +1,5 @@
 """`crewlet up` is killed at each step of a post; a model remembers and posts."""
 
-from __future__ import annotations
-
 import json
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """An answer's Markdown in each vendor's markup, and in as many posts as it needs."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -3,8 +3,6 @@
 Each lives below its name on one server: `serving()` on loopback, or `transport` in virtual time.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import threading

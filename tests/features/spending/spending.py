@@ -1,7 +1,5 @@
 """Budgets of several nodes on one store, without the rest of a node."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections import Counter

@@ -1,7 +1,5 @@
 """What a budget does to a seat, its turn and its messages."""
 
-from __future__ import annotations
-
 import asyncio
 from datetime import datetime, timedelta
 from unittest.mock import AsyncMock

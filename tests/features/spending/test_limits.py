@@ -1,7 +1,5 @@
 """The `budget` key, and calendar windows."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 import pytest

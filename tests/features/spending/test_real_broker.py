@@ -1,7 +1,5 @@
 """Three clients spend at once on a real server."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from contextlib import AsyncExitStack

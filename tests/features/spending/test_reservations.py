@@ -1,7 +1,5 @@
 """Several nodes reserve and settle on one store."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 

@@ -1,7 +1,5 @@
 """Prints the mutants of changed lines that no quick test catches."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

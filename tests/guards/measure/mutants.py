@@ -1,7 +1,5 @@
 """Lists the mutants that Cosmic Ray can make in the functions of a file, and draws some."""
 
-from __future__ import annotations
-
 import difflib
 import random
 from collections import Counter

@@ -1,7 +1,5 @@
 """Which quick tests reach which lines of a file, as coverage.py has measured it."""
 
-from __future__ import annotations
-
 import difflib
 import json
 import os

@@ -4,8 +4,6 @@ The tests are collected once and each mutant gets a fork, because starting pytes
 than most mutants need to fail.
 """
 
-from __future__ import annotations
-
 import contextlib
 import gc
 import importlib

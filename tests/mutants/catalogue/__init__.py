@@ -1,7 +1,5 @@
 """All mutants of the project, by name."""
 
-from __future__ import annotations
-
 from tests.mutants.catalogue import (
     a2a,
     adapters,

@@ -1,7 +1,5 @@
 """Faults in channels, where each question must get exactly one answer, in order."""
 
-from __future__ import annotations
-
 import itertools
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Faults of the adapters for frameworks."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from crewlet.adapters import adapter

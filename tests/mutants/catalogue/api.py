@@ -1,7 +1,5 @@
 """Faults in the access control of the HTTP API."""
 
-from __future__ import annotations
-
 from crewlet.features.approvals import feature as approvals
 from crewlet.web.api import bindings, proxy
 from crewlet.web.api.authenticator import Authenticator

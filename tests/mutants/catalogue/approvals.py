@@ -1,7 +1,5 @@
 """Faults of approvals and of the loop guard."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """Faults of artifacts and of shared tables."""
 
-from __future__ import annotations
-
 from crewlet.features.artifacts.files import names
 from crewlet.features.artifacts.tables import apply
 from crewlet.web.artifacts.tickets import Tickets

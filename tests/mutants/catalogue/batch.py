@@ -1,7 +1,5 @@
 """Faults in how a batch is collected, partitioned and ordered."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from actors.delivery import BatchOptions, Partition

@@ -1,7 +1,5 @@
 """Faults that split a task's work, or forget a passed branch."""
 
-from __future__ import annotations
-
 from crewlet.agents.workspaces.service import Workspaces
 from crewlet.features.approvals import approvals
 from crewlet.features.landing.checks.machine import leftover_rules

@@ -1,7 +1,5 @@
 """Faults in the calls of a host: a repeated id, and the answer that it gets."""
 
-from __future__ import annotations
-
 from crewlet.node.tasks import send
 from crewlet.turns.ledger import store as ledger
 from tests.mutants.catalogue.cases import node

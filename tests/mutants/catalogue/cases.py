@@ -1,7 +1,5 @@
 """Builds the ids of the tests that must catch a mutant."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 

@@ -1,7 +1,5 @@
 """Faults of the check and the merge."""
 
-from __future__ import annotations
-
 from crewlet.agents.programs import launcher
 from crewlet.features.landing.checks.git import trial
 from crewlet.features.landing.checks.judging import doubts

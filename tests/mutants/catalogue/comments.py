@@ -1,7 +1,5 @@
 """Faults that take a person's comment for what it does not mean."""
 
-from __future__ import annotations
-
 from crewlet.features.approvals import answers, grammar
 from crewlet.features.approvals.grammar import APPROVE
 from crewlet.features.landing.checks import comments

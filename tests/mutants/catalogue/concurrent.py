@@ -1,7 +1,5 @@
 """Faults in the choice of the next turn and of its messages."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec import structs

@@ -1,7 +1,5 @@
 """Faults of the consumer state machine: holds, settlement, deferrals and detaching."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from actors.delivery import Defer, Done

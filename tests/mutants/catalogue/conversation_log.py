@@ -1,7 +1,5 @@
 """Faults of the conversation log: writing calls that are repeated, or made without the seat."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from crewlet.agents.calls.session import _Request

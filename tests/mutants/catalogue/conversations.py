@@ -1,7 +1,5 @@
 """Faults in what a turn sees of a conversation, and in what the ledger records of a turn."""
 
-from __future__ import annotations
-
 import asyncio
 from datetime import datetime
 from typing import Any

@@ -1,7 +1,5 @@
 """A fault of the dashboard: a component that renders a stranger's text as markup."""
 
-from __future__ import annotations
-
 import atexit
 import shutil
 import tempfile

@@ -1,7 +1,5 @@
 """A fault of the dashboard's export: a stranger's text becomes a formula in a spreadsheet."""
 
-from __future__ import annotations
-
 import atexit
 import shutil
 import tempfile

@@ -3,8 +3,6 @@
 The tests of `make test` must catch each of them.
 """
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

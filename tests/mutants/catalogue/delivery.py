@@ -1,7 +1,5 @@
 """M2 and M10 to M24: faults in message delivery. Simulation seeds catch them."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 from typing import Any

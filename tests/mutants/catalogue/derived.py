@@ -1,7 +1,5 @@
 """Faults of usage and of search by meaning."""
 
-from __future__ import annotations
-
 from crewlet.agents.ports import Amount, Reservation
 from crewlet.features.knowledge.vectors.matrix import Record
 from crewlet.features.knowledge.vectors.refill import Refill

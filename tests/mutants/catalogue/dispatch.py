@@ -1,7 +1,5 @@
 """Faults in starting a turn: the ledger, duplicates, the concurrency limit, missing mailboxes."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """A fault in the tasks of effects: state that leaks from one effect to the next."""
 
-from __future__ import annotations
-
 from actors.system.effect import Effect
 from tests.mutants.catalogue.cases import system
 from tests.mutants.mutant import Patches, Tier

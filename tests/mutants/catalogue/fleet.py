@@ -1,7 +1,5 @@
 """M1 to M9: faults in seat ownership and in what an owner may do. Simulation seeds catch them."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """Faults of issues and pull requests."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from msgspec.structs import replace

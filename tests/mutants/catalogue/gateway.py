@@ -1,7 +1,5 @@
 """Faults of the consumer's actors: in-flight messages, restarts and outcomes of turns."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Faults of hand-offs and sessions. `crewlet simulate --seeds 1..10` finds the last ten."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from actors.fleet.lease import Lease, SeatLease

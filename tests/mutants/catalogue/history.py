@@ -1,7 +1,5 @@
 """Faults of the fleet's history."""
 
-from __future__ import annotations
-
 from crewlet.storage.history import scatter
 from tests.mutants.mutant import Patches, Tier
 

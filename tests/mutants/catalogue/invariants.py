@@ -3,8 +3,6 @@
 Simulation seeds catch them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

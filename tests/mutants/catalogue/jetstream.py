@@ -1,7 +1,5 @@
 """Faults of shared mailboxes on JetStream: pulls, verdicts, dead letters and reclaims."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Faults of a landing: one or more for each promise of the merge."""
 
-from __future__ import annotations
-
 import asyncio
 
 from msgspec.structs import replace

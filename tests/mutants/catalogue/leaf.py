@@ -1,7 +1,5 @@
 """Faults of a leaf, and of clients whose server accepts leaves."""
 
-from __future__ import annotations
-
 from crewlet.broker.jetstream.pull import Pull
 from crewlet.broker.server import leaf_monitor as leaf_link
 from crewlet.broker.server.leaf_monitor import LinkStatus

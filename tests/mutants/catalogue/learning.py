@@ -1,7 +1,5 @@
 """Faults in learning: text of others becomes a lesson, and a reflection is paid for twice."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from crewlet.agents.calls.session import AgentSession

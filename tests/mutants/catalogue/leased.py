@@ -1,7 +1,5 @@
 """Faults of leased mailboxes: order, removal, attempts, stale servers and other groups."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from actors.consumer import leased_mailbox

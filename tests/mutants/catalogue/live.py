@@ -1,7 +1,5 @@
 """A fault of the live stream: a slow client's queue grows without a limit."""
 
-from __future__ import annotations
-
 from crewlet.web.live import tabs
 from tests.mutants.mutant import Patches, Tier
 

@@ -1,7 +1,5 @@
 """Faults between a caller and a state log: levels, refusals and operation ids."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec.structs import replace

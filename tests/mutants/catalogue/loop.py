@@ -1,7 +1,5 @@
 """Faults of the model loop."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from crewlet.agents import loop

@@ -1,7 +1,5 @@
 """Faults of the session, placement and hand-off state machines. Random steps catch them."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from actors.fleet import placement_view as outlook

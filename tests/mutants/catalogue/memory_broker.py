@@ -1,7 +1,5 @@
 """Faults of the in-memory broker, in behaviour that its suite and other tests rely on."""
 
-from __future__ import annotations
-
 from collections.abc import Container
 from typing import Any
 

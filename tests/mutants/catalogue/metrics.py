@@ -1,7 +1,5 @@
 """Faults in metrics and alarms."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from crewlet.features.monitoring.alarms import feature as alarms

@@ -1,7 +1,5 @@
 """Faults of the model chain and of the record of phases."""
 
-from __future__ import annotations
-
 from crewlet.agents.models import chain
 from crewlet.agents.models.bench import Benched
 from crewlet.agents.phase_recorder import NodePhaseRecorder

@@ -1,7 +1,5 @@
 """Faults in how a seat is interrupted: by a provider outage, or by a person who stops its turn."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from actors.delivery import Nak

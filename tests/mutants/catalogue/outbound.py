@@ -1,7 +1,5 @@
 """Faults of `answers: post`: a post or a turn that is repeated, and a failure that stays silent."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from typing import Any
 

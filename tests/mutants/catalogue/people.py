@@ -1,7 +1,5 @@
 """Faults of people who leave, of namesakes, and of starts that undo a change."""
 
-from __future__ import annotations
-
 from crewlet.features.landing.forge.people import People
 from crewlet.features.people.identity.disabled_watch import DisabledWatch
 from crewlet.framework.domains import calls

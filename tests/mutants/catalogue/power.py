@@ -1,7 +1,5 @@
 """Faults that only a power cut shows."""
 
-from __future__ import annotations
-
 from crewlet.agents.workspaces import durable, unflushed
 from tests.mutants.mutant import Patches, Tier
 

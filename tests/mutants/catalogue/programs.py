@@ -1,7 +1,5 @@
 """Faults of agent programs: secrets that reach them, and sessions that are paid twice."""
 
-from __future__ import annotations
-
 from crewlet.agents.conversation.memory import handover
 from crewlet.agents.gateway import model
 from crewlet.agents.gateway.requests import Parts

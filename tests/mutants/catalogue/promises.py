@@ -2,8 +2,6 @@
 purges of leased mailboxes. Also those of timed tasks and of reflection. Seeds of the simulation
 catch them."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec.structs import replace

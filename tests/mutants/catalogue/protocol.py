@@ -1,7 +1,5 @@
 """Faults in how a node treats nodes of a lower protocol."""
 
-from __future__ import annotations
-
 from actors.machines.lease_cache import LeaseCache
 from actors.machines.protocol import StartCheck
 from crewlet.broker.coordination import protocol

@@ -1,7 +1,5 @@
 """Faults of the queue of pull requests, of the results of CI, and of bots' reviews."""
 
-from __future__ import annotations
-
 from crewlet.features.landing.checks.machine import bots, queue
 from crewlet.features.landing.forge.vendors import results
 from tests.mutants.mutant import Patches, Tier

@@ -1,7 +1,5 @@
 """Faults of the queue and of publishing."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from actors.delivery import Mailbox

@@ -1,7 +1,5 @@
 """Faults of the event store: it takes the broker's room, or never gets lost events back."""
 
-from __future__ import annotations
-
 from crewlet.storage.event_store import writer
 from crewlet.storage.event_store.gaps import Gaps
 from tests.mutants.mutant import Patches, Tier

@@ -1,7 +1,5 @@
 """Faults in the set-up of a repository."""
 
-from __future__ import annotations
-
 from crewlet.agents.gateway import closed_sandbox, mirror
 from crewlet.company import proposals
 from tests.mutants.mutant import Patches, Tier

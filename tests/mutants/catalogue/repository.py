@@ -1,7 +1,5 @@
 """Faults that put into the user's repository what is not an item's own work, or that lose work."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 

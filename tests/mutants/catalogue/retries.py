@@ -1,7 +1,5 @@
 """Faults in the delivery limit, the backoff and the headroom that a handler sees."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from actors import delivery

@@ -1,7 +1,5 @@
 """Faults in applying a revision and in retiring the seats that it removes."""
 
-from __future__ import annotations
-
 import asyncio
 from datetime import datetime
 from typing import Any

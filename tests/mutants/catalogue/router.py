@@ -1,7 +1,5 @@
 """Faults in routing a vendor's delivery to the seats that it wakes."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from typing import Any

@@ -1,7 +1,5 @@
 """Faults of long runs: missing holds, unrecorded completions and lost answers."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

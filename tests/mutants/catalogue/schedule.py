@@ -1,7 +1,5 @@
 """Faults of the scheduler: labels, start times of entries, claims and missed fires."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from itertools import count
 from typing import Any

@@ -1,7 +1,5 @@
 """Faults of the seats' stream on JetStream: announcements, reused positions and copies."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from crewlet.broker.jetstream import receipts

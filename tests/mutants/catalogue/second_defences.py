@@ -3,8 +3,6 @@
 A dedicated test catches each one. Seeds do when the other defences are off too (fleet.py).
 """
 
-from __future__ import annotations
-
 from tests.mutants.catalogue.cases import SIMULATED
 from tests.mutants.catalogue.fleet import acks_what_was_refused, starts_under_any_session
 from tests.mutants.mutant import Patches, Tier

@@ -1,7 +1,5 @@
 """Faults in the shortcuts of a turn: writes and reads that are skipped although they are needed."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from actors.consumer.leased_mailbox import LeasedMailbox

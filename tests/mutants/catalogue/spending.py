@@ -1,7 +1,5 @@
 """Faults in budgets and workspaces."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from crewlet.agents.workspaces import checkout

@@ -1,7 +1,5 @@
 """Faults of the state logs. The simulation catches each by the invariant that its target names."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 

@@ -1,7 +1,5 @@
 """Faults in the check of which server may open a store."""
 
-from __future__ import annotations
-
 from crewlet.broker.server import store_mark
 from tests.mutants.mutant import Patches, Tier
 

@@ -1,7 +1,5 @@
 """Faults on the way to a merge, which the stories of `make test` must catch."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from crewlet.features.landing.checks import lander, merge

@@ -1,7 +1,5 @@
 """Faults of the toolbox: a lost write that counts as failed, and answers of any size."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec import structs

@@ -1,7 +1,5 @@
 """Faults of exported spans, and of custody for nodes without data."""
 
-from __future__ import annotations
-
 import secrets
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Faults in a turn's digest, in the attribution of its cost, and in dead letter replay."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """Faults of waits and steps: lost signals and results, repeated effects, and missing undos."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from crewlet.agents.calls import session

@@ -1,7 +1,5 @@
 """Faults of the wakes from the tracker and the pages."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from crewlet.events.ids import new_id

@@ -1,7 +1,5 @@
 """Faults that merge work which is no longer wanted, or that leave passed work stuck."""
 
-from __future__ import annotations
-
 import asyncio
 
 from crewlet.agents.workspaces.branches import merged

@@ -1,7 +1,5 @@
 """Faults of checkouts, of a model's tools for them, and of what children inherit."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 

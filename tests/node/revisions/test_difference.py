@@ -1,7 +1,5 @@
 """The difference between two companies: it names each change and shows no secrets."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

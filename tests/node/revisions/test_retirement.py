@@ -1,7 +1,5 @@
 """The retirement rules, for every state and for random histories."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 
 import pytest

@@ -1,7 +1,5 @@
 """The revision store: one revision is active, none is lost and concurrent applies conflict."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from pathlib import Path
 

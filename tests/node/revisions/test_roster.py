@@ -1,7 +1,5 @@
 """The roster: registering clears an absence and waits for a retirement in progress."""
 
-from __future__ import annotations
-
 import asyncio
 from datetime import UTC, datetime
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Pure decisions: which company a node starts with, and when it retries a revision."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 import pytest

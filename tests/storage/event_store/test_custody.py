@@ -1,7 +1,5 @@
 """A leaf's events reach the members' stores, and each lies in exactly one."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

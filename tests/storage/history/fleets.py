@@ -1,7 +1,5 @@
 """Fleets of real stores in memory, joined by the real wire format but without a broker."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Sequence

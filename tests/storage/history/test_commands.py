@@ -1,7 +1,5 @@
 """`crewlet events`, `event show`, `turn` and `spend` on a real node."""
 
-from __future__ import annotations
-
 import json
 import tempfile
 from pathlib import Path

@@ -1,7 +1,5 @@
 """No answer looks complete while a node's part is missing."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """Properties of the merges over seeded random fleets, with ties, duplicates and cut replies."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from fnmatch import fnmatchcase

@@ -1,7 +1,5 @@
 """Real processes: with a killed, a stopped and an older node, every answer comes within 2 s."""
 
-from __future__ import annotations
-
 import signal
 import time
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """Whole nodes with a tracker and pages on one in-memory broker, in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import AsyncExitStack
 

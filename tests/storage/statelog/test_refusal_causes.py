@@ -1,7 +1,5 @@
 """Each refusal of a read or a write, produced by its cause on whole nodes and seen over HTTP."""
 
-from __future__ import annotations
-
 import asyncio
 from random import Random
 

@@ -2,8 +2,6 @@
 
 `python -m tests.storage.statelog.test_refusal_tables` rewrites the guide's tables."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """State logs on whole nodes: turning them on, their failures, REST, verbs and tools."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import subprocess

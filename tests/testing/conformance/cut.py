@@ -1,7 +1,5 @@
 """A TCP proxy that simulates a broker outage for the queue suite."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 

@@ -1,7 +1,5 @@
 """Runs a case on a new in-memory broker in virtual time."""
 
-from __future__ import annotations
-
 from crewlet.broker.memory import MemoryBroker
 from crewlet.testing import run_virtual
 from crewlet.testing.conformance import Case

@@ -1,7 +1,5 @@
 """Runs the queue suite on the in-memory broker."""
 
-from __future__ import annotations
-
 from typing import Any
 from unittest import mock
 

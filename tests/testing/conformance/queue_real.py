@@ -1,7 +1,5 @@
 """Runs the queue suite on real servers, through a proxy that a case can cut."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

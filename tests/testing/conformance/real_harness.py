@@ -1,7 +1,5 @@
 """The conformance harness for a real broker. All cases of a file share one server."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import Awaitable, Callable, Sequence

@@ -1,7 +1,5 @@
 """A nats-server for the suite, run as an operator would: no credentials, its own folder."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import subprocess

@@ -3,8 +3,6 @@
 Each planted fault is one that a broker's author could make. The case named with it must catch it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container, Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The conformance suites run on every broker that can be configured."""
 
-from __future__ import annotations
-
 from typing import get_args
 
 import pytest

@@ -4,8 +4,6 @@ Unlike a single server, a cluster delivers a message only once a majority knows 
 reject a conditional write because of another write that is not visible yet.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import Iterator

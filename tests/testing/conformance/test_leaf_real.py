@@ -4,8 +4,6 @@ Unlike on a single server, a pull keeps receiving for its first 2 s, so ending i
 Messages in transit when it ends do not arrive and are requeued.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import Iterator

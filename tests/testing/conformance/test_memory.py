@@ -1,7 +1,5 @@
 """The in-memory broker passes both suites in virtual time, in several scheduling orders."""
 
-from __future__ import annotations
-
 import pytest
 
 from crewlet.testing.conformance import Case, broker_cases, leased_cases, store_cases

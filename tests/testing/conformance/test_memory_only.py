@@ -1,7 +1,5 @@
 """Features of the in-memory broker only: fault switches, its clock and deterministic runs."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 from collections.abc import Awaitable, Callable

@@ -3,8 +3,6 @@
 Each fault is planted in the queue or its state machine. The case named with it must catch it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The whole queue suite runs on every broker that can be configured."""
 
-from __future__ import annotations
-
 from typing import get_args
 
 import pytest

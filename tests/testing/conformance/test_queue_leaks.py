@@ -3,8 +3,6 @@
 No message may wait for its ack window, get lost, or be redelivered after it was handled.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

@@ -1,7 +1,5 @@
 """Runs the queue suite on the in-memory broker, in virtual time and in several actor orders."""
 
-from __future__ import annotations
-
 import pytest
 
 from crewlet.testing.conformance import QueueCase, queue_cases

@@ -1,7 +1,5 @@
 """Runs the queue suite on JetStream, with an external and an embedded server."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 

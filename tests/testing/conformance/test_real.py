@@ -1,7 +1,5 @@
 """JetStream passes both suites, with an external and an embedded server."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

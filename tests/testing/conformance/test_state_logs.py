@@ -1,7 +1,5 @@
 """The state logs of the in-memory broker, a single server, a leaf and a cluster pass one suite."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

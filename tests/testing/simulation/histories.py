@@ -1,7 +1,5 @@
 """Builds hand-written histories and runs the checkers on them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 

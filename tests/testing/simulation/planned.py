@@ -1,7 +1,5 @@
 """Fault plans for situations that the profiles rarely reach. The seed decides everything else."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from random import Random
 from typing import Final

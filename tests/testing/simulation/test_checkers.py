@@ -1,7 +1,5 @@
 """Every promise has a history that breaks it, and one close by that does not."""
 
-from __future__ import annotations
-
 import pytest
 
 from actors.simulation.checkers import Audit, Retained, Rules

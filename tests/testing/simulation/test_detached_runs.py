@@ -3,8 +3,6 @@
 A program lives on its machine, so it outlives the node's process.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter, defaultdict
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Each check of the drills reports a fleet that violates it."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

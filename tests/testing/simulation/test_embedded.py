@@ -1,7 +1,5 @@
 """`crewlet.testing.simulate` with a user's handler, company and invariants."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import random

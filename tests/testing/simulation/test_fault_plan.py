@@ -1,7 +1,5 @@
 """What a seed decides, and how a plan is made smaller."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

@@ -1,7 +1,5 @@
 """The first of two gates, each by itself: in a fleet the second hides that it is missing."""
 
-from __future__ import annotations
-
 from actors.consumer.turn import outcome_of
 from actors.delivery import Fence
 from actors.fleet.lease import Fenced, SeatLease, Session

@@ -1,7 +1,5 @@
 """Each promise of the calm has a history that breaks it, and one close by that does not."""
 
-from __future__ import annotations
-
 from actors.simulation.checkers import Audit, Retained
 from tests.testing.simulation.histories import (
     CALM,

@@ -1,7 +1,5 @@
 """A simulated connection keeps the order, adds latency and loses the messages it should."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 from random import Random

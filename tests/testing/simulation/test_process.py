@@ -1,7 +1,5 @@
 """A process of the world: its own loop and clock; stopped, resumed, killed."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Coroutine
 from typing import Any

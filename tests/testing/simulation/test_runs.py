@@ -1,7 +1,5 @@
 """Whole runs are deterministic, and catch planted faults."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

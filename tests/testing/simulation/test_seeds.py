@@ -1,7 +1,5 @@
 """Seeds on which planted faults are seen (tests/mutants): without one they keep every promise."""
 
-from __future__ import annotations
-
 import functools
 import os
 from typing import Any

@@ -1,7 +1,5 @@
 """The simulated log really delays, loses and goes stale, and the mailboxes survive it."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from actors.simulation.fault_plan import Decision, Plan, plan

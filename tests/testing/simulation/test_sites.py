@@ -1,8 +1,6 @@
 """Each `fail` call of a checker is the only one to catch some history, so none can be removed or be
 unreachable without a failing test."""
 
-from __future__ import annotations
-
 import ast
 import inspect
 import sys

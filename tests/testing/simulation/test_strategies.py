@@ -1,7 +1,5 @@
 """What `crewlet.testing.strategies` draws is played, is what it says, and stands in the guide."""
 
-from __future__ import annotations
-
 import inspect
 import re
 from collections.abc import Sequence

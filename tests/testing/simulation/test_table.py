@@ -1,7 +1,5 @@
 """The tables of docs/reference/simulation.md match the checkers, faults and records of the code."""
 
-from __future__ import annotations
-
 import ast
 import inspect
 import re

@@ -1,7 +1,5 @@
 """`Runs` of several nodes on one in-memory broker, with recorded holds and without actors."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 from datetime import UTC, datetime, timedelta

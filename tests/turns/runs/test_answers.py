@@ -1,7 +1,5 @@
 """The pipeline stage that offers a message to a run that waits for an answer."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 import pytest

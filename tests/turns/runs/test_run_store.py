@@ -1,7 +1,5 @@
 """`RunStore`: arbitrary ids, conditional writes and protected replies."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine
 from datetime import UTC, datetime
 from typing import Any

@@ -1,7 +1,5 @@
 """Runs across nodes: fenced turns, takeovers, ends and control messages."""
 
-from __future__ import annotations
-
 import asyncio
 from datetime import timedelta
 

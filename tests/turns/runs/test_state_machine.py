@@ -1,7 +1,5 @@
 """The state machine of a run: allowed inputs, idempotence and invariants."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 
 import msgspec

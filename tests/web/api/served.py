@@ -1,7 +1,5 @@
 """The API of a node: in virtual time without a port, or on a real one."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import asynccontextmanager
 

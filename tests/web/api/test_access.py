@@ -1,7 +1,5 @@
 """Who may use which route: tokens, sessions, Host and Origin."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import os

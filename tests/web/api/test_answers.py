@@ -1,7 +1,5 @@
 """What the routes answer, their limits, and the OpenAPI document."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 

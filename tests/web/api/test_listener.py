@@ -1,7 +1,5 @@
 """The listener on a real port: its settings, and WebSockets."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

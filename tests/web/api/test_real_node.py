@@ -1,7 +1,5 @@
 """The API of a real `crewlet up` with the demo company."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import pty

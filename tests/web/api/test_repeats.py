@@ -1,7 +1,5 @@
 """An act with an `op_id` takes effect once, on whichever node it is repeated."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Headless Chromium, and one tab on the dashboard with the checks that every page must pass."""
 
-from __future__ import annotations
-
 import contextlib
 import copy
 import json

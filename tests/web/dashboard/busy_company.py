@@ -1,7 +1,5 @@
 """A company whose record has failures, an open ask, a question, a loop and a stranger's text."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from unittest import mock

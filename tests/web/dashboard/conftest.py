@@ -4,8 +4,6 @@ A test that uses them is marked `long`, apart from the one that opens every page
 and `quiet`, so a test that changes a node starts its own with `site.running`.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """The companies that have the forms of `forms.FORMS`."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import sys

@@ -1,7 +1,5 @@
 """Every form of the dashboard."""
 
-from __future__ import annotations
-
 import itertools
 import json
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Saves an item with its check and its diff as docs/dashboard.png."""
 
-from __future__ import annotations
-
 import sys
 
 from tests.web.dashboard import code_company, site

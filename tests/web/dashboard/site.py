@@ -1,7 +1,5 @@
 """A real `crewlet up` process with its dashboard."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

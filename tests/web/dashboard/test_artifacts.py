@@ -1,7 +1,5 @@
 """Artifacts and shared tables in Chromium, on listeners that the test starts."""
 
-from __future__ import annotations
-
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 

@@ -1,7 +1,5 @@
 """Attachments, mentions, Stop and input methods in Chromium, with a checkout and a real node."""
 
-from __future__ import annotations
-
 import queue
 from base64 import b64encode
 

@@ -1,7 +1,5 @@
 """Completes every dialog that the demo offers as it starts. A new one joins by itself."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

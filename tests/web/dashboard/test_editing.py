@@ -1,7 +1,5 @@
 """Moving cards, fields in place, drafts, the search box and the editor of pages, in Chromium."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.end_to_end.harness import until

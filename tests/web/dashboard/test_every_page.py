@@ -1,7 +1,5 @@
 """Opens every page of routes.js, and each of its tabs, on the demo company."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.web.dashboard.browser import Tab

@@ -1,7 +1,5 @@
 """The rules of drafts and writes, for each form of `forms.FORMS`."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import re

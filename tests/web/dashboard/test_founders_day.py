@@ -1,7 +1,5 @@
 """A founder's day without a terminal, on two nodes."""
 
-from __future__ import annotations
-
 import subprocess
 
 import pytest

@@ -1,7 +1,5 @@
 """The pages of the history, approvals and asks, in Chromium against real nodes."""
 
-from __future__ import annotations
-
 import csv
 import io
 import json

@@ -1,7 +1,5 @@
 """The overview with 3,000 seats at 1,000 events a second."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.web.live.load import loaded_site

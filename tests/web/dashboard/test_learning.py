@@ -1,7 +1,5 @@
 """Lessons in Chromium: the inbox, the Learning page, an agent's page and a turn's page."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.doubles import Answer, Vendor

@@ -1,7 +1,5 @@
 """Pickers, filters and links hit what was meant."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.end_to_end.harness import until

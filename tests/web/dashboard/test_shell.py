@@ -1,7 +1,5 @@
 """The frame, and the pages that show the present: in Chromium, against real nodes."""
 
-from __future__ import annotations
-
 import json
 import signal
 import socket

@@ -1,7 +1,5 @@
 """The page Spend, in Chromium against real nodes."""
 
-from __future__ import annotations
-
 import pytest
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(400)]

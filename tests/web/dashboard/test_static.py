@@ -1,7 +1,5 @@
 """The dashboard's files: vendored libraries, imports, the CSP's rules and the wheel."""
 
-from __future__ import annotations
-
 import configparser
 import hashlib
 import json

@@ -1,7 +1,5 @@
 """The Team page and a seat's page in Chromium, on a node whose company file is in git."""
 
-from __future__ import annotations
-
 import subprocess
 
 import pytest

@@ -1,7 +1,5 @@
 """A person's day in Chromium: a real node, a tool server, and a model that the test steps."""
 
-from __future__ import annotations
-
 import queue
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The pages tell what has happened: each message once, and who may act."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

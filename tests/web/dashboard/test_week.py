@@ -1,7 +1,5 @@
 """A company after a week: its pages speak plain words, and its inbox settles each kind of row."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """The board, an item, pages and replication: in Chromium, against real nodes."""
 
-from __future__ import annotations
-
 import re
 from concurrent.futures import ThreadPoolExecutor
 

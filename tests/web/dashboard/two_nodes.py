@@ -1,7 +1,5 @@
 """Two nodes on one server. The browser uses the one without seats, so each turn is elsewhere."""
 
-from __future__ import annotations
-
 import contextlib
 import queue
 import sys

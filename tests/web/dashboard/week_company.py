@@ -1,7 +1,5 @@
 """A company after a week: agents on a scripted model, items in every state, pages and troubles."""
 
-from __future__ import annotations
-
 import contextlib
 import sys
 import zlib

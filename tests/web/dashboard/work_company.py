@@ -1,7 +1,5 @@
 """A company with a tracker and pages, its handler, and the work that fills it."""
 
-from __future__ import annotations
-
 import json
 
 from tests.end_to_end.harness import until

@@ -8,8 +8,6 @@ A child process runs the broker and publishes as if it were another node. Its ev
 stream, but not the node's event store.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

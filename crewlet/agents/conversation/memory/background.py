@@ -8,8 +8,6 @@ A long conversation loses some of its earlier messages, which leaves a *gap* (`k
 texts are then read again. A message's `Mark` is what the node knows of it (`history.py`).
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence

@@ -4,8 +4,6 @@ Each message and tool call is stored before the turn goes on. So a turn that is 
 from the log, later turns remember it, and people can read it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence

@@ -5,8 +5,6 @@ stranger may have written it. So a later turn *fences* it (presents it as data, 
 exactly if its own turn did.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable, Iterator, Sequence

@@ -9,8 +9,6 @@ All that a model keeps of earlier turns is in `Start.previous`. Every reader of 
 same messages from it. That matters because a compaction's `Replaced.count` is an index into them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from datetime import datetime, timedelta
 from typing import Final

@@ -6,8 +6,6 @@ repository. A conversation with other readers, such as a chat or an item of the 
 only its checkout.
 """
 
-from __future__ import annotations
-
 import re
 from datetime import datetime
 from typing import Final

@@ -5,8 +5,6 @@ its own in the message and is never sent. A user message without a mark may come
 the request presents it as data. No I/O.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime
 from itertools import groupby

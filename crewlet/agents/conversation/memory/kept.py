@@ -9,8 +9,6 @@ room is filled by four ranks, and a notice says that something is missing:
 4. The answers to those.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
 from typing import Final

@@ -1,7 +1,5 @@
 """Presents the rows of a conversation log to an operator. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Final
 

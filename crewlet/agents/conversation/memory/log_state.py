@@ -7,8 +7,6 @@ Two flags say who has written what the model reads. `insiders`: only insiders ha
 events. `trusted`: the whole conversation has only text that people of the company wrote.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from datetime import datetime, timedelta

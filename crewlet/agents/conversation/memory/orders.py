@@ -7,8 +7,6 @@ arrives, the log notes its digest. Only a text with a noted digest is an instruc
 again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Final
 

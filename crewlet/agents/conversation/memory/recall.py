@@ -1,7 +1,5 @@
 """Reads what was said in the stored turns of a conversation, for the tool `read_more`."""
 
-from __future__ import annotations
-
 from contextlib import aclosing
 from typing import Final
 

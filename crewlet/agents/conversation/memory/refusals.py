@@ -5,8 +5,6 @@ later turn. The messages of a refused turn are therefore left out of what is rem
 refusals go on, older turns are left out too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import takewhile
 from typing import Final

@@ -6,8 +6,6 @@ full log rows of each unfinished attempt while its work is open, and this module
 calls out of them. It does no I/O.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from datetime import datetime
 

@@ -4,8 +4,6 @@ Each round of a turn sends the history again, and pays for it from the turn's `m
 `max_cost_usd`. With a small limit, a full history would leave too little for the work.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

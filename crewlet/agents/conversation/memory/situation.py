@@ -3,8 +3,6 @@
 These texts are logged after the history, so that they never change a request's cached start.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from datetime import datetime, timedelta
 from typing import Final

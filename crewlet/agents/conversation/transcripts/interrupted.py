@@ -5,8 +5,6 @@ longer than that: for a person, a paused seat or the replay of its dead letter. 
 have all expired goes on from its latest copy.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from datetime import datetime, timedelta
 from typing import Final

@@ -4,8 +4,6 @@ A page's cost does not grow with the store. A log's new rows are *open* until th
 packed into one compressed value for each turn.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import AsyncGenerator
 from datetime import datetime

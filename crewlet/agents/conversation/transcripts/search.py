@@ -4,8 +4,6 @@ A log's newest rows are *open*: stored one by one. A *fold* packs each turn's ro
 and a large segment keeps its data in *parts*. A *place* is a value's position in the bucket.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Sequence
 
 from crewlet.agents.conversation.transcripts.interrupted import INTERRUPTED, Copies

@@ -5,8 +5,6 @@ position in the bucket) of the one before it. A segment that is too large for on
 in *parts*, under a key that all the seat's conversations share.
 """
 
-from __future__ import annotations
-
 import asyncio
 import zlib
 from collections.abc import AsyncIterator, Callable

@@ -3,8 +3,6 @@
 To *fold* a turn is to pack its rows into one compressed value (see this package's docstring).
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Collection

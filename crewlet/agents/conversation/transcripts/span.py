@@ -1,7 +1,5 @@
 """Consecutive rows of a log, and how they are cut into turns."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from datetime import datetime

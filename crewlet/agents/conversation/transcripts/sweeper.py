@@ -4,8 +4,6 @@ A finished turn packs its own rows. Open rows are left after a crash, and by unf
 would cost the broker memory.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Collection
 from datetime import datetime

@@ -4,8 +4,6 @@ New rows are stored as *open* rows, under the seat's lease. To *fold* them is to
 one compressed *segment*. This package's docstring has the keys.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import AsyncIterator, Callable, Collection, Iterable

@@ -10,8 +10,6 @@ Releases 0.3.0 to 0.9.1 moved logs in the background. So one log may have its fi
 and its later rows in the newer format.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from datetime import datetime, timedelta

@@ -5,8 +5,6 @@ server that aborts a request may still send half a sentence with status 200, and
 own word for that, so the bad reasons cannot be listed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any, Final, Literal, TypeAlias
 

@@ -8,8 +8,6 @@ servers do not, and the answer's text is then, for example:
 Such a call is made if it can be parsed. It must not be shown to a person as the answer.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Collection

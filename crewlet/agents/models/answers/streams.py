@@ -1,7 +1,5 @@
 """Reads server-sent events, and joins the pieces of a streamed answer. This module does no I/O."""
 
-from __future__ import annotations
-
 import json
 from typing import Any, Final, Protocol
 

@@ -5,8 +5,6 @@ Some chat templates put `<think>` into the prompt, so the model's text has only 
 The text around the tag tells the two apart. No I/O.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

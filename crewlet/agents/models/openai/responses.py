@@ -3,8 +3,6 @@
 The endpoint stores nothing: each request carries the whole conversation.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from typing import Any, Final
 

@@ -4,8 +4,6 @@ crewlet also keeps its own messages in this format, and the modules for other AP
 to it. Unknown keys are ignored, because vendors add their own.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Collection, Iterator, Sequence

@@ -4,8 +4,6 @@ If item B was blocked by item A, A's work may be done but not merged into the ba
 checkout then starts from the base merged with A's branch.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from crewlet.agents.workspaces.clone import HEADS

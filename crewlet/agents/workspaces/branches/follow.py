@@ -4,8 +4,6 @@ Work that exists only in the checkout is never dropped. The turn is told whateve
 expect.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Literal, TypeAlias
 

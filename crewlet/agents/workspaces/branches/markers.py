@@ -1,7 +1,5 @@
 """Finds the markers of a conflict that a change adds."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -7,8 +7,6 @@ has changed nothing, so `git merge` would silently keep the line.
 A *tip* is the branch's latest commit. A *note* is a sentence that the agent's next turn is told.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 from contextlib import suppress

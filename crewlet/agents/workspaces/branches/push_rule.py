@@ -4,8 +4,6 @@ For example, ENG-7 began on `crewlet/ana/eng-7` and is now assigned to bob. The 
 `crewlet/{seat}/*` then lets bob push that branch, and no longer ana.
 """
 
-from __future__ import annotations
-
 from crewlet.agents.workspaces.clone import HEADS
 from crewlet.company.sections.confinement import may_push
 from crewlet.company.sections.workspace import WorkspaceSpec

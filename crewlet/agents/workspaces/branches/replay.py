@@ -1,7 +1,5 @@
 """Puts a branch's own commits on its base again, without those that the base has lost."""
 
-from __future__ import annotations
-
 import os
 from textwrap import TextWrapper
 from typing import Final

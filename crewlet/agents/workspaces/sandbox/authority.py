@@ -5,8 +5,6 @@ HTTPS request for a mirror, it must end the TLS connection itself, and so needs 
 the mirror's host. Only this process has the authority's key, and only its sandboxes trust it.
 """
 
-from __future__ import annotations
-
 import functools
 import secrets
 import ssl

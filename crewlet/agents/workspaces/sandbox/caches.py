@@ -3,8 +3,6 @@
 A cache holds code that later runs, so no two seats share one, and a check shares none with turns.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import os

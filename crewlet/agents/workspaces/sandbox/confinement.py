@@ -1,7 +1,5 @@
 """Confines a process to a few writable folders: with `bwrap`, or on macOS `sandbox-exec`."""
 
-from __future__ import annotations
-
 import functools
 import os
 import shutil

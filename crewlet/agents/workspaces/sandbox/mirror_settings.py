@@ -1,7 +1,5 @@
 """Tells the tools in a sandbox about the user's package mirrors."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 

@@ -5,8 +5,6 @@ gets each URL without its login. Its requests go through the node's gateway, an 
 adds the login. A settings file that cannot be read counts as empty.
 """
 
-from __future__ import annotations
-
 import configparser
 import netrc
 import os

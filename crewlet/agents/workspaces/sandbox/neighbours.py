@@ -1,7 +1,5 @@
 """Finds the data of other nodes, and backups, that a sandbox should hide."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterator, Sequence

@@ -4,8 +4,6 @@ The sandbox hides the real home, and many programs fail without one. The new hom
 paths that `workspace.read` shows, so `~/fixtures` still works.
 """
 
-from __future__ import annotations
-
 import os
 import site
 from collections.abc import Iterable, Iterator, Mapping

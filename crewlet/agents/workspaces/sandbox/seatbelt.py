@@ -4,8 +4,6 @@ Its profile allows or refuses; it has no mounts and no network of its own. Paths
 no file name becomes a part of the profile's text. Of the rules that match, the last one decides.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 from typing import Final, Literal

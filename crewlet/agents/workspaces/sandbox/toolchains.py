@@ -4,8 +4,6 @@ In a sandbox, HOME is another folder and the user's own home may be hidden. Tool
 there need variables that point to them, and their folders must be shown.
 """
 
-from __future__ import annotations
-
 import functools
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Builds the command line of a `workspace.wrapper`: a user's own sandbox, such as `docker run`."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterable, Mapping, Sequence

@@ -8,8 +8,6 @@ If several nodes have a backup, each tries to append its address to MARKER. The 
 names the one that restores.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib

@@ -1,7 +1,5 @@
 """The file of a copied stream: MessagePack frames, each after its length in four bytes."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 from pathlib import Path

@@ -5,8 +5,6 @@ afterwards. A key that is overwritten meanwhile, such as the budget of a working
 neither value. So the "late" messages after that sequence are copied too, until no more are left.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import secrets

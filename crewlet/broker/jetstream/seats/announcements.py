@@ -6,8 +6,6 @@ heartbeats repeat the last number, so a loss is noticed. After a loss, a reconne
 the consumer's server, a new consumer continues from the last sequence seen.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

@@ -8,8 +8,6 @@ that claim is the latest.
 Turns that begin while a write is under way share the next one (`shared_rows.py`).
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

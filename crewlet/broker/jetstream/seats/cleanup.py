@@ -7,8 +7,6 @@ There are three kinds:
 - returned: they were deleted, and a server that was killed has brought them back.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Iterable

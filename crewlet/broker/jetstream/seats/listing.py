@@ -1,7 +1,5 @@
 """Lists and peeks into seats' own mailboxes, whichever node owns them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Container, Sequence
 from typing import Final

@@ -4,8 +4,6 @@ A server drops a client for which too much is waiting (by default 64 MiB, or 10 
 a read that is repeated too early only adds to that.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final

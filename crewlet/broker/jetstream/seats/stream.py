@@ -12,8 +12,6 @@ Another group that reads a seat's topic gets a copy in a stream of its own (`cop
 here is the short hash that names a mailbox in the subject of its marker.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Iterator, Sequence

@@ -5,8 +5,6 @@ at once. Deliveries are numbered (`Receipt.turn`), and the heartbeats of a pull 
 number, so a lost delivery is noticed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import contextvars

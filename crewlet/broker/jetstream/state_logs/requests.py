@@ -1,7 +1,5 @@
 """Requests about state logs, with every failure turned into an error of the port."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

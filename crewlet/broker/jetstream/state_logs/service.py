@@ -1,7 +1,5 @@
 """State logs on JetStream: one stream for each log, read only from its leader."""
 
-from __future__ import annotations
-
 import contextlib
 import secrets
 from collections.abc import Callable, Mapping

@@ -1,7 +1,5 @@
 """The configuration of a state log's stream, and what makes an existing stream unfit. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Changes the configuration of the streams from that of an earlier format to today's."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from actors.failpoints import reached

@@ -5,8 +5,6 @@ holds messages that only another group needs, the durable is probed. A probe tha
 counts the messages as unsettled: a message may then be delivered again, but none is lost.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

@@ -14,8 +14,6 @@ that were settled, or deletes a durable whose name format 2 does not use. No dur
 before every topic is converted, so a listing is either complete or has nothing left to convert.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import time

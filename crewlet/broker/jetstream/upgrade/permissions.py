@@ -4,8 +4,6 @@ A server does not list a user's permissions. It drops a request that they forbid
 subject in an error line.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable, Mapping
 from contextlib import suppress

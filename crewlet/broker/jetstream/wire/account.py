@@ -4,8 +4,6 @@ An external server may limit what crewlet can create. Most limits are in the acc
 appear only in the text of the error with which the server refuses a stream or a consumer.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any, Final

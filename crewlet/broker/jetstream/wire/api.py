@@ -1,7 +1,5 @@
 """JetStream's request API: JSON requests and replies, with one deadline over all tries."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib

@@ -12,8 +12,6 @@ In this file a *route* is a subscription, a *barrier* is a round trip of PING an
 *verdict* is an ack or a nak.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import copy

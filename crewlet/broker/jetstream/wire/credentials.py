@@ -1,7 +1,5 @@
 """Builds the address of an external server from the settings and the files that they name."""
 
-from __future__ import annotations
-
 import importlib.util
 import re
 import ssl

@@ -1,7 +1,5 @@
 """Opens and closes a connection through nats-py, and checks that the server is usable."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

@@ -1,7 +1,5 @@
 """nats-py's client, with the changes that accounts with limits and encoded passwords need."""
 
-from __future__ import annotations
-
 import re
 import time
 from collections import deque

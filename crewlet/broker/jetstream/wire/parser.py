@@ -1,7 +1,5 @@
 """nats-py's protocol parser, which also tells when a large message is arriving."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from nats.protocol.parser import AWAITING_MSG_PAYLOAD, Parser

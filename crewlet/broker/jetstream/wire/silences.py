@@ -4,8 +4,6 @@ Each restart of a member can cause an election. The requests that meet it fail a
 which needs no person. `actors.retry.level_of` keeps their errors out of the warnings.
 """
 
-from __future__ import annotations
-
 import math
 import re
 import time

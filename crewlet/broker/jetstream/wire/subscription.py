@@ -1,7 +1,5 @@
 """Subscriptions that survive reconnects, and the headers of NATS messages."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Final
 

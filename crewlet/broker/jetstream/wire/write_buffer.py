@@ -4,8 +4,6 @@ The buffer is a private list of nats-py's client. It survives a reconnect, so wh
 would be sent afterwards.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from typing import Final

@@ -5,8 +5,6 @@ upload first stages its contents, and then adds a version whose files name them.
 file names is collected after a grace period. So is a *stray*, a blob that belongs to no content.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 

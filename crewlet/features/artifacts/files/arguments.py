@@ -1,7 +1,5 @@
 """The arguments of the reads and writes of artifacts."""
 
-from __future__ import annotations
-
 from typing import Annotated, TypeAlias
 
 from msgspec import Meta, Struct

@@ -4,8 +4,6 @@ An attachment is an artifact of one file with the note `attachment`, which a tex
 of its item, so a seat that may read the item needs no tool for artifacts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial

@@ -4,8 +4,6 @@ The log decides which those are, by the broker's time. So neither a wrong clock 
 collector can delete a blob that a version uses.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import structlog

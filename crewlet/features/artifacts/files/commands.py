@@ -5,8 +5,6 @@ function that returns the record as a `Draft`, or `Unchanged`, or raises Rejecte
 *head* is its latest version. The path CONTENT covers which blobs are in use.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec import Struct

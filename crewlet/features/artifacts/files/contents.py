@@ -5,8 +5,6 @@ them. To *stage* a content is to record it in the log. If no version of an artif
 24 hours, its *grace period*, it is deleted.
 """
 
-from __future__ import annotations
-
 import asyncio
 import codecs
 import hashlib

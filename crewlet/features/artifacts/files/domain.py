@@ -1,7 +1,5 @@
 """Artifacts as a domain of the state log."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from crewlet.features.artifacts.files import commands, names, questions

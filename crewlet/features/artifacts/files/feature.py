@@ -3,8 +3,6 @@
 The collector deletes the blobs that no version uses any more.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Final
 

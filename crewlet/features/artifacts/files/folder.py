@@ -4,8 +4,6 @@ It never follows a symbolic link, not even one that appears while it reads. So e
 relative to its folder's descriptor, and never by a path.
 """
 
-from __future__ import annotations
-
 import os
 import stat
 from collections.abc import Sequence

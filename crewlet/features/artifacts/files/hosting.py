@@ -1,7 +1,5 @@
 """What a node gives to artifacts: the blob store, and the addresses at which people see them."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The limits of artifacts, and the rules for their ids, keys and paths. No I/O."""
 
-from __future__ import annotations
-
 import hashlib
 import mimetypes
 import re

@@ -1,7 +1,5 @@
 """Reads and writes of artifacts that also need the blobs, the tracker or the company."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import secrets

@@ -3,8 +3,6 @@
 The dashboard shows such a page in a sandboxed frame, without network, storage, dialogs or forms.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Collection, Iterator

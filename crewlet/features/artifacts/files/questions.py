@@ -6,8 +6,6 @@ last change. A *content* is the bytes of a file, and a *stray* is a blob that be
 
 # ruff: noqa: S608 - statements are built from constants; all values are bound
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from msgspec import Struct

@@ -3,8 +3,6 @@
 A version names its files by their SHA-256, and an earlier `stage` record says which blobs hold
 them. So a repeated write has the same arguments, wherever its bytes went."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec import Struct

@@ -1,7 +1,5 @@
 """What the reads of artifacts return."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from msgspec import Struct

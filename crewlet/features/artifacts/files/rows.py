@@ -1,7 +1,5 @@
 """Finds an artifact's row, and the scopes that it belongs to."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec import Struct

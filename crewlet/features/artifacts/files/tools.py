@@ -1,7 +1,5 @@
 """The tools `artifact_list`, `artifact_get` and `artifact_publish`."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """The verbs and REST routes of artifacts, and everything else that a node takes from them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -4,8 +4,6 @@ A record has the operations, such as "add 1" or "claim 5 rows", and not their re
 computed here, in the log's order, so concurrent writers do not conflict and never have to retry.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

@@ -3,8 +3,6 @@
 `DataWrite` and `OfStore` are also the bodies of the log's records, which every later version must
 read."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any, Final, TypeAlias
 
 from msgspec import Meta, Struct, field

@@ -3,8 +3,6 @@
 A *store* is one shared table, with typed columns and rows that each have an id.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from contextlib import suppress

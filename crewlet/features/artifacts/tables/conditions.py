@@ -1,7 +1,5 @@
 """Turns conditions such as `score>=3` into tests of the rows of a shared table. No I/O."""
 
-from __future__ import annotations
-
 import operator
 import re
 from collections.abc import Callable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Splits a CSV text into its header and rows, whatever program has saved it. No I/O."""
 
-from __future__ import annotations
-
 import csv
 import io
 import re

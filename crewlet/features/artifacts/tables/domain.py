@@ -1,7 +1,5 @@
 """The shared tables (*stores*) as a domain of the state log, and their commands."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec import json

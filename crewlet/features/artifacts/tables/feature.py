@@ -1,7 +1,5 @@
 """What artifact data adds to a node: its log."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from crewlet.framework.domains.parts import DomainParts

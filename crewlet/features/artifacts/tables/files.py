@@ -1,7 +1,5 @@
 """The verbs that import a file into a store and export one, for callers without the command."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 from random import SystemRandom

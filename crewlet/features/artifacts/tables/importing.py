@@ -1,7 +1,5 @@
 """Turns a sheet into the writes of an import, for the command and for the dashboard. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any
 

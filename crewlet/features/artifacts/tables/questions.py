@@ -3,8 +3,6 @@
 A store is a small table that agents and people share.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from typing import Any, Final, TypeAlias

@@ -4,8 +4,6 @@ Nothing is guessed. A column gets a type only if all its cells have it. A file t
 two ways, such as one whose only date is `1/2/2026`, is refused with the option that decides.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 from functools import partial

@@ -3,8 +3,6 @@
 A store is a small table that agents and people share.
 """
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from msgspec import Struct

@@ -1,7 +1,5 @@
 """Reads numbers, dates and truth values as spreadsheets spell them in any locale. No I/O."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from contextlib import suppress

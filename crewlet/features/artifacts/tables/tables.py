@@ -4,8 +4,6 @@ A store is a small table that agents and people share. These are the SQLite tabl
 stores.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -3,8 +3,6 @@
 A store is a small table that agents and people share.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

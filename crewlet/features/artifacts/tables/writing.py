@@ -3,8 +3,6 @@
 An import of the result, by `reading.py`, gives the same rows again.
 """
 
-from __future__ import annotations
-
 import csv
 import io
 from collections.abc import Mapping, Sequence

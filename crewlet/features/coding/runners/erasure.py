@@ -4,8 +4,6 @@ A program keeps its sessions in a *home* folder. Each home is below a *place*: `
 seat's conversations share it, or `HANDLE~DIGEST` for one conversation or branch.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Awaitable, Callable, Iterable, Sequence

@@ -5,8 +5,6 @@ or before a new turn uses its checkout. A *place* is where a seat runs one progr
 names the folder with that run's files.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress

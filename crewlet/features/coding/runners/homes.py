@@ -1,7 +1,5 @@
 """Deletes the homes of programs whose checkout or conversation is gone."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from pathlib import Path
 from typing import Final

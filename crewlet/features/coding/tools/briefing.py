@@ -3,8 +3,6 @@
 Names and instructions come from the base branch, which neither a turn nor a pull request changes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 from typing import Final

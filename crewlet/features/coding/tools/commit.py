@@ -1,7 +1,5 @@
 """Commits all changes of a checkout, in the sandbox, and names what the commit leaves out."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

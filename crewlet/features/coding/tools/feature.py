@@ -1,7 +1,5 @@
 """What workspaces add to a node: a checkout around each turn, and a model's tools for it."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, ExitStack, asynccontextmanager, suppress
 from pathlib import Path

@@ -3,8 +3,6 @@
 The node does this itself, so it works without a sandbox. No command of the turn runs meanwhile.
 """
 
-from __future__ import annotations
-
 import codecs
 import os
 import stat

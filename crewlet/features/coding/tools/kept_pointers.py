@@ -7,8 +7,6 @@ Git runs in the sandbox here, because the node's own git would first remove the 
 that the turn has set up.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -5,8 +5,6 @@ whether the model begins with an edit or a command. If `setup` has failed, it ru
 model has edited a file, because that edit may have mended it.
 """
 
-from __future__ import annotations
-
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.features.coding.tools import offer
 from crewlet.features.coding.tools.preparation import prepared

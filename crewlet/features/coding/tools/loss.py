@@ -1,7 +1,5 @@
 """Remembers for all attempts of a turn that a power cut has taken its edits."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from crewlet.agents.turn_workspace import open_workspace

@@ -1,7 +1,5 @@
 """The tools for a checkout, their arguments, and which of them a seat gets. No I/O."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any, Final
 
 from msgspec import Meta, Struct, structs

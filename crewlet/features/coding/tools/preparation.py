@@ -1,7 +1,5 @@
 """Tries a turn's sandbox, and runs `workspace.setup` in its checkout."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Finds what a push would publish, before a person is asked about it. It commits nothing."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Final

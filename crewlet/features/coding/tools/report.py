@@ -3,8 +3,6 @@
 If the turn has left work unpushed, its answer first goes back to the agent, once.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from typing import Final

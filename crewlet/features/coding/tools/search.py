@@ -1,7 +1,5 @@
 """Searches a checkout with `git grep`, and says what it could not search."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

@@ -1,7 +1,5 @@
 """Runs a model's commands in its checkout: in the sandbox, and without the node's secrets."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import shutil

@@ -1,7 +1,5 @@
 """Finds and replaces text in a file, and keeps its line ends and all other bytes. No I/O."""
 
-from __future__ import annotations
-
 import codecs
 import re
 from difflib import SequenceMatcher

@@ -4,8 +4,6 @@ The spare sandbox starts while the model thinks. It has only a helper that waits
 its stdin, runs it, and ends with it. It is used only if nothing that it depends on has changed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

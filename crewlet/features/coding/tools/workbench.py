@@ -1,7 +1,5 @@
 """Carries out a model's tool calls in its checkout, one at a time: read, edit, run and push."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from typing import Any, Final

@@ -3,8 +3,6 @@
 A *channel* is the stored row of one question and its reply. The *brief* is the question's text.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from contextlib import nullcontext, suppress

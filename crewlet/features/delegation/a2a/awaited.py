@@ -4,8 +4,6 @@ If A works on the task and has asked B, and B waits for an approval, then the ta
 approval too. So the search follows questions between seats.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from msgspec.structs import asdict

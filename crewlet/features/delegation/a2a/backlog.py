@@ -3,8 +3,6 @@
 A question that only waits for a busy colleague is not lost, and should not expire.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 

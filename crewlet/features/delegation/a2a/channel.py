@@ -6,8 +6,6 @@ A *channel* is one question and its answer. A asks B: the channel is `open`. B's
 `step` returns the channel after an input. An input that the state does not allow raises an error.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Callable, Mapping

@@ -5,8 +5,6 @@ A channel is one question from a seat to a colleague, with its answer.
 Each step is idempotent, so any node can continue after an interruption.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 import msgspec

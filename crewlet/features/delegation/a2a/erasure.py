@@ -1,7 +1,5 @@
 """Finds and deletes the questions that an erased conversation has led to."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from crewlet.broker.coordination.store import Store

@@ -4,8 +4,6 @@
 derive from the channel id, so a repeated publish is a duplicate (docs/internals/adr/0006).
 """
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from msgspec import UNSET

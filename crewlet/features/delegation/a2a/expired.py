@@ -1,7 +1,5 @@
 """Drops a colleague's question before its turn, if its asker no longer waits for the answer."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from actors.delivery import Defer, ReceivedMessage

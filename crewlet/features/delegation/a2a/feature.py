@@ -3,8 +3,6 @@
 A *channel* is the stored record of one question and its reply.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any, Final
 

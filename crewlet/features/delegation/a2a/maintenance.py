@@ -7,8 +7,6 @@ The sweep runs every 15 minutes and whenever a question or a reply becomes a dea
 checks each answer that has not been delivered within 20 s.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping, Sequence
 from datetime import datetime, timedelta

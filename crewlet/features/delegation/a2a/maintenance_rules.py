@@ -4,8 +4,6 @@ A channel is one question from a seat to a colleague, with its answer. The perio
 expires or deletes it.
 """
 
-from __future__ import annotations
-
 from datetime import datetime, timedelta
 from typing import Final, Literal, TypeAlias
 

@@ -4,8 +4,6 @@ If A asks B, the answer is normally that of B's turn. If B first asks C, then B 
 open, and A gets the result of that inquiry when a later turn of B ends it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Sequence
 from typing import Final
 

@@ -6,8 +6,6 @@ If a method raises ReplyRefused, or another writer came first, nothing has chang
 StoreUnavailable, the write may or may not be stored.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import reduce

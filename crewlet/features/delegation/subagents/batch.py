@@ -4,8 +4,6 @@ Each gets one task and the seat's reading tools, and ends with a report. It is r
 of the turn. Its messages are kept only in memory.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import Sequence

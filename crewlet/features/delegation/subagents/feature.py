@@ -4,8 +4,6 @@ With it, a model has up to N subagents research tasks side by side, and gets a r
 batch.py runs them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 

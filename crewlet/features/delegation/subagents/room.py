@@ -9,8 +9,6 @@ by a summary, as those of a seat are. Two limits apply instead:
 For a context of 100,000 tokens, these are 225,000 and 360,000 bytes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """One request to a seat's `auxiliary_model`, outside its turns and within its budgets."""
 
-from __future__ import annotations
-
 import asyncio
 from datetime import timedelta
 from typing import Final, Literal

@@ -8,8 +8,6 @@ A copy stays only if it is known not to be the erased conversation's. Looking fo
 would miss the copy of an episode or a lesson that the seat has dropped since.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 from typing import Final

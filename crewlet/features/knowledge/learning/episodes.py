@@ -3,8 +3,6 @@
 An episode may hold a stranger's text, so the node never adds one to a prompt by itself.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
 from typing import Any, Final

@@ -5,8 +5,6 @@ goes too, and so does the session of an agent program that may have one. The era
 a log with a copy under the kind `reader`. The stored lesson or episode is the copy's *source*.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial

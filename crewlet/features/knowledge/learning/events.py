@@ -1,7 +1,5 @@
 """Publishes the events of learning."""
 
-from __future__ import annotations
-
 from crewlet.events import Event, Trace
 from crewlet.events.event_type import Body
 from crewlet.framework.feature import Host

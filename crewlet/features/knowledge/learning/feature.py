@@ -1,7 +1,5 @@
 """Adds learning to a node: a seat's lessons, the records of its past turns, and reflection."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from crewlet.features.approvals.notify import Notifier

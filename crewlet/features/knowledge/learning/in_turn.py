@@ -4,8 +4,6 @@ A lesson is a rule that a seat reads in all its conversations. A person teaches 
 `remember:`, and a model has the tools `remember` and `forget`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime

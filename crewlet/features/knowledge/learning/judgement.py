@@ -3,8 +3,6 @@
 No I/O.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from fnmatch import fnmatchcase
 from typing import Final

@@ -4,8 +4,6 @@ A *lesson* is a rule that a seat reads in all its conversations. Its row has the
 decided, of which at most one is *active*, and at most one *proposal* that waits for a person.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections import Counter

@@ -1,7 +1,5 @@
 """Stores the lessons of all seats in the broker, and publishes each change."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Callable, Iterator

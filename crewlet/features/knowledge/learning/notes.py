@@ -1,7 +1,5 @@
 """`MemoryNote` is one row of `crewlet seat memory`: a note that a seat has stored."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from msgspec import Struct

@@ -3,8 +3,6 @@
 Each feature adds its part. An event records what the turn was shown.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 
 from msgspec import Struct

@@ -7,8 +7,6 @@ That request is made only by the node that has created the episode. So a crash c
 but no request is paid for twice.
 """
 
-from __future__ import annotations
-
 from typing import Final, Literal
 
 import structlog

@@ -3,8 +3,6 @@
 A proposal is a lesson that waits for a person to accept it.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Final
 

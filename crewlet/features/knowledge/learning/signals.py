@@ -9,8 +9,6 @@ A turn is worth it if it has a *signal*:
 Only the evidence for a signal goes into the request to the model.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The verbs that show a seat's episodes, and its counts by week."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec import Struct

@@ -1,7 +1,5 @@
 """Stores each seat's weekly statistics of learning, and how many reflections it made today."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

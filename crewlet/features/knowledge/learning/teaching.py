@@ -3,8 +3,6 @@
 Such a paragraph becomes one of the seat's lessons, for example `@dev remember: we use tabs`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from itertools import islice

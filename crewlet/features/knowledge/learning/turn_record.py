@@ -1,7 +1,5 @@
 """Reads what a finished turn did from its conversation log."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import aclosing
 from typing import Final

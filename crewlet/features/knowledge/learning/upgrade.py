@@ -1,7 +1,5 @@
 """Turns the notes of release 0.2.0 into lessons."""
 
-from __future__ import annotations
-
 import re
 from datetime import datetime
 from typing import Final

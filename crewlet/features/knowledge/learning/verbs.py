@@ -1,7 +1,5 @@
 """The verbs with which people list, add, decide and undo lessons."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from datetime import datetime
 from typing import Annotated, Any, Final, Literal, NamedTuple

@@ -1,7 +1,5 @@
 """The arguments of the commands and questions about pages."""
 
-from __future__ import annotations
-
 from datetime import date
 from typing import Annotated, Final, TypeAlias
 

@@ -5,8 +5,6 @@ such as a page or a title. The other checks the arguments against the tables, an
 as a `Draft`, or `Unchanged`, or raises Rejected.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec import UNSET

@@ -3,8 +3,6 @@
 Stored rows were made by these rules, so `rebuilt` must keep reading them the same way.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Sequence
 from typing import Final, TypeAlias

@@ -1,7 +1,5 @@
 """Unified diffs whose cost stays near linear, also for pages of 1 MiB."""
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_left
 from collections import Counter

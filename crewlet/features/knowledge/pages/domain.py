@@ -1,7 +1,5 @@
 """The knowledge base as a domain of the state log."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from crewlet.features.knowledge.pages import commands, names, questions, upgrade

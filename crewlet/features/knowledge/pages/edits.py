@@ -1,7 +1,5 @@
 """Applies replacements to a text, and finds the part in which two texts differ."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Sequence
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """What the pages add to a node: their log, and the check for reviews that are due."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final
 

@@ -1,7 +1,5 @@
 """What other features add to the pages, and the record of what seats read."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final, Protocol
 

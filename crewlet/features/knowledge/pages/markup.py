@@ -1,7 +1,5 @@
 """Finds the links and `@mentions` in the Markdown of a page."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator
 from typing import Final

@@ -4,8 +4,6 @@ A scope path, such as `docs/title/setup`, names something in the log that a reco
 read depends on.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from typing import Final

@@ -1,7 +1,5 @@
 """Reads and writes of pages that first check their spaces and seats against the company."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any
 

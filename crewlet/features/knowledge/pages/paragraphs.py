@@ -1,7 +1,5 @@
 """Tracks which version wrote each paragraph. `apply` uses it, so the rules must never change."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict, deque
 from collections.abc import Sequence

@@ -6,8 +6,6 @@ paths of the pages or spaces that it depends on. An empty scope means all of the
 
 # ruff: noqa: S608 - statements are built from constants; all values are bound
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -4,8 +4,6 @@ Whatever depends on Unicode tables or on parsing Markdown is computed by the wri
 here, so that nodes with different versions of Python or crewlet write the same rows.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec import Struct

@@ -1,7 +1,5 @@
 """What reads and writes of pages return."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import Any, Literal
 

@@ -1,7 +1,5 @@
 """Marks each page whose `review_by` day has come, which wakes its owner once."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from datetime import date

@@ -5,8 +5,6 @@ it applies the record, and that result counts. A rejection must read the same on
 message quotes only columns that the record's scope covers.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from crewlet.features.knowledge.pages import names, rows

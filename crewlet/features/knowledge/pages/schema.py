@@ -1,7 +1,5 @@
 """The tables of pages. A `stamp` is a position as one integer; times are microseconds."""
 
-from __future__ import annotations
-
 from typing import Final
 
 SCHEMA: Final = (

@@ -1,7 +1,5 @@
 """The tools `page_search`, `page_list`, `page_get` and `page_write`."""
 
-from __future__ import annotations
-
 from datetime import date
 from typing import Annotated, Any, Final
 

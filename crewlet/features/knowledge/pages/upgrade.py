@@ -1,7 +1,5 @@
 """Converts a copy of the pages that has each text whole, as those of 0.2.0 and new ones do."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

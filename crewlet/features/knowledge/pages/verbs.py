@@ -1,7 +1,5 @@
 """The verbs and REST routes of pages, and everything else that a node takes from this domain."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

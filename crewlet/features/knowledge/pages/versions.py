@@ -3,8 +3,6 @@
 The latest text is whole, in `body`. An earlier one is a row of `body_delta`, which says how to make
 it from the next. Now and then one stays whole, which bounds the work of a read."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec import json

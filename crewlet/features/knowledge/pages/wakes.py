@@ -1,7 +1,5 @@
 """Which seats a change of a page wakes, and the text that they read."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Adds pages that may help to the first message of a turn, for seats with `learning`."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 from typing import Final

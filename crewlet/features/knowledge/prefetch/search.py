@@ -1,7 +1,5 @@
 """Finds the pages that have all words of an event's subject, or are close to its text."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Final

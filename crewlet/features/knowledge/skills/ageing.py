@@ -1,7 +1,5 @@
 """Counts how often a seat loads each skill, and marks those that it has long left unused."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import datetime, timedelta
 from typing import Final, Literal, TypeAlias

@@ -3,8 +3,6 @@
 The draft is stored as a proposed lesson. It becomes a skill only when a person accepts it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Sequence

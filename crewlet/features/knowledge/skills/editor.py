@@ -1,7 +1,5 @@
 """Writes skills. Only people write to their space, and each of its top pages is a valid skill."""
 
-from __future__ import annotations
-
 from typing import Final, Literal, TypeAlias
 
 from actors.admin import Refused

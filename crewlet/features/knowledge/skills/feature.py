@@ -1,7 +1,5 @@
 """What skills add to a node. The pages and their format are imported only with a `skill_space`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, Final

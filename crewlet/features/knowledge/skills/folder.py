@@ -1,7 +1,5 @@
 """Reads a folder of skills, and names the files of an export."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Collection, Iterator

@@ -1,7 +1,5 @@
 """A turn's skills: the catalogue at its start, and what `skill_load` returns."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Lists skills with their use, and reads their files, for people."""
 
-from __future__ import annotations
-
 from typing import get_args
 
 from actors.admin import Refused

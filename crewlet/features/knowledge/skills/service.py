@@ -1,7 +1,5 @@
 """Builds the parts of the skills feature that need the pages, which are slow to import."""
 
-from __future__ import annotations
-
 from crewlet.features.knowledge.skills.drafts import Drafts
 from crewlet.features.knowledge.skills.editor import Editor
 from crewlet.features.knowledge.skills.in_turn import TurnSkills

@@ -3,8 +3,6 @@
 Each top-level page in the space `skill_space` is one skill.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Reads and writes SKILL.md, as https://agentskills.io/specification defines it. No I/O."""
 
-from __future__ import annotations
-
 import json
 import re
 import unicodedata

@@ -4,8 +4,6 @@ Suppose a skill has rules for `create_issue`. The model's first call of that too
 result is the text of the skill, and a request to call again. The second call is made.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from fnmatch import fnmatchcase

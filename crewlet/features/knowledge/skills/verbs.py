@@ -1,7 +1,5 @@
 """The verbs with which people list, read, write, draft and promote skills."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Annotated, Any, Final, TypeAlias
 

@@ -1,7 +1,5 @@
 """Embeds with an OpenAI-compatible endpoint, within the company's budget."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from typing import Final

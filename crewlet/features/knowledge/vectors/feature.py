@@ -1,7 +1,5 @@
 """What search by meaning adds to a node: its log, the duty that fills it, and `search.status`."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from actors.admin import Caller

@@ -1,7 +1,5 @@
 """Embeds with the built-in model, in a child process of low priority."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

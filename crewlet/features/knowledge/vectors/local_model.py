@@ -5,8 +5,6 @@ vector for each text that it reads. It exits when stdin is closed, so it never o
 imports nothing from crewlet.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import signal

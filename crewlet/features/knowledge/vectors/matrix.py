@@ -1,7 +1,5 @@
 """The vectors of all documents in memory, 8 bits a number, and the scan for the nearest."""
 
-from __future__ import annotations
-
 import asyncio
 import zlib
 from collections import defaultdict

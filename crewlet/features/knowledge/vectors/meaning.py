@@ -4,8 +4,6 @@ Each data node has a copy of the vectors, and an embedder for the query. After a
 use words alone until a probe succeeds.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Final

@@ -4,8 +4,6 @@ A text is embedded in pieces, called *windows*. After an edit, only the changed 
 the model.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final, NamedTuple

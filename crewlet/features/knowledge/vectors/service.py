@@ -4,8 +4,6 @@ Every node embeds its own queries. One node at a time runs the singleton `worker
 *duty*), and embeds the pages and items that have changed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import unicodedata
 from contextlib import suppress

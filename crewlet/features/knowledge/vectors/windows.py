@@ -3,8 +3,6 @@
 Where a window ends depends only on the paragraphs near it, so an edit changes few windows.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 import zlib

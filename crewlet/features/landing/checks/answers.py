@@ -4,8 +4,6 @@ The request is stored as a run, and the branch's state as a landing. This carrie
 the one to the other, also while the seat is paused. The answer starts no turn of the agent.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from crewlet.broker.queue.decode import event_of

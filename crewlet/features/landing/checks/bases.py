@@ -3,8 +3,6 @@
 Each merge moves the base, and so would void the checks of all other branches that run meanwhile.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import AsyncIterator

@@ -4,8 +4,6 @@ Otherwise the node would go on asking about work that the base already has. With
 forge reports the merge itself.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Final
 

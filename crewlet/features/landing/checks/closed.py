@@ -1,7 +1,5 @@
 """Frees the checkouts of closed items. Each node looks at its own, wherever the item was closed."""
 
-from __future__ import annotations
-
 import asyncio
 from datetime import timedelta
 from functools import partial

@@ -7,8 +7,6 @@ the item's history. Only the notification says whether a person or their assista
 old comment has none, so it cannot count a second time.
 """
 
-from __future__ import annotations
-
 from contextlib import aclosing, suppress
 from typing import Final
 

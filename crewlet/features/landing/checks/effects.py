@@ -5,8 +5,6 @@ carried out again. So each write gets an id that is derived from the row, and a 
 nothing.
 """
 
-from __future__ import annotations
-
 from typing import Final, assert_never
 
 import structlog

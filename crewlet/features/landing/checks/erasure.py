@@ -4,8 +4,6 @@ The branches stay. So does the record of who has objected and when, so that an e
 work merge.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import partial
 

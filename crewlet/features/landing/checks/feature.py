@@ -4,8 +4,6 @@ The lander is the task that merges outside turns. Without `workspace.check`, an 
 branch.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from functools import partial

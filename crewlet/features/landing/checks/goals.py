@@ -9,8 +9,6 @@ history does not. So the node records each such yes in a comment of its own, whe
 the tracker find it.
 """
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import Final
 

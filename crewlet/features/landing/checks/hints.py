@@ -4,8 +4,6 @@ Such a reply is a *hint*, and `row` is the stored state of the branch that waits
 decides when one is due, and has the wording. forge/hints.py posts hints on GitHub and Gitea.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta

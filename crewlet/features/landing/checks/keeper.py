@@ -4,8 +4,6 @@ For each input it runs the rules (machine/), stores the new row, and then carrie
 effects. The seat's turns and its lander share one keeper, so two inputs to a branch never overlap.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import AsyncIterator, Awaitable, Callable

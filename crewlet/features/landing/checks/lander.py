@@ -11,8 +11,6 @@ seat's rows and applies inputs to them. A *hold* is a reason why passed work mus
 open question on its item. A *lineage* is all that people did on that item and above it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress

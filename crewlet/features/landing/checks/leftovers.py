@@ -7,8 +7,6 @@ Such a branch is *left over* once its task has ended. It is *stranded* if it wai
 reply that no turn will read. A `row` is a branch's stored state.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 from datetime import timedelta

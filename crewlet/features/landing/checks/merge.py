@@ -5,8 +5,6 @@ A turn does this after the agent's answer. Outside turns, the seat's background 
 before the push, because a check may take long.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Awaitable, Callable
 from typing import Final

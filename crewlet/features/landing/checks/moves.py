@@ -4,8 +4,6 @@ It reads the items' history. The seat's own turns report their moves themselves 
 because the history does not show that an agent has set an item to the state that it had.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from crewlet.features.landing.checks.keeper import Keeper

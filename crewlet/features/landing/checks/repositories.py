@@ -4,8 +4,6 @@ A branch's stored row keeps the spelling that it was made with, because that is 
 Without this, a new spelling in the company file would lose track of open work.
 """
 
-from __future__ import annotations
-
 from crewlet.features.landing.checks.machine.row import plain_url
 from crewlet.framework.feature import Host
 

@@ -4,8 +4,6 @@ The indexes list the rows by seat and by item. An index entry is written before 
 leaves at most an entry that readers skip.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta

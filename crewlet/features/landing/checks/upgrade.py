@@ -5,8 +5,6 @@ Those are an item's `=work` row and the request to merge. In a fleet of several 
 record is deleted once its branch has a row. Otherwise it would undo each later change of that row.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 from datetime import datetime

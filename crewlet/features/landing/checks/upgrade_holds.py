@@ -4,8 +4,6 @@ Those releases stored conclusions from people's acts in the row, and a chat's me
 up to 0.9.1 also gave the row of a chat's work 90 days, even if it had a hold.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from datetime import datetime
 from functools import partial

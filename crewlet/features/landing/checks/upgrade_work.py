@@ -3,8 +3,6 @@
 Releases 0.4.0 to 0.9.1 copied their landings there, each with a `state`. The row lasts 30 days.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from crewlet.agents.conversation.log_store import digest_of

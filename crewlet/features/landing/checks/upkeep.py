@@ -4,8 +4,6 @@ If the repository is a person's checkout, it remembers which branch is the base,
 merge there that a crash has cut short. It also deletes the branches that it has merged.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import AsyncIterator, Iterator
 from contextlib import AsyncExitStack, asynccontextmanager, contextmanager

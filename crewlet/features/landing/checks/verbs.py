@@ -3,8 +3,6 @@
 `decide` is for work that no open request asks about. An open request is answered as a run.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from msgspec import Struct

@@ -5,8 +5,6 @@ title. The forge lists such changes as the entries of a *timeline*. Each entry t
 harmless is copied to the item as a comment, and so makes the node ask before it merges. No I/O.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Sequence
 from typing import Final
 

@@ -14,8 +14,6 @@ An item's `Detail` has only its latest 20 changes, so an earlier reopening, clos
 missed.
 """
 
-from __future__ import annotations
-
 from datetime import datetime, timedelta
 from typing import Final, Literal, TypeAlias
 

@@ -1,7 +1,5 @@
 """Asks a person before an agent starts on an item whose blocker's work will never land."""
 
-from __future__ import annotations
-
 from crewlet.events import Event
 from crewlet.features.landing.checks.people.items import ItemWriter
 from crewlet.features.landing.forge.board import Board

@@ -3,8 +3,6 @@
 Each write has an id that derives from the forge's event, so a repeated read changes nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from contextlib import suppress
 from datetime import datetime

@@ -3,8 +3,6 @@
 No rights are checked, because an app can review only in a repository that has installed it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

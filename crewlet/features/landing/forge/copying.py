@@ -7,8 +7,6 @@ A *post* is a comment or a review. The item's *link* is the stored record of its
 request and the posts that were copied (links.py).
 """
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The title and the body of a pull request, and the message of its merge. No I/O."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Sequence
 from typing import Final

@@ -3,8 +3,6 @@
 The tracker and the HTTP clients are imported on first use.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 import structlog

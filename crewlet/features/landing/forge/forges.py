@@ -1,7 +1,5 @@
 """The repositories of the seats with `workspace.forge`, and a node's connections to them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import AsyncIterator

@@ -4,8 +4,6 @@ The node copies what happens on an issue or a pull request to its item, and that
 forge's own event would wake it a second time. Events of another repository are dropped too.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from crewlet.broker.queue.decode import event_of

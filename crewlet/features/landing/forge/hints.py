@@ -4,8 +4,6 @@ checks/machine/hint.py decides when, and has the wording. A hint that the agent'
 carried is not posted again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final

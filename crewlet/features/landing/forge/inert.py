@@ -5,8 +5,6 @@ zero-width space (BREAK) breaks each such construct. Code stays exact, so that i
 unless a forge might disagree with our parser about where the code is.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from typing import Final

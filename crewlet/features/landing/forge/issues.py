@@ -1,7 +1,5 @@
 """Decides which seat an issue is for, and writes the text of its item. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from typing import Final
 

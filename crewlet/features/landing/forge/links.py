@@ -8,8 +8,6 @@ a repository, named by `place_of`. A *writer* is a person who may push there, or
 node copies the posts of writers to the item, and posts the agent's comments to the thread.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import datetime
 from typing import Final

@@ -4,8 +4,6 @@ A title or a commit message must not close an issue or mention a person by accid
 must not break out of its code block.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection
 from typing import Final

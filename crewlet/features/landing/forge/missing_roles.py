@@ -4,8 +4,6 @@ Only people who may push can direct an agent. Some forges tell that only to an a
 with the person's login in the company file then settles it.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from crewlet.agents.conversation.log_store import digest_of

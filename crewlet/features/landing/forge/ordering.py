@@ -1,7 +1,5 @@
 """Puts reviews and comments in the order in which people wrote them, whenever they were read."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from datetime import timedelta
 from typing import Final

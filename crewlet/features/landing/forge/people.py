@@ -1,7 +1,5 @@
 """Decides who may direct an agent from a forge: a person who has a role or may push."""
 
-from __future__ import annotations
-
 from typing import Final, Literal
 
 from crewlet.company import Company, Seat

@@ -7,8 +7,6 @@ Times alone would not do. A poll can miss a thread, Gitea does not list a thread
 edit, and a push gives a comment on a line a new time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Final, TypeAlias
 

@@ -1,7 +1,5 @@
 """Posts what an item's agent says on its issue or its pull request."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from typing import Final
 

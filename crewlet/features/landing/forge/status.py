@@ -1,7 +1,5 @@
 """Keeps one status comment current for each item: on its issue, or else on its pull request."""
 
-from __future__ import annotations
-
 from crewlet.features.landing.checks.hints import has_several
 from crewlet.features.landing.checks.machine.advice import Audience
 from crewlet.features.landing.checks.machine.row import Landing

@@ -3,8 +3,6 @@
 The repository may be public, so nothing here quotes a question, a log or another item.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec.structs import replace

@@ -3,8 +3,6 @@
 It does so for items that were purged, or have been closed for a year.
 """
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from crewlet.features.landing.forge.ages import Ages

@@ -3,8 +3,6 @@
 It implements `ForgeThreads` of checks/lineage/elsewhere.py.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import timedelta
 

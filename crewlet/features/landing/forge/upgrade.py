@@ -1,7 +1,5 @@
 """Migration: reads the links to issues, and the poll cursors, of releases up to 0.9.1."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any, Final
 

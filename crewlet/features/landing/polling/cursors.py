@@ -1,7 +1,5 @@
 """Where the pollers store how far they have read. A cursor outlasts any pause of the node."""
 
-from __future__ import annotations
-
 import hashlib
 from contextlib import suppress
 from typing import Final

@@ -4,8 +4,6 @@ So polled changes take the same way through the node as real webhooks. Here an *
 issue or pull request. No I/O.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from datetime import datetime
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Keeps the failure of one issue or pull request from stopping the work on the others."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Final

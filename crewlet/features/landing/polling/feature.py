@@ -4,8 +4,6 @@ A poller reads a repository's changes and publishes them as if they were webhook
 are set up too (the integration has a `secret`), it publishes only those that were missed.
 """
 
-from __future__ import annotations
-
 import asyncio
 from datetime import datetime
 from functools import partial

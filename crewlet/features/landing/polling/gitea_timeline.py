@@ -6,8 +6,6 @@ in the middle can be empty, and no header shows the end. This module therefore f
 comments and reviews, and then reads pages until it has seen an entry for each.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Reads all that has happened on one issue or pull request, as webhooks would have told it."""
 
-from __future__ import annotations
-
 from crewlet.features.landing.polling import other_posts
 from crewlet.features.landing.polling.deliveries import (
     Delivery,

@@ -1,7 +1,5 @@
 """Finds what people did in a thread, other than a comment or a review. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final
 

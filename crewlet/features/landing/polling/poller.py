@@ -4,8 +4,6 @@ The cursor is stored only after the reader has handled the events, so a crash lo
 has the same id in every poll, so one that is repeated is dropped like a redelivered webhook.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
 from datetime import UTC, datetime

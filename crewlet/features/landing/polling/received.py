@@ -5,8 +5,6 @@ happens only once, so it is matched by what it is. Any other change is matched w
 kind at about the same time.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Moves the cursors out of the bucket `polls`, where 0.9.1 kept them for 30 days."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from crewlet.broker.coordination.store import Bucket, Entry

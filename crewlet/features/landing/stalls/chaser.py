@@ -3,8 +3,6 @@
 Such a comment is a *chase*; rules.py decides who gets one. The comments are the only state.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from contextlib import aclosing, suppress

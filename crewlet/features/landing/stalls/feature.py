@@ -3,8 +3,6 @@
 It also adds the verb by which other nodes ask what this node's seats are doing.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from actors.fleet.lease import SeatLease

@@ -4,8 +4,6 @@
 stalled; the node's question about that has CHASE_MARK in place of a turn's id.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from crewlet.company import Company

@@ -6,8 +6,6 @@ Waking an agent again and again would cost more than the stall. So the agent is 
 then a person is asked. The item's state is never changed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence, Set
 from datetime import datetime, timedelta
 from functools import partial

@@ -1,7 +1,5 @@
 """Asks a person on an item after the model's provider has stopped a turn on it as unsafe."""
 
-from __future__ import annotations
-
 from crewlet.agents.stops import safety_stop
 from crewlet.common.wording import argument
 from crewlet.features.landing.checks.people.items import ItemWriter

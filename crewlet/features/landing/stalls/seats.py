@@ -3,8 +3,6 @@
 An item is not stalled while its seat is working, and a paused or held seat explains the wait.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Iterable

@@ -3,8 +3,6 @@
 It is the same sentence that the report shows to people.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from contextlib import suppress

@@ -3,8 +3,6 @@
 UNREADABLE lists the errors that its functions may raise.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Sequence, Set
 from datetime import datetime

@@ -1,7 +1,5 @@
 """Lets `crewlet tools` start a seat's tool server that needs a checkout, outside any turn."""
 
-from __future__ import annotations
-
 from crewlet.agents.services import AgentServices
 from crewlet.agents.tools.caller import Scope
 from crewlet.company import Seat

@@ -4,8 +4,6 @@ A turn would bring its own. An operator's call has no turn, so it gets the seat'
 a temporary one.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager, nullcontext

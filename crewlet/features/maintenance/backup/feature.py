@@ -1,7 +1,5 @@
 """What the backup adds to a node: the verbs behind `crewlet backup` and `POST /backup`."""
 
-from __future__ import annotations
-
 from crewlet.features.maintenance.backup.verbs import VERBS, Backups
 from crewlet.features.maintenance.retention.keepers import NodeRetention
 from crewlet.framework.feature import Host, Parts

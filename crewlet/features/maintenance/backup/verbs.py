@@ -1,7 +1,5 @@
 """Makes a backup of the running fleet in a folder of this node."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import secrets

@@ -1,7 +1,5 @@
 """What retention adds to a node: a keeper for each copy, the trim and their verbs."""
 
-from __future__ import annotations
-
 from crewlet.features.maintenance.retention.keepers import NodeRetention
 from crewlet.features.maintenance.retention.verbs import VERBS, RetentionVerbs
 from crewlet.framework.feature import Host, Parts, Singleton

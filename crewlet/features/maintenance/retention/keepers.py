@@ -5,8 +5,6 @@ records that no copy needs any more, and raises the log's *floor*, the position 
 are gone. One node of the fleet runs it, as the singleton `worker:trim`.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import TYPE_CHECKING, cast
 

@@ -5,8 +5,6 @@ Each data node has a copy of a log, and a *keeper* that reports how far that cop
 the trim stop waiting for it. To *re-anchor* a log recovers it from this node's copy.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import Awaitable, Callable, Sequence

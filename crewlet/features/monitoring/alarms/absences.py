@@ -4,8 +4,6 @@ The node counts that time itself. NATS marks a server `offline` only late, and f
 has been away with each change of leader.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import datetime
 from typing import Final

@@ -1,7 +1,5 @@
 """`Alarm` and its codes."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import Final
 

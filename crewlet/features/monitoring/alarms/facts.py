@@ -1,7 +1,5 @@
 """What the alarm rules know: about one node, and about the fleet."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import datetime
 

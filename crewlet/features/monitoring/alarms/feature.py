@@ -1,7 +1,5 @@
 """Evaluates a node's alarms when they are asked for, and remembers when each was first seen."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable
 from contextlib import suppress

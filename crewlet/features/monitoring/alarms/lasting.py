@@ -1,7 +1,5 @@
 """`Lasting` lets a feature raise an alarm once some work of its own has kept failing."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from datetime import datetime, timedelta

@@ -4,8 +4,6 @@ Each rule yields the alarms of one kind. Where the facts do not say when the tro
 sets `since` to `facts.now`. `dated` then replaces that with the time at which it was first seen.
 """
 
-from __future__ import annotations
-
 import re
 import zlib
 from collections.abc import Iterable, Iterator, Sequence

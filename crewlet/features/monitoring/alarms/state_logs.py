@@ -1,7 +1,5 @@
 """The alarms of a node's copies of the state logs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

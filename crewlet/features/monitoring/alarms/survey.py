@@ -3,8 +3,6 @@
 If the broker does not answer, the facts are incomplete, but collecting them does not fail.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Mapping, Sequence

@@ -3,8 +3,6 @@
 It is the last resort, and refuses any row that can be read.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Final
 

@@ -4,8 +4,6 @@ If a program that embeds the node has set a global provider, that one is used. O
 `OTEL_*` variables may switch on a private one. The node never sets or stops the global provider.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import threading

@@ -5,8 +5,6 @@ to no node (dead letters, seats without a node, the router's mailbox) is reporte
 with the lowest id.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator, Sequence

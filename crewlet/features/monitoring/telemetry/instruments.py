@@ -4,8 +4,6 @@ Names follow OpenTelemetry's messaging and gen_ai conventions. No label names a 
 conversation, so the number of series does not grow with the company.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final, Literal

@@ -1,7 +1,5 @@
 """Offers the metrics to an OpenTelemetry meter."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Final, TypeAlias

@@ -3,8 +3,6 @@
 They are kept as plain numbers. The Prometheus and OTLP exporters read them when they are asked.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Callable, Iterator, Mapping
 from typing import Final, TypeAlias

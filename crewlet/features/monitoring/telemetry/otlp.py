@@ -4,8 +4,6 @@ The SDK and the exporters read endpoints, headers, certificates, the sampler and
 the `OTEL_*` variables themselves.
 """
 
-from __future__ import annotations
-
 from opentelemetry.exporter.otlp.proto.http.metric_exporter import OTLPMetricExporter
 from opentelemetry.exporter.otlp.proto.http.trace_exporter import OTLPSpanExporter
 from opentelemetry.sdk.metrics import MeterProvider

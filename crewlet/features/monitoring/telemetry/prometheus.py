@@ -1,7 +1,5 @@
 """Formats metrics for Prometheus. Imported at the first scrape."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from itertools import accumulate
 

@@ -1,7 +1,5 @@
 """Names a model's provider as OpenTelemetry's gen_ai conventions do."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from crewlet.company.model_names import family_of

@@ -4,8 +4,6 @@ Every span has the id that its event carries, so the exported trace has the shap
 one. Rounds, tool calls and deliveries have no event; their ids derive from their parent's.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterator, Sequence
 from datetime import datetime, timedelta

@@ -5,8 +5,6 @@ have those ids, or the spans of different nodes would not form one tree. The SDK
 an id generator, so `EventIds` replaces the generator of crewlet's tracer.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """Decides from the standard `OTEL_*` variables what a node exports. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final, Literal, TypeAlias
 

@@ -5,8 +5,6 @@ A *style* is bold, italics, strike-through or code, and its *mark* is the charac
 first time. So the style is closed before an escaped character, and opened again after it.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from itertools import groupby, takewhile

@@ -4,8 +4,6 @@ The text is parsed only to find its blocks and its code. What is posted is the s
 with mentions of everyone and GitLab's commands made harmless.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Converts Markdown to the markup of Slack and of Jira. No I/O."""
 
-from __future__ import annotations
-
 import re
 from abc import ABC, abstractmethod
 from collections.abc import Iterator, Mapping, Sequence

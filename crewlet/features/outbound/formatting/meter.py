@@ -3,8 +3,6 @@
 A model or a stranger can write such a text, and parsing it would block the node for minutes.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from markdown_it import MarkdownIt

@@ -3,8 +3,6 @@
 It corrects the parser where the author meant no emphasis, as in `24*60*60` or `__init__.py`.
 """
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from collections.abc import Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Packs the blocks of a text into posts of a limited size. No I/O."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final, TypeAlias

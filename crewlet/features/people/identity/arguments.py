@@ -4,8 +4,6 @@ The *trail* is the history of changes to people. To *adopt* the human seats of t
 to add a person for each of them, which happens once, when `iam` is first turned on.
 """
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import Annotated, Any, Final, TypeAlias
 

@@ -4,8 +4,6 @@ The answers come from this node's copy of the identity log. Its modules are impo
 because only a company with `iam: true` needs them.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

@@ -3,8 +3,6 @@
 Such a seat is not asked for approvals. The set is read again after each change of the identity log.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import TYPE_CHECKING, Final
 

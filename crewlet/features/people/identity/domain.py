@@ -4,8 +4,6 @@ A record holds only the arguments of its command. Each node computes the effects
 it applies the record.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final, TypeAlias
 

@@ -1,7 +1,5 @@
 """What identity adds to a node: its log, and the people for the API's guard."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from crewlet.features.people.identity.directory import STREAM, Directory

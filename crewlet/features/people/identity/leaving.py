@@ -3,8 +3,6 @@
 Such a seat can no longer approve anything, so those requests would wait. No I/O.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Set
 from typing import TYPE_CHECKING, Final
 

@@ -3,8 +3,6 @@
 The trail is the history of changes to people and their roles.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

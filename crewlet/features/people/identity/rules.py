@@ -8,8 +8,6 @@ A person's `subject` is their account at the OpenID Connect provider. Raising th
 their tokens and sessions.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from itertools import count

@@ -1,7 +1,5 @@
 """Adds a teammate: a person, and the human seat as which they work."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from actors.admin import Caller, Refused

@@ -1,7 +1,5 @@
 """The verbs and routes of identity, and the people that a company starts with."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Mapping
 from contextlib import suppress

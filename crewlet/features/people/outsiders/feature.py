@@ -8,8 +8,6 @@ too.
 If tools are withheld, the model is told in that turn, and a person once for each seat.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from functools import partial
 

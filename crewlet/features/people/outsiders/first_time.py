@@ -1,7 +1,5 @@
 """Stores when a seat was first denied tools in an outsider's turn, to tell people once."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from datetime import datetime
 from typing import Final

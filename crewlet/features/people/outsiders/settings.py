@@ -3,8 +3,6 @@
 An *outsider* is a sender who is not a member of the company, such as the author of a public issue.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from crewlet.company import Company, Seat

@@ -4,8 +4,6 @@ The text is parsed, the data is changed, and `rewrite.py` edits the text to matc
 company, a unit or a role. `rules.py` then decides whether the result is allowed.
 """
 
-from __future__ import annotations
-
 import copy
 import os
 from collections.abc import Callable, Iterator

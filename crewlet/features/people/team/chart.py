@@ -4,8 +4,6 @@ The description has no command or URL of the company file. A *level* is a part o
 settings of its own: the company, a unit or a role.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, Literal
 

@@ -3,8 +3,6 @@
 An edit is either a list of changes, or the return to an earlier revision.
 """
 
-from __future__ import annotations
-
 import asyncio
 import difflib
 import re

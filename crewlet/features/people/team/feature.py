@@ -1,7 +1,5 @@
 """The verbs behind the dashboard's Team page: show the org chart, and edit the company file."""
 
-from __future__ import annotations
-
 import asyncio
 from datetime import datetime
 from functools import partial

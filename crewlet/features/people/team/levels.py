@@ -1,7 +1,5 @@
 """Finds the company, its units and its roles in the data of a valid company file."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Final, Literal, TypeAlias
 

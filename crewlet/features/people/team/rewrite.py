@@ -7,8 +7,6 @@ longer read as wanted, and a second pass writes them out. The result is parsed a
 only if it equals the wanted data.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import textwrap

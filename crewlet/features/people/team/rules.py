@@ -7,8 +7,6 @@ but its `workspace` may not.
 The rules compare the company before and after, so they hold however the new text came about.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from collections import Counter

@@ -1,7 +1,5 @@
 """Reads a YAML text as data, and as a tree that knows where each value is written."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, Final, Literal, TypeAlias
 

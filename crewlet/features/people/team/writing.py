@@ -3,8 +3,6 @@
 `rewrite.py` puts the results into a company file. A string is quoted only where it must be.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

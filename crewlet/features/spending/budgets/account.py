@@ -8,8 +8,6 @@ If the node dies, the claim *lapses*: an estimate counts as spent, or the whole 
 estimate. Reserving and settling are idempotent, so a write with an unknown result can be repeated.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from datetime import datetime, timedelta
 from typing import Final

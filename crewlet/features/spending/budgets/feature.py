@@ -1,7 +1,5 @@
 """What budgets add to a node: the refusal of a turn whose budget is spent, and `budget ls`."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from datetime import datetime

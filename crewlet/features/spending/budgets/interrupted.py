@@ -8,8 +8,6 @@ their event is published only at the end of the phase. If the node dies before t
 here.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Publishes how much of each budget is used: periodically, and when one refuses a call."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

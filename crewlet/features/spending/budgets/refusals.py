@@ -3,8 +3,6 @@
 Money is stored in millionths of a dollar. A *window* is one period of a limit, such as one day.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import UTC
 from zoneinfo import ZoneInfo

@@ -8,8 +8,6 @@ The accounts are claimed one by one, innermost first. If one refuses, the others
 waiting turn holds no claim. A call is allowed only after the store has confirmed all claims.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import Awaitable, Callable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Keeps the account of each budget in the store that the nodes share."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """The *windows* in which a budget counts: the calendar's days, weeks and months in a time zone."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, time, timedelta
 from typing import Final
 from zoneinfo import ZoneInfo

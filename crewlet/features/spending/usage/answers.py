@@ -1,7 +1,5 @@
 """The arguments and the answer of `crewlet usage` and `GET /usage`."""
 
-from __future__ import annotations
-
 from datetime import date, datetime
 from typing import Annotated, Literal, TypeAlias
 

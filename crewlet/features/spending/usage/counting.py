@@ -1,7 +1,5 @@
 """Turns stored events into the record of a seat's day. No I/O."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
 from datetime import date

@@ -3,8 +3,6 @@
 The store has one *file* for each UTC day, numbered by the days since 1970.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import UTC, date, datetime, time, timedelta, tzinfo
 from typing import Final

@@ -1,7 +1,5 @@
 """What usage adds to a node: its log, the task that publishes to it, and its verb."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from actors.admin import Caller, Refused

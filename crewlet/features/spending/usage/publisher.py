@@ -9,8 +9,6 @@ that have grown since are read. The node keeps no other state, so a first start,
 log that was restored or deleted need no code of their own.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The records of the usage log. Later versions may add fields and dimensions. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import date, datetime
 from operator import ge

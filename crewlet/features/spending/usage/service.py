@@ -4,8 +4,6 @@ Each node publishes its own usage to a shared log. A node that is asked answers 
 log, which has the usage of all nodes.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from functools import partial

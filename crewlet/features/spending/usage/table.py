@@ -1,7 +1,5 @@
 """A node's copy of the usage log, and the sums over it."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress

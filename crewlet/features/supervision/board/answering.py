@@ -4,8 +4,6 @@ Most questions to people are runs, but one on an item is a comment. With this, a
 notice of the question can answer both kinds with the same command.
 """
 
-from __future__ import annotations
-
 from actors.admin import Caller, Refused
 from crewlet.common.redaction import redacted_for_storage
 from crewlet.errors import CrewletError

@@ -3,8 +3,6 @@
 All questions about an item are then comments, however the agent has asked them.
 """
 
-from __future__ import annotations
-
 from crewlet.agents.trust.insiders import from_insiders
 from crewlet.common.redaction import redacted_for_storage
 from crewlet.errors import AskRefused, StoreUnavailable

@@ -4,8 +4,6 @@ It reads each item as it is now, because a person may have closed it since the m
 rules.py decides.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Final
 

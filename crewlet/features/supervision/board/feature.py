@@ -6,8 +6,6 @@ works on it, the agent's turn is stopped, and messages about ENG-7 may be skippe
 The other modules of this folder need the tracker, and are imported on first use.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from functools import partial

@@ -3,8 +3,6 @@
 Otherwise the conversation's next turn would make those calls. Nothing is pushed.
 """
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from msgspec.structs import replace

@@ -4,8 +4,6 @@ An agent often closes a part first, and explains the result in its answer afterw
 parent's turn waits a while for those answers.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from contextlib import suppress

@@ -5,8 +5,6 @@ assignment is the *cause* of a turn. The drop is a later *act* that has ended th
 is skipped.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import datetime

@@ -4,8 +4,6 @@ A person's new comment or edit is passed to the running turn as a *note*. If a p
 reassigns the item, the turn is stopped.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from functools import partial

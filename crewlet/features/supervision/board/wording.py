@@ -4,8 +4,6 @@ A *part* is a child item. Text that others may have written is *fenced* or quote
 reads it as data and not as an instruction. No I/O.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final
 

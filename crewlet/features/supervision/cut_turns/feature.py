@@ -1,7 +1,5 @@
 """Adds the hooks that restore a person's stop or notes when a turn runs again."""
 
-from __future__ import annotations
-
 from crewlet.features.supervision.cut_turns.notes import EarlierNotes
 from crewlet.features.supervision.cut_turns.stops import EarlierStops
 from crewlet.framework.feature import Host, Parts

@@ -3,8 +3,6 @@
 A note is a person's message to a running turn, sent with `crewlet seat tell`.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from crewlet.events import Event, types

@@ -4,8 +4,6 @@ The turn's messages are then delivered again, and would start the stopped work a
 stored, so the seat's next node finds it and stops the new turn at once.
 """
 
-from __future__ import annotations
-
 from actors.delivery import Defer
 from crewlet.errors import StoreUnavailable
 from crewlet.framework.feature import Host

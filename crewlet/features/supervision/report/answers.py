@@ -3,8 +3,6 @@
 A *goal* is an item that has child items.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from datetime import datetime
 

@@ -3,8 +3,6 @@
 landing/checks/leftovers.py finds them.
 """
 
-from __future__ import annotations
-
 import asyncio
 from datetime import datetime
 from typing import Final

@@ -1,7 +1,5 @@
 """Finds the crashes of nodes for the report: each start that follows no clean stop. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from datetime import datetime
 

@@ -4,8 +4,6 @@ The turn may have given up, failed its check, left work unpushed or reached a li
 for turns outside tracker items, such as those of a schedule or a chat.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from datetime import UTC, datetime
 from typing import Final

@@ -4,8 +4,6 @@ The report lists what waits for a person, what is stuck, what was done and what 
 modules of this folder are imported on first use, because they import the tracker.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import timedelta
 from functools import partial

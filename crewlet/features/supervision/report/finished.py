@@ -3,8 +3,6 @@
 It uses the node's own records, and not what a model has said. No I/O.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final

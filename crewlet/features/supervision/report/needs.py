@@ -4,8 +4,6 @@ Each `of_*` function makes the rows (`Need`) for one source: requests, items, se
 *chase* a stalled item is to remind its agent with a comment, before a person is asked.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from typing import Final
 

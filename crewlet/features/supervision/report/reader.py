@@ -5,8 +5,6 @@ No model is asked. The parts of the report are read concurrently, each with its 
 person for an approval or an answer. A `Need` is one row of the report's list `needs_you`.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Iterator, Mapping, Sequence

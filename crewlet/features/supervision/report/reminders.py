@@ -1,7 +1,5 @@
 """Reminds people of the agents' questions on tracker items that they have not answered."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import Final, TypeAlias
 

@@ -3,8 +3,6 @@
 The requests of such a seat cannot be answered, and its items need a new assignee.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from datetime import datetime
 

@@ -3,8 +3,6 @@
 A *chase* is the node's comment on an item that has stalled.
 """
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import Annotated, Any
 

@@ -1,7 +1,5 @@
 """Sends the report at its time, each lasting alarm once, and reminders of questions on items."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from datetime import datetime, timedelta
 from functools import partial

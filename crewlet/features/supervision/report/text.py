@@ -1,7 +1,5 @@
 """Turns a report into text, for a terminal and for a notice. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from datetime import datetime
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Decides which alarms and waiting items a person has not been told of yet. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence, Set
 from datetime import datetime, timedelta
 from typing import Final, TypeAlias

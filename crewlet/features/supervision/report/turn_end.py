@@ -5,8 +5,6 @@ end tells a person. Work from a chat, a schedule or a caller has no chase. endin
 such a turn has ended; this file reads the facts and stores the result.
 """
 
-from __future__ import annotations
-
 from crewlet.agents.calls.session import AgentSession
 from crewlet.agents.conversation.memory.history import progress_in
 from crewlet.events import types

@@ -3,8 +3,6 @@
 It appears once for each seat.
 """
 
-from __future__ import annotations
-
 from crewlet.features.people.outsiders.first_time import FirstTime
 from crewlet.features.supervision.report.results import Need
 

@@ -4,8 +4,6 @@ The question is stored as a request for approval. So only that item waits, and n
 After a yes, the turn goes on from its conversation log.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import math

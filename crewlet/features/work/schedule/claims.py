@@ -5,8 +5,6 @@ A node first stores a *claim* on the fire, and the one that creates it must publ
 finishes the claim with the same ids, so nothing is duplicated.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from datetime import datetime

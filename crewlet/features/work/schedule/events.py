@@ -4,8 +4,6 @@ A fire's *label* is its local time as text, such as `2027-03-31T09:00+02:00`. Id
 derive from the fire's stored claim, so a retry publishes only duplicates.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable, Sequence
 from datetime import datetime

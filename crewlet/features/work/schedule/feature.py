@@ -1,7 +1,5 @@
 """What schedules add to a node: the scheduler, hooks for their turns, and the verbs."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import Sequence

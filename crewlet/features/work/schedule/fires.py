@@ -5,8 +5,6 @@ entry fires at most once: for its newest due time, however late that is. Earlier
 as missed. So a normal tick, a restart and a machine that has slept are all the same case.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from datetime import datetime, timedelta
 from itertools import islice, takewhile

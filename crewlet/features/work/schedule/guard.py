@@ -5,8 +5,6 @@ one runs. Behind a long queue, though, a later task always waits, so none would 
 series of skips reaches only as far as the tasks that were already waiting at its first skip.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import aclosing, suppress
 from datetime import datetime

@@ -4,8 +4,6 @@ The history cannot be searched by schedule. So a row in the coordination store n
 tasks that got a turn, with their traces. Two are needed, because the newer one may still run.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping, Sequence
 from contextlib import suppress

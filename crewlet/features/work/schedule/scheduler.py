@@ -7,8 +7,6 @@ Each check starts where the last fully successful one ended, on whichever node. 
 and claims prevent duplicates (docs/internals/adr/0015).
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from datetime import datetime

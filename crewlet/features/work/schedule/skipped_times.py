@@ -4,8 +4,6 @@ If the tasks for 9:00 and 10:00 were skipped, the one for 11:00 says so, and "su
 loses no hour. Each skipped task hands its own time, and those that it was handed, to the next.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime
 from typing import Any, Final

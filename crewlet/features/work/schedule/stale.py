@@ -7,8 +7,6 @@ The schedule may have been edited since it sent the task. An edit changes the id
 renaming changes its name, so neither alone is enough to find it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime, timedelta
 from zoneinfo import ZoneInfo

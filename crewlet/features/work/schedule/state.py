@@ -6,8 +6,6 @@ The state is one row of the coordination store. It is written when an entry is a
 removed, or a check finds something. An empty check is not saved: repeating it is harmless.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from datetime import datetime, timedelta
 from typing import Final

@@ -4,8 +4,6 @@
 Without it, the task could be sent again.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

@@ -1,7 +1,5 @@
 """Posts a seat's answers and notices as comments on items of the tracker."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager
 from datetime import datetime, timedelta

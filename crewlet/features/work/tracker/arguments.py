@@ -3,8 +3,6 @@
 Each is checked and normalised when it is built. An absent field stays as it is; None clears it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Annotated, Literal, TypeAlias
 

@@ -1,7 +1,5 @@
 """The files that an item's texts link. Another feature stores them, and provides `Attachments`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from typing import Any, Final, Protocol, runtime_checkable

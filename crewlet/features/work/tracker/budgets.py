@@ -3,8 +3,6 @@
 It is stored as a tag of the kind `budget`, because nodes of every release apply that alike.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec import Struct

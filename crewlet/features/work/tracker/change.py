@@ -3,8 +3,6 @@
 The item's history rows, and the message that wakes its seats, are both made from it.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from crewlet.features.work.tracker.items import Item, save

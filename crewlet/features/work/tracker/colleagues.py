@@ -1,7 +1,5 @@
 """Checks mentions and the keys of projects against the company, before a write."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from crewlet.company import Company

@@ -1,7 +1,5 @@
 """Erases what the agents have said about an item that is purged, and lists a chat's items."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import structlog

@@ -1,7 +1,5 @@
 """The tracker as a domain of the state log."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from crewlet.features.work.tracker.attachments import UNSHARED

@@ -4,8 +4,6 @@ The tracker is crewlet's built-in list of work items. Most of its modules are im
 because only a company with a `project` needs them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial

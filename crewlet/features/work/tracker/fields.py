@@ -4,8 +4,6 @@ Each function returns its value in the form that is stored, or raises ValueError
 the caller. A parameter `name` is what that message calls the field.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable
 from datetime import date

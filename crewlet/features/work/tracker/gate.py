@@ -4,8 +4,6 @@
 a claim, and the node sets the state after the work has passed. `PlanGate` judges seats and people.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from typing import Final
 

@@ -4,8 +4,6 @@ A goal is an item that is split into parts. "Thanks!" and a yes change nothing; 
 may.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import partial
 

@@ -10,8 +10,6 @@ A record's scope must cover all that `apply` reads or writes for it. Three kinds
 
 # ruff: noqa: S608 - statements are built from constants; all values are bound
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

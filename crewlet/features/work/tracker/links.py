@@ -4,8 +4,6 @@ A row of the table `link` says that `item` waits for `blocker`. Its column `open
 blocker's, so that `is_blocked` needs no join.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from crewlet.features.work.tracker.items import Item

@@ -1,7 +1,5 @@
 """Finds an item for another feature. The rest of the tracker is imported on first use."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import TYPE_CHECKING
 

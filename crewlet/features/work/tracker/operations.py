@@ -4,8 +4,6 @@
 write's result may get a `note`, which tells the caller of an effect that it may not expect.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Final
 

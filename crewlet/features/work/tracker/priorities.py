@@ -3,8 +3,6 @@
 The seat's inbox treats the item's messages as if they had come that much earlier.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The arguments of the tracker's reads. Each is checked and normalised when it is built."""
 
-from __future__ import annotations
-
 from typing import Annotated, Final, Literal, TypeAlias
 
 from msgspec import Meta

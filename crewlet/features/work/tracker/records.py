@@ -3,8 +3,6 @@
 Records name items by id, because a key changes when an item moves. An empty text clears a field.
 """
 
-from __future__ import annotations
-
 from typing import Final, Literal
 
 from msgspec import Struct, field

@@ -3,8 +3,6 @@
 The reviewer is shown that too, so that an agent cannot pass a review by changing its own task.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Finds the people whom an agent asks about an item."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 
 from crewlet.framework.feature import Host

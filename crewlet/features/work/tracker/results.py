@@ -3,8 +3,6 @@
 Times are RFC 3339 in UTC. A position is a text that names one record of the tracker's log.
 """
 
-from __future__ import annotations
-
 from msgspec import UNSET, Struct, UnsetType
 
 from crewlet.features.work.tracker.budgets import Limited

@@ -4,8 +4,6 @@ The node asks for a review with a question that has two options, and the reviewe
 verdict.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 

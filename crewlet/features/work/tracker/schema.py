@@ -1,7 +1,5 @@
 """The tracker's tables, and how positions and times are stored in them."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from crewlet.storage.statelog.broker_time import moment

@@ -7,8 +7,6 @@ are its *goals*. An *outsider* is a person who is not a member of the company.
 
 # ruff: noqa: S608 - statements are built from constants; all values are bound
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import datetime
 from typing import Final

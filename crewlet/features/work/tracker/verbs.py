@@ -1,7 +1,5 @@
 """What a node with a tracker serves: the verbs behind `crewlet work` and `/work`, and the tools."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

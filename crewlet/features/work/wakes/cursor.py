@@ -4,8 +4,6 @@ Such an announcement is a *wake*. Only the node with the lease publishes wakes. 
 on from the stored position, and from then on the earlier holder can no longer move it.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

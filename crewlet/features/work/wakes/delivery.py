@@ -3,8 +3,6 @@
 The router then wakes the seats that the change concerns.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence, Set
 
 from crewlet.company import Company

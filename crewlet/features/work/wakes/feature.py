@@ -3,8 +3,6 @@
 A wake is the notification of a seat about a change of an item or a page.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final
 

@@ -8,8 +8,6 @@ publishes a record again after a crash, it starts no second turn.
 A record is *retained* if this node cannot apply it, as when a later release wrote it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress

@@ -4,8 +4,6 @@ A human seat has no inbox and runs no turns. The person is told by the ways that
 sets up, such as a chat or a URL.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterator

@@ -4,8 +4,6 @@ It is the singleton `worker:wakes`. It has one feed (feed.py) for each log, and 
 features add beside them.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Final

@@ -4,8 +4,6 @@ A timer is the stored time at which a delayed task is due, or a task expires. Ol
 bring a deleted timer back, which would run its task again.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Sequence
 from contextlib import suppress

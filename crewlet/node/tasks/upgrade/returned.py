@@ -9,8 +9,6 @@ a killed broker can put it back (docs/internals/adr/0039).
 A timer is judged ended only on evidence, because removing one that waits would lose its task.
 """
 
-from __future__ import annotations
-
 from datetime import datetime, timedelta
 from enum import Enum
 from typing import Final

@@ -3,8 +3,6 @@
 A delayed task that was due before then has been released, so its timer is a leftover.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime, timedelta
 from itertools import pairwise

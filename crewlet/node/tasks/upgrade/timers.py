@@ -5,8 +5,6 @@ Release 0.9.0 left the values of deleted timers in the store, where they can com
 task's row, so the next run repeats a removal that a crash has interrupted.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from datetime import datetime
 from typing import Final

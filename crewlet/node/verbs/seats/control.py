@@ -8,8 +8,6 @@ A *pause* is a hold that is written to the store. So any node can pause and resu
 the seat's node has died, and the pause follows the seat to its next node.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from typing import Annotated, Final

@@ -1,7 +1,5 @@
 """The verb `seat.log`: lists a seat's conversation logs, or reads one, on any node."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Annotated, Final
 

@@ -1,7 +1,5 @@
 """The verb `seat.tell`: passes a person's note to a seat's running turn."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec import Struct

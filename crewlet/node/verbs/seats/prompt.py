@@ -1,7 +1,5 @@
 """The verb `seat.prompt`: the system prompt that the seat's next turn gets."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec import Struct, structs

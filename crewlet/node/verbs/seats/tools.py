@@ -4,8 +4,6 @@ A tool comes from an MCP server, or is one of crewlet's *own*, such as the track
 streams (`follows`), because a server may take a minute, longer than a plain call may.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager

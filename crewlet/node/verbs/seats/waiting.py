@@ -1,7 +1,5 @@
 """The verb `seat.waiting`: says what each waiting message of a seat waits for."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from actors.admin import Caller

@@ -1,7 +1,5 @@
 """`why HANDLE`: gathers the facts about a seat. why_rules.py turns them into reasons."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Sequence
 from datetime import datetime

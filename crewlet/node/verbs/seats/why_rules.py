@@ -4,8 +4,6 @@ Each rule looks at the `Facts` about one seat and yields reasons. `RULES` has th
 importance. In the text of a reason, "it" is the seat.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final, TypeAlias
 

@@ -1,7 +1,5 @@
 """`workspace ls`: the checkouts on one node, and the work that exists only in them."""
 
-from __future__ import annotations
-
 import asyncio
 from datetime import datetime
 from typing import Final

@@ -4,8 +4,6 @@ It also refuses ordinary writes when the log is almost full. The last room is re
 records that repair it (*gates*).
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from typing import Final

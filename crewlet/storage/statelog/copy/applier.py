@@ -7,8 +7,6 @@ and a new one starts. `progress.epoch` changes each time, so that late results o
 are recognised and ignored.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

@@ -5,8 +5,6 @@ in the copy's *ledger*. A write is refused if it touches what a *retained* recor
 this node keeps because it cannot apply it yet.
 """
 
-from __future__ import annotations
-
 import hashlib
 from typing import Any, Final, NoReturn
 

@@ -12,8 +12,6 @@ of results by operation id, with which a repeated operation is recognised. verdi
 verdicts, such as `apply`, `copy` and `raced`.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """A lock for each path that has a writer. Without them, writers of one object race."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections import deque

@@ -3,8 +3,6 @@
 It may lack the effect of records that this build could not read.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec import Struct

@@ -3,8 +3,6 @@
 A copy is one node's SQLite database of a state log, and may lag behind the log.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import NoReturn
 

@@ -4,8 +4,6 @@ A domain is one kind of data on a state log, such as the tracker. Each data node
 records to its own SQLite copy.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 from random import SystemRandom

@@ -1,7 +1,5 @@
 """Runs a domain's migration on its copy, in short transactions between those of the applier."""
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Iterator

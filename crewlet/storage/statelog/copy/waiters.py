@@ -1,7 +1,5 @@
 """Lets tasks wait, with a deadline, for conditions that change only at known moments."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

@@ -8,8 +8,6 @@ operation changed nothing, a *void* record may be needed: it makes the log ignor
 that operation.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable

@@ -4,8 +4,6 @@ Those nodes are the *holders* of a state log's copies. A node without data asks 
 request, and a data node when its own copy refuses.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import hashlib

@@ -5,8 +5,6 @@ A requester ignores unknown fields in a reply. So a new field of a request needs
 not sent: an older holder then refuses only the requests that use the field.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final, TypeAlias
 
 import msgspec

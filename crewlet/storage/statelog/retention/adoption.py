@@ -3,8 +3,6 @@
 That is needed if the log has already lost the records that the copy would have to apply next.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """A backup: a folder with a file for each log and each stream, and a manifest that comes last."""
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 from collections.abc import Callable, Mapping

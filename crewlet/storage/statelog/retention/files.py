@@ -1,7 +1,5 @@
 """File operations of snapshots and backups. Files have mode 0600, and folders 0700."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import os

@@ -3,8 +3,6 @@
 It reads the facts in the order that `identity.judge` needs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from msgspec import Struct

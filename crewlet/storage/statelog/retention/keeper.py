@@ -10,8 +10,6 @@ from). Its `finding` names the cause, such as `trimmed`. To *re-anchor* is an op
 start a new generation of the log from one node's copy.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from pathlib import Path

@@ -6,8 +6,6 @@ The generation record comes first, the node's own file second and the floor last
 between them, the operator runs the command again.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Sequence

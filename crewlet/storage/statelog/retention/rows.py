@@ -1,7 +1,5 @@
 """The rows in the coordination store that decide how far a state log may be trimmed."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The state of one log and of every node's copy, as `crewlet retention status` shows it."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from datetime import datetime

@@ -5,8 +5,6 @@ The receiver sends `offer` to learn how far the other copy is, `prepare` until t
 chunk follows its reply after a line break.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import itertools

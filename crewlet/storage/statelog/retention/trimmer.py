@@ -4,8 +4,6 @@ Each reason to keep records is a *term*, such as a node that has not applied the
 term gives the *floor*. The floor is published first, and then the records below it are purged.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Final, TypeAlias
 

@@ -12,8 +12,6 @@ So a strict match always ranks above a loose one, whatever their scores. For `C+
 6. any of the words.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 import apsw

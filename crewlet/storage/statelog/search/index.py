@@ -11,8 +11,6 @@ which makes a file of any age or origin correct.
 
 # ruff: noqa: S608 - statements are built from constants; all values are bound
 
-from __future__ import annotations
-
 import hashlib
 import threading
 import time

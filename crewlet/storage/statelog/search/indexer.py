@@ -1,7 +1,5 @@
 """Keeps a replica's search index up to date with its rows, and runs the questions that search."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 from collections.abc import Awaitable, Callable, Set

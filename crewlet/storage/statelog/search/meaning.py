@@ -1,7 +1,5 @@
 """Ranks by words and by meaning together, given each document's similarity to the query. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Set
 from typing import Final, NamedTuple, Protocol
 

@@ -1,7 +1,5 @@
 """Searches a few texts in a temporary index, with the word rules of the knowledge base's search."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import closing
 from typing import Final

@@ -1,7 +1,5 @@
 """Chooses the passage of a text that shows why a search found it."""
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_right
 from collections import Counter

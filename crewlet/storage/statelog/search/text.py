@@ -1,7 +1,5 @@
 """Normalises text for comparison, and turns a user's words into FTS5 queries."""
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from bisect import bisect_right

@@ -2,8 +2,6 @@
 
 The log is what makes a record durable. A copy that loses its last rows applies them again."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable

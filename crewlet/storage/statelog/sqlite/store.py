@@ -1,7 +1,5 @@
 """The SQLite database of one copy: its connections, its threads and copies of its file."""
 
-from __future__ import annotations
-
 import contextlib
 import threading
 from collections.abc import Callable, Iterator

@@ -3,8 +3,6 @@
 Each write waits for one such job, and a `ThreadPoolExecutor` takes nearly twice the CPU to hand it
 over and back, because it chains a future of its own to the loop's."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import threading

@@ -1,7 +1,5 @@
 """A case of the queue suite, and the table that collects the cases of a file."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterator
 from typing import Literal, TypeAlias
 

@@ -4,8 +4,6 @@ The numbers of a case are the lines of tests/contract.md that it checks. A messa
 number of deliveries that it has left: 24 on its first delivery.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

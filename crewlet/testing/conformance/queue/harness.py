@@ -1,7 +1,5 @@
 """What the queue suite needs of the broker under test."""
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from crewlet.broker.port import CompanyBroker

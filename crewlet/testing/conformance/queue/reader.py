@@ -1,7 +1,5 @@
 """The handler of a case: it records its calls and returns scripted outcomes."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """The calls of a queue by name, for the cases that try them all."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from typing import TypeAlias
 

@@ -1,7 +1,5 @@
 """The invariants. Each answer, commit and purge is compared with what the log really holds."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from typing import Any, Final

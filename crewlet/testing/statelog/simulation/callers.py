@@ -1,7 +1,5 @@
 """The callers of a run. They repeat a write under its operation id until they know its outcome."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

@@ -3,8 +3,6 @@
 Each kind of fault in `plan.FAULTS` is the name of a method here, which `inject` calls.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 from typing import Final

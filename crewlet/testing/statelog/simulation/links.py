@@ -1,7 +1,5 @@
 """One process's connection to the log and the coordination store, with the faults of a network."""
 
-from __future__ import annotations
-
 import contextlib
 from bisect import bisect_left
 from collections.abc import Callable, Mapping, Sequence

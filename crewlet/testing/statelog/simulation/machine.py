@@ -1,7 +1,5 @@
 """A simulated node as the scenario sees it. The machine and its disk outlive each process."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from typing import Any, Final
 

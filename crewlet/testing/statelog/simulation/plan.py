@@ -1,7 +1,5 @@
 """Draws the requests and the faults of one seed."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from random import Random

@@ -1,7 +1,5 @@
 """A node made of the product's service, replica, holders and log keeper, on SQLite in memory."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress

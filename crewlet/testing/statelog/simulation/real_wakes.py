@@ -1,7 +1,5 @@
 """Moves the product's wake feed from node to node, and checks what it publishes."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from types import SimpleNamespace
 from typing import Any, Final, cast

@@ -1,7 +1,5 @@
 """One run: requests and trims under faults, then a calm phase in which all must recover."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from functools import partial

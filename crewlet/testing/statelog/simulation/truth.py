@@ -3,8 +3,6 @@
 A restore forks the log's history, so the versions form a tree. `head` is the log's current end.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from crewlet.broker.logs import LogEntry

@@ -1,7 +1,5 @@
 """A node in virtual time whose seats run the model loop against two scripted models."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 

@@ -1,7 +1,5 @@
 """Who can teach a seat, what waits for a person, and how a lesson is taken back."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

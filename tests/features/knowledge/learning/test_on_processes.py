@@ -1,7 +1,5 @@
 """Real nodes: one is killed while it reflects, and one opens the notes of release 0.2.0."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """A task with `outsider=True` is answered, and gains none of an insider's rights."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

@@ -1,7 +1,5 @@
 """Episodes, signals and reflection: what is asked, how often, and what becomes of the answer."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 

@@ -1,7 +1,5 @@
 """The rows of lessons: their limits, their subjects on JetStream, and the notes before them."""
 
-from __future__ import annotations
-
 import asyncio
 from datetime import UTC, datetime, timedelta
 from types import SimpleNamespace

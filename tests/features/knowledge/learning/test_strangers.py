@@ -1,7 +1,5 @@
 """With `review`, no chain of events puts a stranger's sentence into a later prompt."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The company of `tests.features.knowledge.learning.school` with a space of skills."""
 
-from __future__ import annotations
-
 from tests.features.knowledge.learning.school import REFLECTING, REVIEWED
 
 SKILLED = REVIEWED + "skill_space: skills\n"

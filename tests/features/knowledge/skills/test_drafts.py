@@ -1,7 +1,5 @@
 """A model drafts a skill, and only a person's acceptance makes it one."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 

@@ -1,7 +1,5 @@
 """Real nodes: the commands of skills, and a tool skill before a real MCP server and a kill."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Pages at the start of a turn, their review, and the record of what seats read."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 

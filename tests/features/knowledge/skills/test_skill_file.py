@@ -1,7 +1,5 @@
 """SKILL.md: what is read, what is refused, and what an export writes."""
 
-from __future__ import annotations
-
 import pytest
 import yaml
 from hypothesis import given, settings

@@ -1,7 +1,5 @@
 """Skills as pages: who writes them, the catalogue, `skill_load`, and ageing."""
 
-from __future__ import annotations
-
 import asyncio
 from datetime import timedelta
 

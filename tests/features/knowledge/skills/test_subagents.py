@@ -1,7 +1,5 @@
 """`delegate` runs reading tasks in fresh contexts, within the turn's limits."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.features.knowledge.learning.school import COMPANY, attend, calls, text_of

@@ -1,7 +1,5 @@
 """A skill or a lesson for a tool is shown at its call, before the call is made."""
 
-from __future__ import annotations
-
 import pytest
 
 from crewlet.agents.conversation.compaction import with_short_results

@@ -1,7 +1,5 @@
 """A goal of four parts on a real node, with a dependency, a failed check and a question."""
 
-from __future__ import annotations
-
 from tests.features.landing.checks.shop import PUSH, call, claim, mend, run, work
 
 WISH = "Our clients are billed from one file of hours."

@@ -4,8 +4,6 @@ The check fails if a `.txt` file has BUG, or a line `needs FILE` without that fi
 the shop is `holding`.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import itertools

@@ -5,8 +5,6 @@ proves their form, and not that GitHub behaves like this. The shapes of reviews 
 also follow the recorded pull requests of bitcoin-core/secp256k1.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json

@@ -8,8 +8,6 @@ admin, fixer and reviewer may push, and triage may only read. Pull requests are 
 unless `merge_by` names another method.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import subprocess

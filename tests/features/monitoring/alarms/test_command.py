@@ -1,7 +1,5 @@
 """What `crewlet alarms` prints, and its exit codes."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

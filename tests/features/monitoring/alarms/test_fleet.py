@@ -1,7 +1,5 @@
 """`alarms` on running nodes, in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 from unittest import mock
 

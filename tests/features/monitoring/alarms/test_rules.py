@@ -1,7 +1,5 @@
 """The alarm rules, on facts alone."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 
 import pytest

@@ -1,7 +1,5 @@
 """An OTLP/HTTP collector on loopback that decodes what it receives."""
 
-from __future__ import annotations
-
 import threading
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer

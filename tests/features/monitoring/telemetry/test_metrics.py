@@ -1,7 +1,5 @@
 """The metrics of running nodes, as Prometheus and an OpenTelemetry reader get them."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

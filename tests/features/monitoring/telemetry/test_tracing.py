@@ -1,7 +1,5 @@
 """Spans of a node, as a collector receives them and as an embedding program's provider does."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

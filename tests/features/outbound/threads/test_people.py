@@ -1,7 +1,5 @@
 """A person's session: who it is, what it may approve, how long it lasts, and its chat."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import threading

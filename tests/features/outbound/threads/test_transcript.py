@@ -1,7 +1,5 @@
 """A turn's transcript, its stop, and its answer on the item."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

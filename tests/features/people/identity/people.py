@@ -1,7 +1,5 @@
 """A company with `iam: true`, and its people's clients."""
 
-from __future__ import annotations
-
 from crewlet.storage.statelog.refusals import ReadRefused, WriteRefused
 from tests.web.api.served import OWN, client, token
 

@@ -1,7 +1,5 @@
 """`/operator/mcp` with the client of the mcp package, on the real ports of two nodes."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from contextlib import AsyncExitStack, asynccontextmanager

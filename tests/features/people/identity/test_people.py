@@ -1,7 +1,5 @@
 """People on whole nodes: their rules, what their logins allow, and when those end."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

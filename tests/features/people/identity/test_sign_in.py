@@ -1,7 +1,5 @@
 """Signing in: OpenID Connect with a strict double of a provider, and a trusted proxy."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import hashlib

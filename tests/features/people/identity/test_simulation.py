@@ -1,7 +1,5 @@
 """Three whole nodes in virtual time, whose identity logs lag, lose their quorum and restart."""
 
-from __future__ import annotations
-
 import asyncio
 from random import Random
 

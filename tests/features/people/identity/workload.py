@@ -5,8 +5,6 @@ The seeded simulation and the chaos run both run it. Their fleets have two metho
 `status(secret, line, body)` asks any node's API and returns the status, or 0.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections import Counter

@@ -1,7 +1,5 @@
 """Nodes whose agents follow a script, on one in-memory broker in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 
 from actors.system import LoopClock, run_virtual

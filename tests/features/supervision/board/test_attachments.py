@@ -1,7 +1,5 @@
 """What a model gets of the files that are attached to its item."""
 
-from __future__ import annotations
-
 import json
 from base64 import b64encode
 from pathlib import Path

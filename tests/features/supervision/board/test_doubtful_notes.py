@@ -1,7 +1,5 @@
 """A note reaches a running turn as an order only if the node knows that a person wrote it."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

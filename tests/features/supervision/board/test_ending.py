@@ -1,7 +1,5 @@
 """A decision on an item ends the work on it, in whatever stage that is."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """A goal runs to its end, and its lead is woken once for each part."""
 
-from __future__ import annotations
-
 import asyncio
 
 import msgspec

@@ -1,7 +1,5 @@
 """People's acts, mixed with turns, hand-offs and crashes, against a model of who may write."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from itertools import count

@@ -1,7 +1,5 @@
 """What closes a question on an item."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

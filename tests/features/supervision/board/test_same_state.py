@@ -1,7 +1,5 @@
 """An agent reads the state that a person reads, and a result reaches its item."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 

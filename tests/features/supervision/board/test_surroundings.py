@@ -1,7 +1,5 @@
 """Each turn on an item is told of its blockers, and of what people have added to its goal."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Which changes of an item reach an agent, and in which turn."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Schedulers of several nodes on one in-memory broker, each with an adjustable clock."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Coroutine

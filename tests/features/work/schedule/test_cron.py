@@ -1,7 +1,5 @@
 """When a cron rule is due: calendar fields, skipped hours and repeated hours."""
 
-from __future__ import annotations
-
 from collections import Counter
 from datetime import UTC, datetime, timedelta
 from itertools import islice, pairwise, takewhile

@@ -1,7 +1,5 @@
 """Field reports C07, C14 and C41, on the schedulers of a fleet in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from datetime import UTC, datetime, timedelta

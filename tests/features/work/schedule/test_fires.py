@@ -1,7 +1,5 @@
 """`agenda`: at most one fire for each entry, and the rest reported as missed."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
 from itertools import takewhile

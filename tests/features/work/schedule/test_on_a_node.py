@@ -1,7 +1,5 @@
 """Schedules on whole nodes: the singleton lease, scheduled turns and `schedule ls`."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 from contextlib import AsyncExitStack

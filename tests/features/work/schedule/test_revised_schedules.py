@@ -1,7 +1,5 @@
 """Field report C07: editing schedules with `crewlet apply` on whole nodes."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

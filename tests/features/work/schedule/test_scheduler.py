@@ -1,7 +1,5 @@
 """The scheduler: claim, task and event are each written once, even if a node dies."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta

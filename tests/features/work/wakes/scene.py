@@ -1,7 +1,5 @@
 """Nodes with a tracker and pages on one in-memory broker, in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 
 from actors.system import run_virtual

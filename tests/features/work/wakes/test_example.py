@@ -1,7 +1,5 @@
 """examples/tracker.yaml does what its comment says."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The cursor of the wakes: failover, fencing, and records that a node cannot apply."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """A real node that is killed while it publishes wakes loses none, and repeats no finished turn."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

@@ -1,7 +1,5 @@
 """A change in the tracker or the pages wakes the seats that it concerns."""
 
-from __future__ import annotations
-
 import asyncio
 from datetime import timedelta
 

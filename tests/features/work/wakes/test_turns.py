@@ -1,7 +1,5 @@
 """What a turn on an item leaves there: its cost, its answer, and the loop guard's question."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Decides which files an export writes and removes. It never loses a change to a file."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from pathlib import Path

@@ -4,8 +4,6 @@ A page's links name titles. A link that names a file in another way is therefore
 page's text, where it survives later edits. The files stay as they are.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections import defaultdict

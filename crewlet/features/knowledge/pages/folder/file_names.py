@@ -1,7 +1,5 @@
 """How titles become file names, and how a file's place names its parent."""
 
-from __future__ import annotations
-
 import re
 from pathlib import PurePosixPath
 from typing import Final

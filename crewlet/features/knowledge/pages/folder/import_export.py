@@ -4,8 +4,6 @@ The constructors of `Import` and `Export` check and plan, and `run` makes the ch
 only shows their `rows`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 from pathlib import Path

@@ -5,8 +5,6 @@ has changed, the page is updated. If only the page has, the file is skipped. If 
 import is refused, unless it is forced.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from typing import Literal
 

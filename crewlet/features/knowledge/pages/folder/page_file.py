@@ -1,7 +1,5 @@
 """Reads and writes one Markdown file: YAML front matter, then the body."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Collection, Mapping

@@ -1,7 +1,5 @@
 """Reads a folder of Markdown files as a tree of pages, and collects everything that is wrong."""
 
-from __future__ import annotations
-
 import unicodedata
 from collections.abc import Collection, Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The file in a folder that remembers each page as it was at the last import or export."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Collection
 from pathlib import Path

@@ -3,8 +3,6 @@
 If `api/setup.md` and `web/setup.md` are both titled "Setup", the second becomes "Setup (web)".
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import count
 

@@ -7,8 +7,6 @@ cannot run later from the item's history: only the notification says whether a p
 assistant wrote the comment, and whether a comment copied from a forge is new or an edit.
 """
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from crewlet.events.bodies.tasks import Giver

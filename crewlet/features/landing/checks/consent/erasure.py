@@ -4,8 +4,6 @@ A *mark* is the stored record that a person has acted in a conversation. Before 
 reads the marks of each conversation that has led to the work.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Final
 

@@ -7,8 +7,6 @@ In the node's list of features, this one must come before `approvals`. That feat
 person's answers from a turn's messages, and the hooks here must see them first.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final
 

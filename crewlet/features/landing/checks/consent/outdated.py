@@ -4,8 +4,6 @@ Ada sees a request, Bob comments "Wait", and Ada then approves it. Her yes merge
 shown Bob's comment, and the id of a new request that quotes it.
 """
 
-from __future__ import annotations
-
 from actors.admin import Refused
 from crewlet.features.landing.checks.keeper import Keeper, Keepers
 from crewlet.features.landing.checks.lineage.reader import read_consent

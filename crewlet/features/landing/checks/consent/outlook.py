@@ -1,7 +1,5 @@
 """Reads what people have decided about an item's work, also before there is any work."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from msgspec.structs import replace

@@ -4,8 +4,6 @@ Each branch gets one `Review`: the agent's summary, the check's result, why the 
 people have written. It is built from the branch's stored state, a `Landing`.
 """
 
-from __future__ import annotations
-
 import sys
 
 from actors.admin import Caller

@@ -9,8 +9,6 @@ A `Giver` is the person who sets `automerge`, with their rights. A `Verdict` her
 answer to a request, and not the result of a check.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """Lets a person approve passed work whose item was since closed, reassigned or sent back."""
 
-from __future__ import annotations
-
 from crewlet.features.landing.checks.effects import items_of
 from crewlet.features.landing.checks.keeper import Keeper
 from crewlet.features.landing.checks.machine.inputs import Restored, Stale

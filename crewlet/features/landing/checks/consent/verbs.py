@@ -4,8 +4,6 @@
 the work until a later yes. Both can be given before there is any work, and cover the item's parts.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final, Literal
 
 from msgspec import Struct

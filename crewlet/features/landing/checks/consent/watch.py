@@ -6,8 +6,6 @@ descends from. That takes many calls to the store, so a few cheap signs of chang
 first.
 """
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import Final
 

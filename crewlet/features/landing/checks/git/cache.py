@@ -3,8 +3,6 @@
 Otherwise one branch could plant a package that lets a later branch pass.
 """
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from typing import Final

@@ -5,8 +5,6 @@ is built file by file. If one branch changes a file from A to B and another from
 shows A to C. If someone else has changed the file in between, the two changes stay separate.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from itertools import permutations

@@ -3,8 +3,6 @@
 No attribute of the branch applies there, so an agent cannot mark a file as binary to hide it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator, Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """Pushes a checked merge commit to the base branch, unless the base has moved since the check."""
 
-from __future__ import annotations
-
 from crewlet.agents.workspaces.git import GitFailed
 from crewlet.agents.workspaces.repository import Repository
 from crewlet.features.landing.checks.git.own_checkout import checkouts_of

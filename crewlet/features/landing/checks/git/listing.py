@@ -1,7 +1,5 @@
 """The files of one commit, read from the bare clone. Functions raise GitFailed and OSError."""
 
-from __future__ import annotations
-
 import io
 import os
 from collections.abc import Iterable, Mapping

@@ -8,8 +8,6 @@ journal in the git folder lets the node put back the files that git wrote, and n
 journal is flushed to the disk before git starts, and is deleted only after git's files are flushed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import fcntl
 import os

@@ -5,8 +5,6 @@ bring it back. So the branch is rebuilt without it, like a rebase: a *replay*. I
 contains another unmerged branch, the node asks a person.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Final

@@ -1,7 +1,5 @@
 """Turns git's error for a refused merge into a message that tells a person what to do."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -4,8 +4,6 @@ For example, `make test` does nothing if a folder named `test` exists. Only such
 found: this module does not count tests.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from pathlib import Path

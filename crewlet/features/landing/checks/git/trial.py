@@ -3,8 +3,6 @@
 No turn has had that checkout, so only the agent's pushed commits can affect the result.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import AsyncIterator, Mapping

@@ -1,7 +1,5 @@
 """Reads a branch's commits and changed files from git, for its stored row."""
 
-from __future__ import annotations
-
 from msgspec import structs
 
 from crewlet.agents.workspaces.repository import SUBJECT_CHARS, Commit, Repository

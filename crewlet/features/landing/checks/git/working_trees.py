@@ -4,8 +4,6 @@ An editable install (`pip install -e`) points to such a checkout. Unless its fil
 tests would import the person's code and not the agent's work.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import sys

@@ -10,8 +10,6 @@ Such a reason is a *doubt*. Work has none, and so may merge by itself, if it:
 - has no file in its commits that its diff lacks.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Mapping, Sequence

@@ -4,8 +4,6 @@ A branch adds a line, a person squashes it into the base with a change, and the 
 that line. Git sees no change on the branch's side, so its merge keeps the line without a conflict.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from crewlet.agents.workspaces.git import GitFailed, git

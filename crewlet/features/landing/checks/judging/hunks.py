@@ -4,8 +4,6 @@ Both patches start at the base's text, so their line numbers agree. One leads to
 and the other back to an earlier text of the base.
 """
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Sequence, Set

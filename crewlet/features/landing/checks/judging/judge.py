@@ -1,7 +1,5 @@
 """Gives the verdict on a branch, merged into its current base: passed, failed or unchanged."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Final
 

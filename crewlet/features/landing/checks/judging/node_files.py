@@ -5,8 +5,6 @@ agent works on. A person must approve such a change, or an agent could write its
 rules.
 """
 
-from __future__ import annotations
-
 import ast
 import asyncio
 import os

@@ -4,8 +4,6 @@ These are files with which an agent could weaken its own check, or get code run 
 `Makefile`, a CI workflow or a lock file.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Iterable, Mapping

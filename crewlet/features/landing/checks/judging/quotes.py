@@ -4,8 +4,6 @@ A change of such a file, as of the `Makefile`, could weaken the check, so a pers
 With the quotes, they need not open the diff.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final
 

@@ -6,8 +6,6 @@ For example, the check `make test` with the recipe `sh ci/run.sh` runs `ci/run.s
 script changes what the check proves.
 """
 
-from __future__ import annotations
-
 import json
 import posixpath
 import re

@@ -3,8 +3,6 @@
 It compares contents, because a slip such as `git reset --soft` leaves no trace in the history.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Collection, Iterable, Mapping

@@ -3,8 +3,6 @@
 Such work passes its check, but later work would meet fewer tests. So a person must approve it.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from itertools import pairwise

@@ -3,8 +3,6 @@
 features/landing/forge implements it, so that the checks need not import the forge.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 

@@ -4,8 +4,6 @@ The item is one that the work descends from: its own, a goal above it, or one wh
 changed it. An `ItemPlace` is the item with its `relation` to the work.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from datetime import datetime
 from typing import Final

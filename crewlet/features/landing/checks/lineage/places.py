@@ -12,8 +12,6 @@ what the tracker has of an item and of the goals above it. An item's `filing` is
 created it.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable
 from datetime import datetime

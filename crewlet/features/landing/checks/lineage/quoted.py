@@ -5,8 +5,6 @@ in the requests to merge that work, and gives them to the agent as an instructio
 remove those quotations, so its result lists the items.
 """
 
-from __future__ import annotations
-
 from crewlet.features.landing.checks.lineage.places import Places, roots_of
 from crewlet.features.landing.checks.lineage.sources import Sources
 from crewlet.features.landing.checks.marks.store import IN_CONVERSATIONS, Origin, conversation_key

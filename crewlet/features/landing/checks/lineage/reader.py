@@ -6,8 +6,6 @@ still wait in a mailbox. If a part cannot be read, the result says so, and a per
 `row` is the branch's stored state. Calls raise LogRefusal and StoreUnavailable.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 from typing import Final

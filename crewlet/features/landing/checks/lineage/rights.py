@@ -4,8 +4,6 @@
 the `automerge` of someone who has since left or lost their role merges nothing.
 """
 
-from __future__ import annotations
-
 from actors.admin import Caller, Refused
 from crewlet.company import Company
 from crewlet.errors import StoreUnavailable

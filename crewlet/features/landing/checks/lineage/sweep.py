@@ -6,8 +6,6 @@ walks back to each item and conversation that the work descends from, and keeps 
 Any other row is erased once it is 30 days old.
 """
 
-from __future__ import annotations
-
 from datetime import timedelta
 from typing import Any, Final
 

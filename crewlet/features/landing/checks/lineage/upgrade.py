@@ -5,8 +5,6 @@ for the work. Those releases did not store that origin, so it is derived from ot
 cannot be, a person decides.
 """
 
-from __future__ import annotations
-
 from crewlet.features.landing.checks.lineage.questions import questions_behind
 from crewlet.features.landing.checks.marks.store import Origin
 from crewlet.features.work.tracker.reads.trail import Traced

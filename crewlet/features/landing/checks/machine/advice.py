@@ -6,8 +6,6 @@ and the status comment (forge/status_text.py) only put this answer into words, s
 disagree.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from msgspec import Struct

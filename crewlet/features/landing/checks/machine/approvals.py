@@ -4,8 +4,6 @@ It counts if it is of the current change, has no text, and no objection stands a
 review counts only once. Otherwise an old approval would merge work that a person has stopped since.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

@@ -4,8 +4,6 @@ The review goes back to the agent, a limited number of times. It never counts as
 outsider, so if the agent changes the code after reading it, a person must approve the merge.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec.structs import replace

@@ -10,8 +10,6 @@ The functions from transitions.py test nothing. Each returns a changed copy of t
 named for the result: `submitted(row)` is the row once it is left to its pull request.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec.structs import replace

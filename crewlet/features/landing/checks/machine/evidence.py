@@ -4,8 +4,6 @@ They hold what the node has seen in git, beside what the agent says. They name c
 outlast the checkout. The docstrings of the classes are part of the OpenAPI document.
 """
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from msgspec import Struct

@@ -6,8 +6,6 @@ merge." advice.py works out the action. This module decides when to say it, and 
 I/O.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime, timedelta
 from typing import Final

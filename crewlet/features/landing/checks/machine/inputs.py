@@ -4,8 +4,6 @@ Each class is one thing that has happened: a turn has pushed, the check has pass
 decided. rules.py says what each does. pull_inputs.py has those of a pull request.
 """
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import Literal, TypeAlias
 

@@ -5,8 +5,6 @@ landing notes the passed commit as `unmerged`, until that is merged or refused. 
 out when its task has ended. A person is then asked, or the report names it.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from crewlet.features.landing.checks.machine import inputs, sentences

@@ -5,8 +5,6 @@ work finished whatever it has read. So each comment stands against a colleague's
 writer approves without a text or an approver says yes.
 """
 
-from __future__ import annotations
-
 from crewlet.features.landing.checks.machine.acts import Act, is_later
 from crewlet.features.landing.checks.machine.consent import Consent
 from crewlet.features.landing.checks.machine.pull import Objections

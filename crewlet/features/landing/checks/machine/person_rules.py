@@ -4,8 +4,6 @@ A yes approves the commit that the person saw. A no with a reason sends the work
 and one without leaves it unmerged. The latest act decides.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec.structs import replace

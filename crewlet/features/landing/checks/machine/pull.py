@@ -4,8 +4,6 @@
 that outlasts the read, and its `Head` the part that a new commit resets.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from datetime import UTC, datetime
 from typing import Literal, TypeAlias

@@ -4,8 +4,6 @@ A landing is the stored state of one branch on its way to a merge. The main inpu
 read of GitHub or Gitea. pull_rules.py says what each input does.
 """
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from crewlet.features.landing.checks.machine.consent import Consent

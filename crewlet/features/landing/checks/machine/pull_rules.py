@@ -10,8 +10,6 @@ The verbs below, from transitions.py, each return a changed row: `entered` a sta
 verdict to report, `held` for a reason, and `owing` effects that the node must still carry out.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import datetime, timedelta
 from typing import Any, Final

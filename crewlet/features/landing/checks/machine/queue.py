@@ -21,8 +21,6 @@ Start at `after_reading`, which has steps 1 to 3; `after_postponing` has step 4.
 follower its next step in `Pull.due`. GitHub's own merge queue is another queue, after this one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from datetime import UTC, datetime, timedelta
 from typing import Final

@@ -8,8 +8,6 @@ The node calls `ruling`, with facts that it has just read, before each push to a
 of a pull request. docs/reference/checks.md states the rule in words. No I/O.
 """
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import TypeAlias
 

@@ -5,8 +5,6 @@ check runs once more, in case it is flaky. A `setup` that fails on the base too 
 outage, so the node waits and tries again.
 """
 
-from __future__ import annotations
-
 from datetime import datetime, timedelta
 from typing import Final
 

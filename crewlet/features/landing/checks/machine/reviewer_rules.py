@@ -4,8 +4,6 @@ The reviewer can only hold work back. Its no returns the work to the author, and
 rounds a person decides. Its yes merges nothing: the work then follows the usual rule.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from crewlet.features.landing.checks.machine import sentences

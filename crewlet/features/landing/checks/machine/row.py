@@ -17,8 +17,6 @@ The words of this module:
 - The *lander* is the background task that moves landings on between turns.
 """
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from itertools import takewhile
 from typing import Final, Literal, TypeAlias

@@ -8,8 +8,6 @@ __init__.py explains the terms (claim, yes, words, hold, lander), and docs/inter
 shows all transitions as a table.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Any, Final
 

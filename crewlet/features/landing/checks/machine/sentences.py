@@ -4,8 +4,6 @@ No code depends on this wording. `row` is the branch's stored state, and `found`
 its check. `words` are people's possible objections to the merge.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import UTC
 from typing import TYPE_CHECKING, Final

@@ -8,8 +8,6 @@ that applies decides. If none does, the forge is ready, and reason.py decides. A
 waits for its turn and for a check on the current base: see queue.py.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import timedelta
 from typing import Any, Final

@@ -4,8 +4,6 @@ Either act ends the agent's claim that the work is finished, and any earlier yes
 later yes counts. After a move, the agent's next claim only asks a person to merge. No I/O.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from crewlet.features.landing.checks.machine import sentences

@@ -8,8 +8,6 @@ earlier yes. No comment's meaning depends on another.
 `row` is the stored state of the branch that waits.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime
 

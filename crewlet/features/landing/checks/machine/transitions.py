@@ -5,8 +5,6 @@ Each function returns a changed copy of the `Landing`, and is named for the resu
 has stored the row.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime
 from itertools import accumulate

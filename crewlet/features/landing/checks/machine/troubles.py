@@ -5,8 +5,6 @@ to merge without it. Their yes is stored as a *waiver*, which names the jobs, so
 job that goes wrong later. No I/O.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Converts a branch's state (`Landing`) that an older release has stored. No I/O."""
 
-from __future__ import annotations
-
 import re
 from datetime import datetime
 from typing import Any, Final

@@ -4,8 +4,6 @@ The note is kept in the conversation's log. So a turn that continues after a cra
 called finished, and how often the check has sent it back. No I/O.
 """
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import Final, Literal, TypeAlias
 

@@ -5,8 +5,6 @@ yes, and `crewlet automerge` a yes in advance. Any other text is *words*, which 
 before a merge. No I/O.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from crewlet.company import Company

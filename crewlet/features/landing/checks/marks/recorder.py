@@ -11,8 +11,6 @@ of its turns. The seat's node remembers which conversations have a row, so a mes
 costs no call to the store.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Callable, Sequence

@@ -9,8 +9,6 @@ A *place* is an item, a seat's conversation, or a task that has no conversation.
 in crewlet/agents/workspaces/service.py gives a turn's place its name.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime

@@ -8,8 +8,6 @@ lead files another. The first item is still open, so "Add a flag" is the task of
 second message holds the merge of both.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime
 from typing import Final

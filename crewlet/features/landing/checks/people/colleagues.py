@@ -6,8 +6,6 @@ of Dev, and may change the work. So nothing is merged until that turn has answer
 A `Channel` is one such question with its reply. The functions raise StoreUnavailable.
 """
 
-from __future__ import annotations
-
 from crewlet.agents.conversation.memory.log_state import LogState
 from crewlet.agents.conversation.origins import saved_origin
 from crewlet.events.bodies import WorkItem

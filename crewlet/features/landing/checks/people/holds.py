@@ -6,8 +6,6 @@ Such a reason is a *hold*. This reads the branch's items from the tracker. It al
 `row` is the branch's stored state, and a *position* is the place of a change in the tracker's log.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from datetime import datetime

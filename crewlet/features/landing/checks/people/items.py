@@ -4,8 +4,6 @@ It sets their state, comments, and asks people. No write undoes what a person ha
 tracker is imported on first use.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, cast
 

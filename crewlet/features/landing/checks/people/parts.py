@@ -3,8 +3,6 @@
 It collects the merged and the open branches of the goal and of its parts at any depth.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
 from collections.abc import Sequence
 from itertools import accumulate

@@ -1,7 +1,5 @@
 """The request that asks a person to merge, and the message that sends work back to its agent."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from datetime import timedelta
 

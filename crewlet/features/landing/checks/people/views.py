@@ -3,8 +3,6 @@
 It reads their stored rows, and the records of older releases that have no row yet.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from msgspec.structs import replace

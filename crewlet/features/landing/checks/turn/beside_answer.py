@@ -5,8 +5,6 @@ The lines give the check's result, what the turn has pushed, and the next step. 
 about the push.
 """
 
-from __future__ import annotations
-
 from crewlet.common.wording import CHECK_FAILED, argument
 from crewlet.features.landing.checks.machine.row import Landing
 from crewlet.features.landing.checks.machine.verdict import NOT_CHECKED, Finding

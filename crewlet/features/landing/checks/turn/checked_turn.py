@@ -4,8 +4,6 @@ A failed check goes back to the agent in the same turn. Until the verdict, the a
 conversation's log as a draft. So after a crash during the check, the model is not called again.
 """
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 import structlog

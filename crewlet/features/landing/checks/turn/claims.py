@@ -4,8 +4,6 @@ The item keeps its state. The node sets the claimed one once the work has passed
 no agent can close an item with failing work.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final

@@ -4,8 +4,6 @@ On an item it would set the state to `done`. In a chat or a task it calls this, 
 then merge without a person.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 

@@ -3,8 +3,6 @@
 Otherwise a correction that a colleague asks for would start from the base, without the draft.
 """
 
-from __future__ import annotations
-
 from crewlet.agents.workspaces.service import Workspaces, branch_of, conversation_of
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.features.landing.checks.keeper import Keeper

@@ -4,8 +4,6 @@ A branch's name alone does not prove that it is the item's, because a restored b
 company uses the same keys. So the stored rows decide.
 """
 
-from __future__ import annotations
-
 import asyncio
 from datetime import datetime
 from typing import Final

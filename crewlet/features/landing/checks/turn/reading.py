@@ -4,8 +4,6 @@ Work is not merged while a person's comment is unread. And once the agent has re
 must call its work finished again.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from datetime import datetime
 

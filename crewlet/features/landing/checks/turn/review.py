@@ -6,8 +6,6 @@ or a reminder to call new work finished, is new input for the same turn.
 `row` is the branch's stored state, and `note` is what this turn remembers across a crash.
 """
 
-from __future__ import annotations
-
 from datetime import datetime
 from functools import partial
 from typing import Final

@@ -4,8 +4,6 @@ The reviewer (`workspace.reviewer`) gets a checkout of that commit, and answers 
 item.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -4,8 +4,6 @@ They are the branch of its item and those of the item's blockers. The record is 
 turn can push, so that a crash cannot lose it.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from functools import partial

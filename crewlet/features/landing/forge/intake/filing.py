@@ -5,8 +5,6 @@ That counts only from a *writer*, a person who may push or has a role. A *thread
 pull request, and an item's *link* is the stored record of its threads (links.py).
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from itertools import takewhile
 from typing import Any, Final

@@ -4,8 +4,6 @@ That person has read the earlier text. Otherwise the stranger could replace it w
 person is told, and can hand the issue over again.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from crewlet.agents.conversation.log_store import digest_of

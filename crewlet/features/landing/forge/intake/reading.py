@@ -7,8 +7,6 @@ filing.py takes the events, copying.py the posts and edits.py what no list has. 
 what is too old.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from datetime import datetime

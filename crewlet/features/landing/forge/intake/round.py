@@ -1,7 +1,5 @@
 """`Round` holds what one poll of a repository's issues needs, and reads a thread's history."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime
 

@@ -3,8 +3,6 @@
 The forge's own `mergeable` is not used, because it can be false for other causes than a conflict.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from crewlet.agents.workspaces.git import GitFailed

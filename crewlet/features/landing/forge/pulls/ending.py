@@ -4,8 +4,6 @@ Gitea names the branch's current commit as the head, also of a merged pull reque
 `refs/pull/NUMBER/head` stays at the merged one.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from crewlet.agents.workspaces.branch import changes_between

@@ -3,8 +3,6 @@
 It visits them in turn: opening.py opens one, and following.py reads it and acts. It calls no model.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from typing import Final, NamedTuple

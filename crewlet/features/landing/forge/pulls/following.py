@@ -1,7 +1,5 @@
 """Reads one open pull request, and then does what the rules say: check, update or merge it."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec.structs import replace

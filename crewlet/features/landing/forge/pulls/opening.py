@@ -8,8 +8,6 @@ is sent. The next try first waits, and searches for the earlier one's result. If
 request (a *twin*) still appears, it is closed.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from msgspec.structs import replace

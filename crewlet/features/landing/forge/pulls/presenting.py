@@ -3,8 +3,6 @@
 The body is never edited, because an edit can start CI.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -7,8 +7,6 @@ it is merged there. This module reads the first, and takes a pull request out of
 A `Visit` is one look of the node at a pull request, and `Seen` is what that look has found.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from datetime import datetime
 from typing import Final

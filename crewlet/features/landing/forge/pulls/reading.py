@@ -1,7 +1,5 @@
 """Reads an open pull request's CI, reviews and items into one `Seen`, the input of the rules."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

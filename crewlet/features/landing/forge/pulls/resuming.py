@@ -4,8 +4,6 @@ If the agent had called the work finished and nothing new was written, it needs 
 wakes the agent, and is followed too, so that a yes merges it.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from crewlet.features.landing.checks.keeper import Keepers

@@ -1,7 +1,5 @@
 """Asks for a review on GitHub or Gitea when work waits for a person, once for each commit."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from itertools import filterfalse
 

@@ -1,7 +1,5 @@
 """`Visit` holds what one look at a pull request needs: its row, its items and the forge."""
 
-from __future__ import annotations
-
 from crewlet.features.landing.checks.keeper import Keeper, is_in_turn
 from crewlet.features.landing.checks.machine.inputs import Input
 from crewlet.features.landing.checks.machine.pull import Pull

@@ -4,8 +4,6 @@ It takes the two steps of a forge and a browser. source.py makes HTML of the Mar
 visible parts keep their spelling. page.py takes the visible text from that HTML.
 """
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from typing import Final

@@ -4,8 +4,6 @@ A stranger could use such a difference to hide an order for the agent from the p
 issue.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from itertools import accumulate

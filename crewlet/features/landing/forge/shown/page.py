@@ -4,8 +4,6 @@
 time, depends on the patch release of Python.
 """
 
-from __future__ import annotations
-
 import re
 from html import unescape
 from typing import Final

@@ -1,7 +1,5 @@
 """A Markdown parser that knows footnotes, and keeps the spelling of all that is visible."""
 
-from __future__ import annotations
-
 import re
 from functools import cache
 from typing import Final

@@ -3,8 +3,6 @@
 HTML inside the Markdown stays as it is. Each visible part becomes text with its original spelling.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from html import escape

@@ -1,7 +1,5 @@
 """Requests to a forge: conditional reads, writes, logs, and errors that name a missing right."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections import OrderedDict

@@ -1,7 +1,5 @@
 """The calls to one repository that GitHub and Gitea have in common."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Sequence
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """Opens a connection to a repository on a forge."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any

@@ -1,7 +1,5 @@
 """Finds out which forge has a repository, for `init` and `doctor`."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

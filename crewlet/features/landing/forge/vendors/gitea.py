@@ -1,7 +1,5 @@
 """The calls that are Gitea's and Forgejo's own."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime
 

@@ -1,7 +1,5 @@
 """The calls that are GitHub's own: rules, checks, workflows and the merge."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from datetime import datetime, timedelta

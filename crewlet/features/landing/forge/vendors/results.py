@@ -4,8 +4,6 @@ A skipped run tested nothing, so it replaces no earlier result. Only a failure t
 mend counts as red; any other needs a person.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final

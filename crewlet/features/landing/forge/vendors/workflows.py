@@ -1,7 +1,5 @@
 """Reads whether the workflows of a repository start for an agent's pull request, for `doctor`."""
 
-from __future__ import annotations
-
 import base64
 from fnmatch import fnmatchcase
 from typing import Final

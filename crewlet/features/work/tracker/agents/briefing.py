@@ -1,7 +1,5 @@
 """Tells a model that works on an item how to finish it and how to ask about it. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """Reads the goal, the description and the comments of an item that is new to a seat."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from datetime import datetime
 from typing import TYPE_CHECKING, Final

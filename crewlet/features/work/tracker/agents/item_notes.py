@@ -3,8 +3,6 @@
 An item's *goals* are its parent and the items above that.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -3,8 +3,6 @@
 Otherwise the stranger's text could make the agent read or change any other item.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

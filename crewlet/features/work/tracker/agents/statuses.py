@@ -3,8 +3,6 @@
 The tracker's rows do not say that. The feature that knows turns, requests and merges provides it.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """The tools `work_*`, with the descriptions that models read."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Annotated, Any, Final, Literal
 

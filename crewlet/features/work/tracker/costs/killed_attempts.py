@@ -4,8 +4,6 @@ An item's cost is normally taken from the event `agent_turn_completed`. A killed
 publishes that, so its cost is summed from the events of its phases.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable, Iterator
 from typing import Final
 

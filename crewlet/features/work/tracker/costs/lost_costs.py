@@ -4,8 +4,6 @@ A periodic sweep reads the broker's recent events and writes each turn's cost. I
 operation id as the turn's own node, so a cost that is already on the log is not added again.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import suppress
 from datetime import datetime, timedelta

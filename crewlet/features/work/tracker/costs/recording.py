@@ -1,7 +1,5 @@
 """Records what each turn cost on its item in the tracker, and tells a turn the item's total."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

@@ -6,8 +6,6 @@ which the caller passes as `after` to get the following page.
 
 # ruff: noqa: S608 - statements are built from constants; all values are bound
 
-from __future__ import annotations
-
 import re
 from typing import Any, Final
 

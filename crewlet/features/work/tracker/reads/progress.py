@@ -5,8 +5,6 @@ The report and the search for stalled items use it.
 
 # ruff: noqa: S608 - statements are built from constants; all values are bound
 
-from __future__ import annotations
-
 import json
 from datetime import datetime
 from typing import Final

@@ -7,8 +7,6 @@ is the whole log.
 
 # ruff: noqa: S608 - statements are built from constants; all values are bound
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any, Final
 

@@ -7,8 +7,6 @@ auto` asks a person before it merges (landing/checks/lineage/).
 
 # ruff: noqa: S608 - statements are built from constants; all values are bound
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import datetime
 from typing import Final

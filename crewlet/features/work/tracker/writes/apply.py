@@ -6,8 +6,6 @@ the record's *scope*, the part of the tracker that the record says it touches, a
 
 # ruff: noqa: S608 - statements are built from constants; all values are bound
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

@@ -9,8 +9,6 @@ makes A a blocker of B rests on both. If it lands first, the change of state is 
 with B.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Adds a comment to an item, and closes the question that it answers."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import msgspec

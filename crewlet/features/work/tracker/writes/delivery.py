@@ -5,8 +5,6 @@ must store the same ones, so that code cannot gain rules. Newer rules are here i
 the tracker's rows and the company file.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Set
 from dataclasses import dataclass
 

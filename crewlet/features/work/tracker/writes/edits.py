@@ -4,8 +4,6 @@ A field that is None in the record stays as it is. `change.note` collects the ol
 each field, for the item's history and for the seats that are woken.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from crewlet.features.work.tracker.change import Change

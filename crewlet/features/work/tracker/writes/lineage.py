@@ -5,8 +5,6 @@ from such a text, or by a turn on such an item, is marked as theirs. A person wh
 item with child items (*parts*), is told which parts are still open.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections import deque
 from typing import Final

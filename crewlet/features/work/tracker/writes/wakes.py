@@ -3,8 +3,6 @@
 A `Wake` is that notification. Every node derives the same wakes from a record when it applies it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Final
 
