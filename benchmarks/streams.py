@@ -21,7 +21,7 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from statistics import median, quantiles
-from typing import Final, TypeAlias
+from typing import Final
 
 import msgspec
 import psutil
@@ -37,7 +37,7 @@ ROOT: Final = Path(__file__).parents[1]
 TODAY: Final = "this code"
 ROUND_S: Final = 120.0
 
-Read: TypeAlias = Callable[[str], AsyncGenerator[str]]
+type Read = Callable[[str], AsyncGenerator[str]]
 
 UNREAD: Final = r"""
 import asyncio, json, sys, time

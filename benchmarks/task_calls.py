@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from statistics import median
-from typing import Final, TypeAlias
+from typing import Final
 
 from actors.admin import AdminClient
 from benchmarks.report import Report
@@ -33,7 +33,7 @@ WITHOUT_PAUSED: Final = f"{{name: Bench, roles: [{SEATS}]}}"
 DAY_S: Final = 86_400
 FILLED_S: Final = 300.0
 
-Caller: TypeAlias = Node | AsyncClient
+type Caller = Node | AsyncClient
 
 
 @dataclass(frozen=True)

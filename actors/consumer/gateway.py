@@ -13,7 +13,7 @@ To *recall* a fetch is to end it early. A *verdict* says how a delivery is settl
 import asyncio
 from collections.abc import Callable, Coroutine, Sequence
 from functools import partial
-from typing import Any, Final, Literal, TypeAlias
+from typing import Any, Final, Literal
 
 import structlog
 from msgspec import Struct, field, structs
@@ -179,7 +179,7 @@ def is_stale(entry: AttachmentEntry, life: int) -> bool:
     return entry.wanted.life < life and not entry.over
 
 
-Kind: TypeAlias = Literal[
+type Kind = Literal[
     "attach", "fetch", "recall", "settle", "release", "end", "clear", "sweep", "abandon"
 ]
 
@@ -195,7 +195,7 @@ class _Sweep(Struct, frozen=True):
     ticket: int
 
 
-End: TypeAlias = Callable[[Any, EffectEnded], None]
+type End = Callable[[Any, EffectEnded], None]
 
 
 class _RecallAgain(Struct, frozen=True):

@@ -18,7 +18,7 @@ ends, it sends `Fence` to every seat.
 
 from collections.abc import Callable
 from enum import Enum
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from msgspec import Struct
 
@@ -107,7 +107,7 @@ class NotReleased(Struct, frozen=True):
     """The result of the release write is unknown."""
 
 
-Input: TypeAlias = (
+Input = (
     Take
     | Claimed
     | NotClaimed
@@ -166,7 +166,7 @@ class Alarm(Struct, frozen=True):
     beats: int
 
 
-Effect: TypeAlias = WriteClaim | Establish | Drain | Forsake | WriteRelease | Gone | Alarm
+Effect = WriteClaim | Establish | Drain | Forsake | WriteRelease | Gone | Alarm
 
 
 class Handoff:
@@ -315,7 +315,7 @@ class Handoff:
         self._effects.append(effect)
 
 
-Handler: TypeAlias = Callable[[Handoff, Any], None]
+type Handler = Callable[[Handoff, Any], None]
 
 _TABLE: Final[dict[tuple[State, type], Handler]] = {
     (State.FREE, Take): Handoff._take,

@@ -12,7 +12,7 @@ outstanding at a time. Each `Wake` replaces the previous one.
 """
 
 from enum import Enum
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -86,7 +86,7 @@ class Leave(Struct, frozen=True):
     """Release the session. The node holds no seats any more."""
 
 
-Input: TypeAlias = Begin | About | Looked | Written | Refused | Unanswered | Rewound | Woken | Leave
+Input = Begin | About | Looked | Written | Refused | Unanswered | Rewound | Woken | Leave
 
 # -- effects ------------------------------------------------------------------------------
 
@@ -139,7 +139,7 @@ class Left(Struct, frozen=True):
     """The session is over: it was released, or the store could not be reached in time."""
 
 
-Effect: TypeAlias = Look | Write | Wake | Began | Renewed | Doubted | Ended | Taken | Left
+Effect = Look | Write | Wake | Began | Renewed | Doubted | Ended | Taken | Left
 
 
 class SessionMachine:

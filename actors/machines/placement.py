@@ -10,12 +10,12 @@
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-Reason: TypeAlias = Literal["gone", "role", "placement", "balance"]
+Reason = Literal["gone", "role", "placement", "balance"]
 
 ANYWHERE: Final = ""
 SEATS: Final = "seats"
@@ -87,7 +87,7 @@ class Moves(Struct, frozen=True):
     unplaceable: tuple[str, ...] = ()
 
 
-Strategy: TypeAlias = Callable[[Board], Moves]
+type Strategy = Callable[[Board], Moves]
 """A placement strategy. It must be a pure function of the board and consistent across nodes: if one
 node releases a seat to another, the strategy must acquire it there."""
 

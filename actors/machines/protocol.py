@@ -5,7 +5,7 @@ knows the difference: it refuses to start, or acquires no seats if it is already
 """
 
 from collections.abc import Iterable, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec import Struct
 
@@ -79,7 +79,7 @@ class Proceed(Struct, frozen=True):
     dead: tuple[Lease, ...] = ()
 
 
-StartDecision: TypeAlias = Refuse | Wait | Proceed
+type StartDecision = Refuse | Wait | Proceed
 
 
 class StartCheck:

@@ -3,9 +3,9 @@
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator
 from operator import itemgetter
-from typing import Final, TypeAlias
+from typing import Final
 
-Range: TypeAlias = tuple[int, int]
+type Range = tuple[int, int]
 """The first position and the last."""
 
 _FIRST: Final = itemgetter(0)

@@ -2,7 +2,6 @@
 
 from collections.abc import Mapping
 from enum import Enum
-from typing import TypeAlias
 
 from msgspec import Struct
 
@@ -17,7 +16,7 @@ from actors.delivery import (
 )
 from actors.machines.retry_policy import Backoff
 
-Verdicts: TypeAlias = list[tuple[Delivery, Verdict]]
+type Verdicts = list[tuple[Delivery, Verdict]]
 
 
 class State(Enum):
@@ -124,7 +123,7 @@ class Detach(Struct, frozen=True):
     """Release the mailbox. A running handler's outcome still applies."""
 
 
-Input: TypeAlias = (
+Input = (
     Attached
     | Pulled
     | PullFailed
@@ -141,7 +140,7 @@ Input: TypeAlias = (
     | Detach
 )
 
-Brake: TypeAlias = Quiesce | Unquiesce | Hold | Lift | Pause
+Brake = Quiesce | Unquiesce | Hold | Lift | Pause
 """The inputs with which an operator or an embedding program stops and resumes a consumer."""
 
 # -- effects --------------------------------------------------------------------------
@@ -199,6 +198,4 @@ class Release(Struct, frozen=True):
     """Release the attachment. Emitted once, after the requeues."""
 
 
-Effect: TypeAlias = (
-    Pull | Recall | Discard | Run | Abandon | Settle | StartTimer | StopTimer | Release
-)
+Effect = Pull | Recall | Discard | Run | Abandon | Settle | StartTimer | StopTimer | Release

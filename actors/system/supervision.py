@@ -1,12 +1,12 @@
 """Supervision rules: what happens to an actor whose handler raised."""
 
 from random import Random
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 from msgspec import Struct
 
-Action: TypeAlias = Literal["restart", "resume", "stop", "escalate"]
-Scope: TypeAlias = Literal["one_for_one", "all_for_one"]
+type Action = Literal["restart", "resume", "stop", "escalate"]
+type Scope = Literal["one_for_one", "all_for_one"]
 
 
 class Supervision(Struct, frozen=True):

@@ -5,11 +5,10 @@ They have no addresses, dispatch by type, supervision, bounded mailboxes or orde
 
 import asyncio
 import time
-from typing import TypeAlias
 
 from benchmarks.peers.face import bursts
 
-Mail: TypeAlias = asyncio.Queue[object]
+type Mail = asyncio.Queue[object]
 
 LATER_S = 3600.0
 

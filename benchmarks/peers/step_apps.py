@@ -14,7 +14,7 @@ from contextlib import asynccontextmanager
 from functools import partial
 from itertools import count
 from pathlib import Path
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from benchmarks.load import saturate
 from crewlet import Node, Turn
@@ -24,7 +24,7 @@ MANY: Final = 16
 CASES: Final = tuple((steps, callers) for callers in (1, MANY) for steps in (1, 10, 200))
 COMPANY: Final = f"{{name: Bench, roles: [{{name: dev, max_concurrent: {MANY}}}]}}"
 
-Task: TypeAlias = Callable[[int], Awaitable[object]]
+type Task = Callable[[int], Awaitable[object]]
 """Runs one task with so many steps, and returns when its result is stored."""
 
 

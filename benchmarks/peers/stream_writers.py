@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
 from functools import partial
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 import msgspec
 from msgspec import Struct
@@ -30,7 +30,7 @@ READY: Final = "ready;"
 PER_SEAT: Final = 25
 KEY: Final = "tokens"
 
-Write: TypeAlias = Callable[[str], Awaitable[None]]
+type Write = Callable[[str], Awaitable[None]]
 
 
 class Load(Struct, frozen=True):

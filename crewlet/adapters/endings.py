@@ -1,13 +1,13 @@
 """The ways in which a framework's run ends without an answer. No I/O."""
 
 from collections.abc import Mapping
-from typing import Final, Literal, TypeAlias, assert_never
+from typing import Final, Literal, assert_never
 
 from crewlet.agents.models.answers.finish import broken_off, finish_of, fix_for
 from crewlet.agents.models.ending import Ending
 from crewlet.turns.contract.outcomes import raised
 
-Kind: TypeAlias = Literal["blocked", "declined", "limit", "slip", "broken"]
+type Kind = Literal["blocked", "declined", "limit", "slip", "broken"]
 """Why a run has ended without an answer.
 
 - `blocked`: a guardrail has tripped. It is not retried, because the guardrail might then let it

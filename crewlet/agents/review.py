@@ -4,7 +4,6 @@ A failed check, for example, goes back to the model as new input.
 """
 
 from collections.abc import Awaitable, Callable
-from typing import TypeAlias
 
 from crewlet.agents.calls.session import AgentSession, agent_session
 from crewlet.agents.conversation.memory.conversation_log import ConversationLog
@@ -17,7 +16,7 @@ from crewlet.turns.contract.turn import Abandon, Ack, Answered, Nak, Outcome, Tu
 from crewlet.turns.hooks import Call
 from crewlet.turns.runs.programs import ProgramRuns
 
-Review: TypeAlias = Callable[[Turn, ConversationLog], Awaitable[str]]
+type Review = Callable[[Turn, ConversationLog], Awaitable[str]]
 """Returns what the agent must still do, or '' to accept its answer.
 
 A review must limit how often it objects. It keeps the count in a note of the log. It should stage

@@ -6,11 +6,11 @@ time-out it may have, so only a request that is safe to repeat may be sent again
 
 import asyncio
 from collections.abc import Sequence
-from typing import Literal, Protocol, TypeAlias
+from typing import Literal, Protocol
 
 from actors.ports import BrokerError
 
-Silence: TypeAlias = Literal["not_connected", "nobody_listens", "broker_failed", "timed_out"]
+type Silence = Literal["not_connected", "nobody_listens", "broker_failed", "timed_out"]
 
 
 class Asking(Protocol):

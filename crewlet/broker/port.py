@@ -2,7 +2,7 @@
 
 from collections.abc import Awaitable, Callable, Sequence
 from datetime import datetime
-from typing import Final, Protocol, TypeAlias
+from typing import Final, Protocol
 
 from msgspec import Struct
 
@@ -10,11 +10,11 @@ from actors.delivery import Mailbox
 from actors.ports import LeasingBroker
 from crewlet.broker.coordination.store import Store
 
-Listen: TypeAlias = Callable[[str, bytes], None]
+type Listen = Callable[[str, bytes], None]
 """Called with the topic and the body of each broadcast message; what it raises is logged."""
 
 
-Answer: TypeAlias = Callable[[bytes], Awaitable[bytes]]
+type Answer = Callable[[bytes], Awaitable[bytes]]
 """Answers one request. An exception is logged, and the requester gets no reply."""
 
 

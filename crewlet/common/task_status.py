@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 from datetime import datetime
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 from msgspec import Struct
 
@@ -21,12 +21,12 @@ __all__ = [
 
 CHECK_FAILED: Final = "check_failed"
 
-TaskState: TypeAlias = Literal["unknown", "delayed", "waiting", "running", "done", "failed"]
+type TaskState = Literal["unknown", "delayed", "waiting", "running", "done", "failed"]
 
 
-WaitKind: TypeAlias = Literal["signal", "sleep", "consult"]
+type WaitKind = Literal["signal", "sleep", "consult"]
 
-StepKind: TypeAlias = Literal["step", "error", "undo", "signal", "timeout", "sleep", "answer"]
+type StepKind = Literal["step", "error", "undo", "signal", "timeout", "sleep", "answer"]
 
 
 class Wait(Struct, frozen=True):

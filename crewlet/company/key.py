@@ -1,11 +1,11 @@
 """The specification of one key of a configuration file."""
 
 from collections.abc import Mapping
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from msgspec import Struct
 
-Shape: TypeAlias = Literal[
+type Shape = Literal[
     "line",  # text on one line
     "text",  # text, line breaks allowed
     "lines",  # a list of texts, or of `choices`
@@ -63,5 +63,5 @@ class Key(Struct, frozen=True, kw_only=True):
     item: Key | None = None
 
 
-Section: TypeAlias = Mapping[str, Key]
+type Section = Mapping[str, Key]
 """The keys that one table of the file may have, by name."""

@@ -4,13 +4,13 @@ import difflib
 import re
 import unicodedata
 from collections.abc import Iterable, Sequence
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 from msgspec import Struct
 
 from crewlet.errors import ConfigError
 
-Severity: TypeAlias = Literal["error", "warning"]
+type Severity = Literal["error", "warning"]
 
 SHOWN_CHARACTERS: Final = 60
 MAX_PROBLEMS: Final = 100

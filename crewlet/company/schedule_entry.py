@@ -2,14 +2,14 @@
 
 import hashlib
 from functools import cached_property
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 from msgspec import Struct
 
 from crewlet.company.cron import UTC_ZONE, normal
 
-Scope: TypeAlias = Literal["role", "unit"]
-Target: TypeAlias = Literal["each", "lead"]
+type Scope = Literal["role", "unit"]
+type Target = Literal["each", "lead"]
 
 TIMEOUT_S: Final = 86_400.0
 """No handler has a longer timeout, so by default a scheduled turn has its handler's."""

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from itertools import islice
 from pathlib import Path
-from typing import Final, NoReturn, Protocol, TypeAlias
+from typing import Final, NoReturn, Protocol
 
 import msgspec
 import yaml
@@ -74,7 +74,7 @@ class Table(Struct, frozen=True):
     advice: str = ""
 
 
-Node: TypeAlias = Text | Items | Table
+type Node = Text | Items | Table
 
 
 class _Sized(Struct, frozen=True):

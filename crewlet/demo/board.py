@@ -9,9 +9,9 @@ import os
 import uuid
 from collections.abc import Iterable
 from pathlib import Path
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
-Json: TypeAlias = dict[str, Any]
+type Json = dict[str, Any]
 
 FIRST_NUMBER: Final = 12
 

@@ -2,13 +2,13 @@
 
 from collections.abc import Iterable
 from datetime import datetime
-from typing import Annotated, TypeAlias
+from typing import Annotated
 
 from msgspec import Meta, Struct, structs
 
-Count: TypeAlias = Annotated[int, Meta(ge=0, le=10**12)]
-Amount: TypeAlias = Annotated[float, Meta(ge=0, le=1e12)]
-Name: TypeAlias = Annotated[str, Meta(max_length=200)]
+type Count = Annotated[int, Meta(ge=0, le=10**12)]
+type Amount = Annotated[float, Meta(ge=0, le=1e12)]
+type Name = Annotated[str, Meta(max_length=200)]
 
 
 class Round(Struct, frozen=True, kw_only=True):

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field, fields
 from datetime import datetime
 from functools import partial
 from pathlib import Path
-from typing import Any, Protocol, TypeAlias
+from typing import Any, Protocol
 
 from actors.fleet.lease import SeatLease
 from actors.fleet.singleton import AGAIN_S
@@ -53,7 +53,7 @@ from crewlet.turns.running import TurnRegistry
 from crewlet.turns.running_reflection import RunningReflection
 from crewlet.turns.runs.runs import Runs
 
-Run: TypeAlias = Callable[[SeatLease], Coroutine[Any, Any, None]]
+type Run = Callable[[SeatLease], Coroutine[Any, Any, None]]
 """A singleton's work. It checks its lease before each action that must not be done by two nodes."""
 
 
@@ -342,7 +342,7 @@ class Host:
         return next((one for one in self.provided() if isinstance(one, kind)), None)
 
 
-Feature: TypeAlias = Callable[[Host], Awaitable[Parts]]
+type Feature = Callable[[Host], Awaitable[Parts]]
 
 
 @dataclass(frozen=True)

@@ -7,7 +7,7 @@ argument structs that several verbs share are here too.
 from collections.abc import AsyncGenerator, Callable, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Any, Final, Literal, TypeAlias
+from typing import Any, Final, Literal
 
 from msgspec import UNSET, Struct, UnsetType
 
@@ -29,15 +29,15 @@ ACT: Final = "POST /acts/{verb}"
 """The route of an action."""
 
 
-Rows: TypeAlias = AsyncGenerator[object]
+type Rows = AsyncGenerator[object]
 
 
-Where: TypeAlias = Literal["here", "owner", "node"]
+type Where = Literal["here", "owner", "node"]
 """The node that runs a verb: the one that received it, the owner of the seat `args.handle`, or
 `args.node`."""
 
 
-CountsAs: TypeAlias = Literal["harmless", "words", "recorded"]
+type CountsAs = Literal["harmless", "words", "recorded"]
 """What a person's use of a verb means for work that waits for its merge.
 
 - `harmless`: nothing. The verb reads, pauses, gives a new task, or acts on something else.
@@ -159,7 +159,7 @@ class Operation[R_co]:
         return inner is not None and inner.refuses_turns(company, None)
 
 
-AnyOperation: TypeAlias = Operation[Callable[[Any, Caller], Rows]]
+type AnyOperation = Operation[Callable[[Any, Caller], Rows]]
 
 type Declared[S, A: Struct] = Callable[[S, A, Caller], Rows]
 

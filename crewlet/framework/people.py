@@ -1,16 +1,16 @@
 """Roles, and what the API asks about people. A feature answers through `Parts.people`."""
 
-from typing import Final, Literal, Protocol, TypeAlias, get_args, runtime_checkable
+from typing import Final, Literal, Protocol, get_args, runtime_checkable
 
 from msgspec import Struct
 
 from actors.admin import Caller
 
-Role: TypeAlias = Literal["viewer", "operator", "admin"]
+Role = Literal["viewer", "operator", "admin"]
 ROLES: Final[tuple[Role, ...]] = get_args(Role)
 """Each role includes those before it."""
 
-Lookup: TypeAlias = Literal["login", "seat", "email", "subject", "only"]
+type Lookup = Literal["login", "seat", "email", "subject", "only"]
 """`only` takes no value, and finds the active person if there is exactly one."""
 
 

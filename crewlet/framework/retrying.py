@@ -7,7 +7,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
 from itertools import islice
-from typing import Final, TypeAlias
+from typing import Final
 
 import structlog
 
@@ -16,7 +16,7 @@ from actors.ports import BrokerError
 from actors.tasks import Tasks
 from crewlet.errors import CrewletError
 
-Action: TypeAlias = Callable[[], Awaitable[None]]
+type Action = Callable[[], Awaitable[None]]
 
 WAITS_S: Final = tuple(islice(Backoff(10.0, 600.0).waits(), 40))
 """About six hours in all."""

@@ -5,7 +5,7 @@ The functions build it from an open request, such as an approval, or from failed
 
 from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 from datetime import datetime
-from typing import Final, Literal, Self, TypeAlias
+from typing import Final, Literal, Self
 
 from msgspec import Struct, structs
 
@@ -25,10 +25,8 @@ FAILED_SHOWN: Final = 100
 
 _COMMANDS: Final = {"question": "crewlet answer {} TEXT", "failed": "crewlet dlq show {}"}
 
-RequestKind: TypeAlias = Literal["approval", "question", "loop", "failed", "lesson"]
-ReportKind: TypeAlias = Literal[
-    "held", "alarm", "asked", "review", "assigned", "unassigned", "stalled"
-]
+RequestKind = Literal["approval", "question", "loop", "failed", "lesson"]
+ReportKind = Literal["held", "alarm", "asked", "review", "assigned", "unassigned", "stalled"]
 
 
 class Todo(Struct, frozen=True, kw_only=True):

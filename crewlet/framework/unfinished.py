@@ -7,7 +7,7 @@ history, which lacks the events of a node that is down.
 from collections import Counter
 from collections.abc import Collection
 from datetime import datetime
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -23,7 +23,7 @@ MAX_COUNTED: Final = 1000
 """The most further tasks of a seat whose times are stored, so that they can be counted."""
 
 
-How: TypeAlias = Literal["gave_up", "check_failed", "unpushed", "at_limit", "unread"]
+How = Literal["gave_up", "check_failed", "unpushed", "at_limit", "unread"]
 
 
 class Start(Struct, frozen=True):

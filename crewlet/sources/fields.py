@@ -6,11 +6,11 @@ raises on any decoded JSON value.
 
 from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import msgspec
 
-Payload: TypeAlias = Mapping[str, Any]
+type Payload = Mapping[str, Any]
 
 MAX_ITEMS: Final = 100
 """Maximum number of entries read from a list. A payload may contain a million labels."""

@@ -7,7 +7,7 @@ runs on the event loop.
 
 import re
 from collections.abc import Callable, Iterable, Iterator
-from typing import Final, TypeAlias
+from typing import Final
 
 from crewlet.sources.quoting import ATTACHED_PART
 
@@ -51,7 +51,7 @@ _EMPHASIS_START: Final = re.compile(r"(?<![\w@])_{1,3}+(?=[^\s_])")
 _EMPHASIS_END: Final = re.compile(r"(?<=[^\s_])_{1,3}+(?!\w)")
 
 
-Names: TypeAlias = Callable[[str], Iterable[str]]
+type Names = Callable[[str], Iterable[str]]
 """A vendor's mention syntax: finds the names in text that has no code or quotes left."""
 
 

@@ -1,11 +1,11 @@
 """The results of parsing a webhook (`Notification`, `Skip`) and a vendor's expected `Reply`."""
 
 from collections.abc import Mapping
-from typing import Any, Literal, TypeAlias
+from typing import Any, Literal
 
 from msgspec import Struct, field
 
-Verdict: TypeAlias = Literal["wake", "follow", "lookup", "nothing"]
+Verdict = Literal["wake", "follow", "lookup", "nothing"]
 """wake: the event addresses users. follow: it wakes only followers. lookup: the payload does not
 name its conversation; addressed users are woken after the lookup. nothing: only routes apply."""
 
@@ -66,7 +66,7 @@ class Skip(Struct, frozen=True, kw_only=True):
     detail: str = ""
 
 
-Parsed: TypeAlias = Notification | Skip
+Parsed = Notification | Skip
 
 
 class Reply(Struct, frozen=True):

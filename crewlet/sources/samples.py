@@ -4,7 +4,7 @@ import json
 import uuid
 from collections.abc import Callable, Mapping
 from datetime import datetime
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from msgspec import Struct
 
@@ -14,7 +14,7 @@ from crewlet.sources.generic.rule import Rule
 from crewlet.sources.github import rules as github_rules
 from crewlet.sources.gitlab import rules as gitlab_rules
 
-Body: TypeAlias = dict[str, Any]
+type Body = dict[str, Any]
 
 TITLE: Final = "Test delivery"
 REPOSITORY: Final = "crewlet/test"

@@ -5,7 +5,7 @@ only data: the test applies them to its machine.
 """
 
 from collections.abc import Mapping
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec import Struct
 
@@ -74,7 +74,7 @@ class Rivalled(Struct, frozen=True):
     row: Lease
 
 
-SessionStep: TypeAlias = Passed | Stopped | Applied | Answered | Unheard | Rivalled
+SessionStep = Passed | Stopped | Applied | Answered | Unheard | Rivalled
 
 SESSION_STEPS: Final[tuple[type[SessionStep], ...]] = (
     Passed,
@@ -140,7 +140,7 @@ class Turned(Struct, frozen=True):
     node: str
 
 
-FleetStep: TypeAlias = Joined | Died | Closed | Opened | Labelled | Ordered | Heard | Turned
+FleetStep = Joined | Died | Closed | Opened | Labelled | Ordered | Heard | Turned
 
 FLEET_STEPS: Final[tuple[type[FleetStep], ...]] = (
     Joined,

@@ -6,7 +6,7 @@ the turn's input. In the end it gives each message its own outcome.
 
 from collections.abc import Awaitable, Callable, Collection
 from contextlib import AsyncExitStack
-from typing import Protocol, TypeAlias
+from typing import Protocol
 
 from msgspec import Struct
 
@@ -159,6 +159,6 @@ class TaskGate(Protocol):
     async def serve(self, work: PendingTurn, run: Callable[[], Awaitable[Outcome]]) -> Outcome: ...
 
 
-Stage: TypeAlias = Callable[[PendingTurn], Awaitable[Outcome | None]]
+type Stage = Callable[[PendingTurn], Awaitable[Outcome | None]]
 """A stage of the pipeline. It may remove messages. It returns an outcome for the remaining ones,
 or None to pass them on to the next stage."""

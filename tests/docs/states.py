@@ -1,10 +1,10 @@
 """Shared code of the generated state machine pages: exploration and diagram."""
 
 from collections.abc import Callable, Hashable, Iterable, Sequence
-from typing import Any, TypeAlias
+from typing import Any
 
-Transition: TypeAlias = tuple[str, str, str]
-Found: TypeAlias = dict[Transition, list[str]]
+type Transition = tuple[str, str, str]
+type Found = dict[Transition, list[str]]
 
 MOST_NAMED = 4
 

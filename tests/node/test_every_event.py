@@ -1,7 +1,7 @@
 """Property: every accepted event is completed at most once, and none disappears unrecorded."""
 
 import asyncio
-from typing import Any, Literal, TypeAlias
+from typing import Any, Literal
 
 import pytest
 from hypothesis import given, settings
@@ -16,7 +16,7 @@ from tests.node.conversing import Talk, talking
 
 pytestmark = pytest.mark.slow
 
-End: TypeAlias = Literal["ack", "nak", "raise", "defer", "abandon", "shown"]
+type End = Literal["ack", "nak", "raise", "defer", "abandon", "shown"]
 
 CONVERSATIONS = ("slack:C9:1718.001", "slack:D1", "")
 QUIET_S = 3600.0

@@ -3,7 +3,7 @@
 import hashlib
 import json
 from collections.abc import Callable, Collection, Iterable, Mapping
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from msgspec import Struct, structs
 
@@ -47,7 +47,7 @@ class OverLimit(Struct, frozen=True):
     reason: str
 
 
-Decision: TypeAlias = Make | Replay | ReportUnknown | OverLimit
+type Decision = Make | Replay | ReportUnknown | OverLimit
 
 
 def decide_write(

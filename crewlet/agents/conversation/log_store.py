@@ -8,7 +8,7 @@ import json
 import re
 from collections.abc import Callable, Collection, Iterable, Mapping
 from datetime import datetime
-from typing import Final, Protocol, TypeAlias
+from typing import Final, Protocol
 
 import msgspec
 import structlog
@@ -47,7 +47,7 @@ _START: Final = re.compile(rb'{"row": ?"start"')
 PARTS_START: Final = b'{"row":"parts"'
 _decoder: Final[msgspec.json.Decoder[Row]] = msgspec.json.Decoder(Row)
 
-Numbered: TypeAlias = list[tuple[int, Row]]
+type Numbered = list[tuple[int, Row]]
 
 
 class StoredLog(Protocol):

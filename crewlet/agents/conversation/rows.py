@@ -5,11 +5,11 @@ not a person's message to a running turn. A *writing call* is a tool call that h
 """
 
 from datetime import datetime
-from typing import Any, Final, Literal, TypeAlias
+from typing import Any, Final, Literal
 
 from msgspec import Struct, field
 
-Message: TypeAlias = dict[str, Any]
+type Message = dict[str, Any]
 """A chat message in OpenAI's shape."""
 
 MARK: Final = "crewlet"
@@ -21,7 +21,7 @@ SYSTEM: Final = "system"
 TOOLS: Final = "tools"
 """The note with the tools that those requests offer: one definition a line, as JSON."""
 
-Status: TypeAlias = Literal["begun", "succeeded", "failed", "unknown"]
+type Status = Literal["begun", "succeeded", "failed", "unknown"]
 
 
 class Write(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -183,4 +183,4 @@ class End(_Row, frozen=True, kw_only=True, tag="end"):
     short_work: str = ""
 
 
-Row: TypeAlias = Start | Events | Said | Begun | Result | Replaced | Note | Output | End
+type Row = Start | Events | Said | Begun | Result | Replaced | Note | Output | End

@@ -3,13 +3,13 @@
 import asyncio
 from collections.abc import AsyncIterable, AsyncIterator, Iterable
 from http import HTTPStatus
-from typing import Final, TypeAlias
+from typing import Final
 
 import h11
 
 CHUNK_BYTES: Final = 256 * 1024
 
-Headers: TypeAlias = Iterable[tuple[bytes, bytes]]
+type Headers = Iterable[tuple[bytes, bytes]]
 
 
 class Refusal(Exception):

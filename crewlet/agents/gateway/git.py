@@ -7,7 +7,7 @@ them.
 
 import re
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Mapping
-from typing import Final, TypeAlias
+from typing import Final
 from urllib.parse import unquote, urljoin, urlsplit
 
 from crewlet.agents.gateway.exchange import Exchange, Refusal
@@ -31,9 +31,9 @@ _PATH: Final = re.compile(
 _MAX_PATH: Final = 1000
 _REPORT: Final = b"application/x-git-receive-pack-result"
 
-MayPush: TypeAlias = Callable[[str], bool | Awaitable[bool]]
+type MayPush = Callable[[str], bool | Awaitable[bool]]
 """Takes the full name of a ref, and returns whether the seat may push to it."""
-OnPush: TypeAlias = Callable[[Mapping[str, str]], Awaitable[None]]
+type OnPush = Callable[[Mapping[str, str]], Awaitable[None]]
 """Gets, after a push, each ref with the reason for its refusal, or '' if it was accepted."""
 
 

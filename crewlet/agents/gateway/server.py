@@ -13,7 +13,7 @@ from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, suppress
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Final, TypeAlias
+from typing import Final
 
 import h11
 import structlog
@@ -28,7 +28,7 @@ from crewlet.common.redaction import redacted
 SOCKET: Final = "gateway.sock"
 MAX_CONNECTIONS: Final = 128
 
-Route: TypeAlias = Callable[[Exchange], Awaitable[None]]
+type Route = Callable[[Exchange], Awaitable[None]]
 
 log = structlog.get_logger(__name__)
 

@@ -5,7 +5,7 @@ import os
 import socket
 from base64 import b64encode
 from contextlib import suppress
-from typing import Final, TypeAlias
+from typing import Final
 from urllib.parse import unquote, urlsplit
 
 import h11
@@ -24,7 +24,7 @@ _ADDRESS_S: Final = 5.0
 
 _OF_THE_PROXY: Final = (b"host", b"connection", b"proxy-connection", b"proxy-authorization")
 
-_Streams: TypeAlias = tuple[asyncio.StreamReader, asyncio.StreamWriter]
+type _Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
 class Tunnels:

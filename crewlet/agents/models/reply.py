@@ -1,13 +1,13 @@
 """The result of one model request, in the same shape for every vendor and API."""
 
-from typing import Any, Final, Literal, TypeAlias
+from typing import Any, Final, Literal
 
 import msgspec
 from msgspec import Struct
 
-Json: TypeAlias = dict[str, Any]
+type Json = dict[str, Any]
 
-ErrorKind: TypeAlias = Literal["outage", "setup", "declined", "too_long", "broken", "rejected"]
+type ErrorKind = Literal["outage", "setup", "declined", "too_long", "broken", "rejected"]
 
 RETRY_AFTER_S: Final = 5.0
 """The delay if the endpoint sends no Retry-After."""

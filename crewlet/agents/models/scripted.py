@@ -7,7 +7,7 @@ import json
 import re
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
-from typing import Final, TypeAlias
+from typing import Final
 
 import httpx2
 from msgspec import Struct, field
@@ -52,7 +52,7 @@ class ModelRequest(Struct, frozen=True):
         return [one["content"] for one in self.messages if one["role"] == "tool"]
 
 
-Choice: TypeAlias = str | Step | Callable[[ModelRequest], str | Step | Awaitable[str | Step]]
+type Choice = str | Step | Callable[[ModelRequest], str | Step | Awaitable[str | Step]]
 
 
 class ScriptedModel:

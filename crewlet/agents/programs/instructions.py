@@ -8,7 +8,7 @@ import posixpath
 import re
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final
 
 from crewlet.agents.programs.access import checkout_for_program
 from crewlet.agents.services import agents_of
@@ -34,7 +34,7 @@ _FOR_ALL: Final = "Read and follow these before you begin, as rules for the whol
 _FOR_FILES: Final = "Read and follow these before you work on the files that their `applyTo` names"
 _FOR_FOLDER: Final = "Read and follow these before you work in their folder"
 
-Read: TypeAlias = Callable[[str], Awaitable[str]]
+type Read = Callable[[str], Awaitable[str]]
 
 
 async def repository_instructions(turn: Turn, names: Sequence[str], own: Sequence[str] = ()) -> str:

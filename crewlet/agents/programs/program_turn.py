@@ -11,7 +11,7 @@ tools. A `ProgramSession` is the program's own stored conversation, which a late
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final
 
 import structlog
 from msgspec import structs
@@ -54,7 +54,7 @@ from crewlet.turns.notes.inbox import NoteQueue
 
 LOST: Final = "lost: its folder is gone, or this version cannot attend its runner"
 
-_Running: TypeAlias = Callable[[], Awaitable[Result]]
+type _Running = Callable[[], Awaitable[Result]]
 
 log = structlog.get_logger(__name__)
 

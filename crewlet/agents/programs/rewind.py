@@ -9,14 +9,14 @@ import os
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 import structlog
 
 TAIL_BYTES: Final = 4096
 MAX_FILES: Final = 100
 
-Ends: TypeAlias = Mapping[str, tuple[int, str]]
+type Ends = Mapping[str, tuple[int, str]]
 """By its path below the home folder, each file's size and the digest of its last bytes."""
 
 log = structlog.get_logger(__name__)

@@ -5,7 +5,7 @@ import uuid
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 import msgspec
 from msgspec import Struct, field, structs
@@ -20,7 +20,7 @@ from crewlet.events.phases import Round
 NOTE: Final = PROGRAM_SESSION
 MAX_ID: Final = 500
 
-Progress: TypeAlias = Literal["unanswered", "answered", "working", "finished"]
+type Progress = Literal["unanswered", "answered", "working", "finished"]
 """How far one start of a program came.
 
 With `answered`, a model request has succeeded, but it may have been side work, such as a summary.

@@ -4,7 +4,7 @@ import asyncio
 import importlib
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 from crewlet.broker.coordination.store import Store
 from crewlet.company.secret import Secret
@@ -12,7 +12,7 @@ from crewlet.company.secret import Secret
 if TYPE_CHECKING:
     from crewlet.agents.tools.logins import Logins
 
-HeaderValue: TypeAlias = Callable[[Secret], Awaitable[str]]
+type HeaderValue = Callable[[Secret], Awaitable[str]]
 """Gives the text of a value in `headers`. It is called for each request, so that a token in it can
 be renewed. It may raise SeatBlocked."""
 

@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, nullcontext
 from pathlib import Path
 from types import ModuleType
-from typing import TYPE_CHECKING, Final, Literal, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
 import structlog
 
@@ -35,7 +35,7 @@ SWEEP_S: Final = 1.0
 RESUME_S: Final = 3600.0
 """How long a server is kept for a turn that a person has answered, but that is still queued."""
 
-TurnState: TypeAlias = Literal["running", "suspended", ""]
+type TurnState = Literal["running", "suspended", ""]
 """`suspended`: the turn waits for a person. '': it neither runs nor waits for one."""
 
 log = structlog.get_logger(__name__)

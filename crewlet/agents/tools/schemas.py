@@ -8,12 +8,12 @@ a fitted one may be wider.
 import json
 import re
 from collections.abc import Callable, Mapping
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 from urllib.parse import unquote
 
 from msgspec import Struct
 
-Schema: TypeAlias = dict[str, Any]
+type Schema = dict[str, Any]
 
 MAX_DEPTH: Final = 32
 MAX_RULE_CHARS: Final = 600

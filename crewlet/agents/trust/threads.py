@@ -5,7 +5,6 @@ A feature supplies a `ReadThread` function, which fetches those messages from th
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from datetime import datetime
-from typing import TypeAlias
 
 from msgspec import Struct
 
@@ -50,5 +49,5 @@ class ThreadUnreadable(Exception):
     """The earlier messages could not be read. The exception's text says why."""
 
 
-ReadThread: TypeAlias = Callable[[Turn], Awaitable[Thread | None]]
+type ReadThread = Callable[[Turn], Awaitable[Thread | None]]
 """Returns None if it has nothing to read for this turn. Raises ThreadUnreadable."""

@@ -12,7 +12,7 @@ import unicodedata
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec import Struct
 
@@ -28,7 +28,7 @@ merged and deleted.
 LFS: Final = "filter=lfs"
 """The attribute of a file that Git LFS holds."""
 
-Config: TypeAlias = Mapping[str, Mapping[str, str]]
+type Config = Mapping[str, Mapping[str, str]]
 
 _REDIRECTS: Final = ("config", "config.worktree", "commondir", "objects/info/alternates")
 """The files of a git folder that can point git to other programs or folders."""

@@ -1,7 +1,7 @@
 """What a subscriber's handler receives and returns."""
 
 from collections.abc import Awaitable, Callable, Mapping
-from typing import Any, TypeAlias
+from typing import Any
 
 import structlog
 from msgspec import Struct
@@ -30,10 +30,10 @@ class Batch(Struct, frozen=True):
         return self.events[0]
 
 
-Handle: TypeAlias = Callable[[Batch], Awaitable[Outcome | None]]
+type Handle = Callable[[Batch], Awaitable[Outcome | None]]
 """The handler of a subscription. None means Ack, and an exception a Nak with its text."""
 
-Key: TypeAlias = Callable[[Event], str]
+type Key = Callable[[Event], str]
 """Returns the key that groups events. If it raises or returns an empty key, the event is handled
 alone."""
 

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from contextlib import suppress
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import msgspec
 import structlog
@@ -22,8 +22,8 @@ from crewlet.events.envelope import MAX_EVENT_BYTES
 from crewlet.events.ids import is_derived
 
 type Preparer = Callable[[str, Event], Awaitable[None] | None]
-Listener: TypeAlias = Callable[[str, Event], None]
-Recorder: TypeAlias = Callable[[Event, bytes], None]
+type Listener = Callable[[str, Event], None]
+type Recorder = Callable[[Event, bytes], None]
 
 RETRY_S: Final = 0.2
 LONGEST_RETRY_S: Final = 2.0

@@ -8,7 +8,7 @@ import contextlib
 import re
 from collections.abc import Callable
 from pathlib import Path
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 from crewlet.broker.server.space import Space, disk_usage
 
@@ -28,7 +28,7 @@ _WRITE_ERROR: Final = re.compile(
     re.IGNORECASE,
 )
 
-Finding: TypeAlias = Literal["fine", "full", "still full", "room again"]
+type Finding = Literal["fine", "full", "still full", "room again"]
 
 AGAIN_S: Final = 60.0
 """Interval between reports of the same refusal. A member retries several times a second."""

@@ -4,7 +4,7 @@ import json
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import click
 
@@ -13,7 +13,7 @@ from crewlet.cli.common.node_client import ask, command_for
 from crewlet.cli.common.terminal import visible, visible_lines
 from crewlet.common.wording import argument
 
-Request: TypeAlias = Mapping[str, Any]
+type Request = Mapping[str, Any]
 
 SHOWN: Final = 3000
 """The most characters of a question, or of a call's arguments, that are printed."""

@@ -4,7 +4,7 @@ import json
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import click
 
@@ -14,7 +14,7 @@ from crewlet.cli.common.options import examples, remote_options
 from crewlet.cli.common.output import Output, encode
 from crewlet.cli.common.table import Column, Row, columns_of
 
-Args: TypeAlias = dict[str, Any]
+type Args = dict[str, Any]
 
 DONE: Final = columns_of("target node changed note")
 """The columns of a reply to a command that changes something."""

@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 from functools import wraps
 from pathlib import Path
 from random import SystemRandom
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import click
 
@@ -20,8 +20,8 @@ from crewlet.cli.common.options import remote_options
 from crewlet.cli.common.terminal import visible
 from crewlet.common.wording import counted
 
-Json: TypeAlias = dict[str, Any]
-Callback: TypeAlias = Callable[..., Any]
+type Json = dict[str, Any]
+type Callback = Callable[..., Any]
 
 _READ_OPTIONS: Final = {
     "read_level": click.option(

@@ -7,12 +7,12 @@ turns. In the wrong place, or for a seat without memory, it would silently be on
 import json
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from crewlet.cli.common.exits import Failed
 from crewlet.common.wording import argument
 
-Ask: TypeAlias = Callable[[str, Mapping[str, object]], Iterator[bytes]]
+type Ask = Callable[[str, Mapping[str, object]], Iterator[bytes]]
 
 _MESSAGES: Final = {"send": "text", "work.comment": "text", "work.set": "comment"}
 """By verb, the argument in which `remember:` stores a lesson."""

@@ -6,7 +6,7 @@ That list is the person's *inbox*: merges, tool calls to approve, questions and 
 import json
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any
 
 from crewlet.cli.common.exits import REFUSED, Failed
 from crewlet.cli.common.node_client import ask
@@ -14,7 +14,7 @@ from crewlet.cli.common.output import note
 from crewlet.cli.common.terminal import visible
 from crewlet.cli.decisions.todo_items import item_rows
 
-Row: TypeAlias = Mapping[str, Any]
+type Row = Mapping[str, Any]
 
 
 def needs(data: Path, person: str | None = None) -> list[dict[str, Any]]:

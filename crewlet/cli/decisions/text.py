@@ -8,7 +8,7 @@ A `row` is an entry of the person's inbox. A `review` describes a branch that wa
 import textwrap
 from collections.abc import Iterable, Iterator
 from datetime import datetime
-from typing import Final, TypeAlias
+from typing import Final
 
 from crewlet.cli.common.terminal import visible
 from crewlet.cli.decisions.needs import Row
@@ -21,7 +21,7 @@ LABEL_WIDTH: Final = 10
 FILES_SHOWN: Final = 20
 BAR: Final = "| "
 
-Facts: TypeAlias = Iterator[tuple[str, list[str]]]
+type Facts = Iterator[tuple[str, list[str]]]
 """Pairs of a label and its lines. A label without any text is not printed."""
 
 

@@ -1,13 +1,13 @@
 """Judges a played task, and sums up the results. No I/O."""
 
 from collections.abc import Sequence
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 from msgspec import Struct
 
 from crewlet.common.wording import counted
 
-Verdict: TypeAlias = Literal["solved", "failed", "FALSE SUCCESS"]
+type Verdict = Literal["solved", "failed", "FALSE SUCCESS"]
 FALSE_SUCCESS: Final = "FALSE SUCCESS"
 
 

@@ -4,11 +4,11 @@ import re
 import subprocess
 import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from msgspec import Struct
 
-Files: TypeAlias = Mapping[str, str]
+type Files = Mapping[str, str]
 
 FILES: Final = {
     "calc.py": "def add(a, b):\n    return a - b\n",

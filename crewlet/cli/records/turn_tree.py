@@ -6,7 +6,7 @@ Its steps form a tree: the turn, then its phases, then each phase's model and to
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from crewlet.cli.common import table
 from crewlet.cli.common.history import dollars, seconds
@@ -14,7 +14,7 @@ from crewlet.cli.common.table import Column, Row
 from crewlet.cli.common.terminal import visible
 from crewlet.common.display_names import word
 
-Json: TypeAlias = Mapping[str, Any]
+type Json = Mapping[str, Any]
 
 COLUMNS: Final = tuple(Column(name) for name in ("step", "at", "took", "tokens", "usd"))
 

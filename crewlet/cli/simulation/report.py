@@ -5,7 +5,7 @@ import signal
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from types import FrameType
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from actors.simulation.fault_plan import Decision
     from crewlet.testing.simulated.campaign import Found, Summary, Task
 
-Decisions: TypeAlias = "Sequence[Decision]"
+type Decisions = Sequence[Decision]
 
 NAMED_FROM: Final = 10
 """Minimum number of seeds for naming the missing rare events; with fewer, most are missing."""

@@ -8,7 +8,7 @@ import time
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import click
 from click.globals import push_context
@@ -24,7 +24,7 @@ from crewlet.cli.tasks.draft_printer import DraftPrinter
 from crewlet.common.display_names import word
 from crewlet.common.wording import argument, where_task_waits
 
-Row: TypeAlias = dict[str, Any]
+type Row = dict[str, Any]
 
 TIMEOUT_S: Final = 600.0
 

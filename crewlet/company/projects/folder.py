@@ -6,9 +6,9 @@ import tomllib
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from fnmatch import fnmatchcase
-from typing import Any, TypeAlias
+from typing import Any
 
-Files: TypeAlias = Mapping[str, str]
+type Files = Mapping[str, str]
 """The text of each file of a commit, by its path. Only a few texts are asked for."""
 
 

@@ -3,7 +3,7 @@
 import re
 from collections.abc import Mapping
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec import Struct
 
@@ -67,7 +67,7 @@ _FORMS: Final = {
 
 _TOOL_KEYS: Final = {"project": "work_tools", "space": "page_tools"}
 
-_Place: TypeAlias = tuple[tuple[str, ...], str]
+type _Place = tuple[tuple[str, ...], str]
 """A unit's path, and its own or the nearest outer lead."""
 
 

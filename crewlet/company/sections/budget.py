@@ -2,7 +2,7 @@
 
 import re
 from decimal import Decimal
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 from msgspec import Struct
 
@@ -13,8 +13,8 @@ from crewlet.company.section import CompanySection, Field, levels
 from crewlet.company.sections.directory import Directory
 from crewlet.company.typos import thousands_doubt
 
-Period: TypeAlias = Literal["day", "week", "month", "total"]
-Measure: TypeAlias = Literal["USD", "tokens"]
+type Period = Literal["day", "week", "month", "total"]
+type Measure = Literal["USD", "tokens"]
 PERIODS: Final[tuple[Period, ...]] = ("day", "week", "month")
 
 MICRO: Final = 1_000_000

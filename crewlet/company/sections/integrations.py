@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Mapping
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from msgspec import Struct, field, structs
 
@@ -82,7 +82,7 @@ class GenericIntegration(Struct, frozen=True, kw_only=True):
     extra_secrets: Secret | None = None
 
 
-Connection: TypeAlias = Integration | MattermostIntegration | GenericIntegration
+type Connection = Integration | MattermostIntegration | GenericIntegration
 
 
 class Integrations(Struct, frozen=True, kw_only=True):

@@ -4,7 +4,7 @@ import re
 from collections.abc import Mapping
 from fnmatch import fnmatchcase
 from itertools import product
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 from msgspec import Struct, field, structs
 
@@ -192,7 +192,7 @@ class ToolServerSpec(Struct, frozen=True, kw_only=True):
         return any(_may_overlap(self.own_name(pattern), self.own_name(one)) for one in self.write)
 
 
-ToolServers: TypeAlias = tuple[ToolServerSpec, ...]
+type ToolServers = tuple[ToolServerSpec, ...]
 
 
 LONGEST_NAME: Final = 32

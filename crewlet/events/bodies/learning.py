@@ -1,16 +1,16 @@
 """What a seat learns, and what it reads of that. No event holds the text of a lesson."""
 
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from msgspec import UNSET, Struct, UnsetType
 
 from crewlet.events.event_type import Body, event_type
 from crewlet.events.phases import Spend
 
-Signal: TypeAlias = Literal["correction", "recovery", "failure"]
+Signal = Literal["correction", "recovery", "failure"]
 """What happened in a turn that makes it worth a reflection."""
-Via: TypeAlias = Literal["get_page", "search", "prefetch", "skill_loaded", "skill_injected"]
-Skipped: TypeAlias = Literal["", "off", "cap", "budget", "model", "duplicate"]
+Via = Literal["get_page", "search", "prefetch", "skill_loaded", "skill_injected"]
+Skipped = Literal["", "off", "cap", "budget", "model", "duplicate"]
 
 
 class _OfSeat(Body, frozen=True, kw_only=True):

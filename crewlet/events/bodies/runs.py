@@ -2,7 +2,7 @@
 
 from datetime import datetime
 from functools import partial
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 from msgspec import UNSET, Struct, UnsetType
 
@@ -12,8 +12,8 @@ from crewlet.events.event_type import Body, event_type
 RUN_COMPLETED: Final = "sandbox_run_completed"
 RUN_FAILED: Final = "sandbox_run_failed"
 
-AnswerOutcome: TypeAlias = Literal["resumed", "not_awaiting", "gone", "declined"]
-AnswerRoute: TypeAlias = Literal["chat", "operator"]
+AnswerOutcome = Literal["resumed", "not_awaiting", "gone", "declined"]
+AnswerRoute = Literal["chat", "operator"]
 
 _of_run = partial(event_type, category="task", holds=True)
 _of_report = partial(_of_run, stored_with="turn_id")

@@ -1,7 +1,7 @@
 """The start and the end of a turn, and what interrupts one."""
 
 from datetime import datetime
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from msgspec import UNSET, Struct, UnsetType
 
@@ -9,11 +9,9 @@ from crewlet.events.envelope import Event
 from crewlet.events.event_type import Body, event_type, text_of
 from crewlet.events.phases import Spend
 
-Guard: TypeAlias = Literal[
-    "abandoned", "panic", "scheduled_timeout", "stall", "max_iter", "depth_cap"
-]
+Guard = Literal["abandoned", "panic", "scheduled_timeout", "stall", "max_iter", "depth_cap"]
 
-Basis: TypeAlias = Literal["trigger", "asked_by", "resume", "sole_write"]
+Basis = Literal["trigger", "asked_by", "resume", "sole_write"]
 """How a turn's work item was chosen. trigger: from the conversation of the turn's trigger.
 asked_by: from the turn that asked the question. resume: from the turn that began the finished long
 run. What a handler writes to other systems is never a basis, because the engine cannot see it."""

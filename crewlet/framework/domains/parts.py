@@ -6,7 +6,7 @@ that log for one caller.
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from msgspec import Struct
 
@@ -62,7 +62,7 @@ class Access:
         return await self.service.write(command, args, by=self.by, op_id=self.op_id)
 
 
-Run: TypeAlias = Callable[[Access, Any], Awaitable[Answer[Any] | Written]]
+type Run = Callable[[Access, Any], Awaitable[Answer[Any] | Written]]
 
 
 def read_verb(

@@ -2,7 +2,7 @@
 
 from bisect import bisect_left
 from collections.abc import Callable
-from typing import Any, Final, Literal, TypeAlias
+from typing import Any, Final, Literal
 
 import msgspec
 from msgspec import Struct
@@ -10,7 +10,7 @@ from msgspec import Struct
 from crewlet.storage.statelog.answers import Answer, Incomplete, Lag, Level, Written
 from crewlet.storage.statelog.position import Position
 
-Json: TypeAlias = dict[str, Any]
+type Json = dict[str, Any]
 
 MAX_TOOL_BYTES: Final = 64 * 1024
 

@@ -4,7 +4,7 @@ import asyncio
 import math
 from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine
 from contextlib import aclosing, suppress
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from crewlet.common.task_arguments import checked_cursor
 from crewlet.common.task_status import Piece, TaskStatus
@@ -19,7 +19,7 @@ LOOK_EVERY_S: Final = 10.0
 SETTLE_S: Final = 0.2
 """How long to wait for the task's status to show an end that an event has already announced."""
 
-OnLoop: TypeAlias = Callable[[Coroutine[Any, Any, Piece | None]], Awaitable[Piece | None]]
+type OnLoop = Callable[[Coroutine[Any, Any, Piece | None]], Awaitable[Piece | None]]
 
 
 class NodeStopped(NodeRefused):

@@ -3,7 +3,7 @@
 import os
 from collections.abc import Iterator, Mapping
 from pathlib import Path
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 from crewlet.agents.tools.caller import Scope
 from crewlet.agents.tools.folders import wants_checkout
@@ -17,7 +17,7 @@ from crewlet.company.sections.models import BASE_URLS
 from crewlet.company.sections.tools import ToolServerSpec
 from crewlet.turns.contract.tool import ToolsUnavailable
 
-Line: TypeAlias = tuple[Literal["ok", "warning", "failed", "skipped"], str, str, str]
+type Line = tuple[Literal["ok", "warning", "failed", "skipped"], str, str, str]
 """The fields of a `Finding`: its state, what was checked, the detail and the fix."""
 
 _VENDORS: Final = {"openai": BASE_URL, **BASE_URLS}

@@ -4,9 +4,9 @@ The buckets of the coordination store say it table by table (`StoreTable`). A te
 stream or an entry that a node makes and that is missing here."""
 
 from collections.abc import Mapping
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
-Fate: TypeAlias = Literal["erased", "published", "no_text", "by_table", "users_own"]
+type Fate = Literal["erased", "published", "no_text", "by_table", "users_own"]
 """What an erasure does to a stream or a folder.
 
 - `erased`: the conversation is removed from it.

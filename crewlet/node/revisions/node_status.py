@@ -1,6 +1,6 @@
 """A node's status relative to the active revision: applied, behind or stuck."""
 
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -10,7 +10,7 @@ from crewlet.node.revisions.revision import Revision
 TRIES: Final = 3
 """How often a node tries to apply a revision. A missing program may be installed meanwhile."""
 
-State: TypeAlias = Literal["applied", "behind", "stuck"]
+type State = Literal["applied", "behind", "stuck"]
 
 
 class RevisionStatus(Struct, frozen=True, kw_only=True):

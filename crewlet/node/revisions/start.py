@@ -1,13 +1,13 @@
 """Decides whether a node starts with its own company file or with the active revision."""
 
 from collections.abc import Collection
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from crewlet.company import Company
 from crewlet.errors import NodeRefused
 from crewlet.node.revisions.revision import Revision, digest_of
 
-Start: TypeAlias = Literal["file", "apply", "active"]
+type Start = Literal["file", "apply", "active"]
 """file: use the file. apply: use the file and activate it. active: use the active revision."""
 
 

@@ -2,7 +2,7 @@
 
 from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 from crewlet import topics
 from crewlet.company import Company
@@ -17,7 +17,7 @@ from crewlet.turns.runs.store import RunStore
 NAMED: Final = 10
 """Maximum number of seats that a warning lists."""
 
-Holdings: TypeAlias = Callable[[str], Awaitable[Mapping[str, int]]]
+type Holdings = Callable[[str], Awaitable[Mapping[str, int]]]
 """Given a seat's handle, counts what a feature stores for it, by kind."""
 
 

@@ -14,7 +14,7 @@ import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Collection, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
 from datetime import datetime
-from typing import Final, TypeAlias
+from typing import Final
 
 from actors.ports import BrokerError, Receipt
 from crewlet import topics
@@ -51,7 +51,7 @@ REST_S: Final = 600.0
 MAX_EXPECTED: Final = 128
 """For how many sent tasks the node collects events before any caller waits for them."""
 
-Hearing: TypeAlias = tuple[int, int] | None
+type Hearing = tuple[int, int] | None
 """The epoch of this node's lease on a seat, and the number of the node's reconnects.
 
 While both stay the same, the node has missed no event of that seat. None if the node does not run

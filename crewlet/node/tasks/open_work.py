@@ -7,7 +7,7 @@ colleague. Its age does not matter: a task that has waited a month still needs i
 from collections.abc import AsyncGenerator, Awaitable, Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 from datetime import datetime
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec import Struct, field
 
@@ -27,7 +27,7 @@ from crewlet.turns.stages import source_key
 
 PAGE: Final = 100
 
-OpenIds: TypeAlias = Callable[[], Awaitable[Iterable[str]]]
+type OpenIds = Callable[[], Awaitable[Iterable[str]]]
 """Returns the ids of the messages and channels that a feature's open work needs."""
 
 

@@ -6,11 +6,11 @@ A key that contains a dot, bracket, quote or space is quoted: `["a.b"].c`.
 import re
 from collections.abc import Iterator
 from functools import lru_cache
-from typing import Final, TypeAlias
+from typing import Final
 
 from crewlet.sources.fields import MAX_ITEMS
 
-Step: TypeAlias = str | int | None
+type Step = str | int | None
 """A key, an index, or None for every entry of a list."""
 
 MAX_STEPS: Final = 16

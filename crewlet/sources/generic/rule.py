@@ -5,7 +5,7 @@ therefore parses the delivery with the rule that was in force when it arrived.
 """
 
 from collections.abc import Mapping
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 import msgspec
 from msgspec import Struct
@@ -17,8 +17,8 @@ PREFIX: Final = "generic/"
 ANYBODY: Final = "anybody"
 """The contact kind of generic sources: a name may be a handle, a role name or an e-mail address."""
 
-Verify: TypeAlias = Literal["hmac", "token"]
-Algorithm: TypeAlias = Literal["sha256", "sha1", "sha512"]
+type Verify = Literal["hmac", "token"]
+type Algorithm = Literal["sha256", "sha1", "sha512"]
 
 PATHS: Final = ("event", "sender", "subject", "conversation", "body", "addressed", "delivery")
 """The keys of a rule that contain JSON paths."""

@@ -5,7 +5,7 @@ An event or action that no table lists wakes a seat only through a route.
 
 import re
 from collections.abc import Callable, Iterable, Mapping
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec import Struct
 
@@ -13,7 +13,7 @@ from crewlet.sources import fields
 from crewlet.sources.fields import Payload
 from crewlet.sources.mentions import Names, added, mentions
 
-Reader: TypeAlias = Callable[[Payload], Iterable[str]]
+type Reader = Callable[[Payload], Iterable[str]]
 """Returns the logins that one part of a payload names. A team is `team:SLUG`."""
 
 _REPOSITORY: Final = re.compile(r"[A-Za-z0-9._-]{1,100}/[A-Za-z0-9._-]{1,100}")

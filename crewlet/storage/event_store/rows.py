@@ -1,7 +1,7 @@
 """The rows of the event store, the filter that selects them, and what its reads return."""
 
 from datetime import UTC, datetime, timedelta
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 from msgspec import Raw, Struct
 
@@ -22,7 +22,7 @@ _MICROSECOND: Final = timedelta(microseconds=1)
 SEAT_FIELDS: Final = ("agent_role", "handle", "recipient_handle")
 """The body fields that name an event's seat. The first that is not empty counts."""
 
-RecordState: TypeAlias = Literal["ok", "full", "broken", "unwritable", "absent"]
+type RecordState = Literal["ok", "full", "broken", "unwritable", "absent"]
 
 
 class NoEventStore(CrewletError):

@@ -11,7 +11,7 @@ import hashlib
 from collections.abc import Iterable
 from contextlib import suppress
 from datetime import datetime
-from typing import Any, Literal, TypeAlias
+from typing import Any, Literal
 
 import msgspec
 from msgspec import Raw, Struct
@@ -19,7 +19,7 @@ from msgspec import Raw, Struct
 from crewlet.events import types
 from crewlet.sources.native import TRACKER
 
-Kind: TypeAlias = Literal[
+type Kind = Literal[
     "message",
     "open",
     "turn",

@@ -1,7 +1,7 @@
 """The answers of the history verbs. Each has the `coverage` of the nodes that contributed."""
 
 from datetime import datetime
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from msgspec import Raw, Struct
 
@@ -9,7 +9,7 @@ from crewlet.common.task_status import StepStatus
 from crewlet.events.phases import Round, Spend, ToolUse
 from crewlet.storage.event_store.rows import EventRow
 
-Reason: TypeAlias = Literal[
+type Reason = Literal[
     "", "no_answer", "version", "unreadable", "read_failed", "no_event_store", "gone", "gaps", "cut"
 ]
 

@@ -1,7 +1,7 @@
 """The arguments of the history verbs. They are flat, so that a query string can spell them."""
 
 from datetime import datetime
-from typing import Annotated, Final, Literal, TypeAlias
+from typing import Annotated, Final, Literal
 
 from msgspec import Meta, Struct
 
@@ -9,9 +9,9 @@ from crewlet.events.types import Category
 
 MAX_PAGE: Final = 500
 
-Limit: TypeAlias = Annotated[int, Meta(ge=1, le=MAX_PAGE)]
-Text: TypeAlias = Annotated[str, Meta(max_length=1000)]
-Moment: TypeAlias = Annotated[datetime, Meta(tz=True)]
+type Limit = Annotated[int, Meta(ge=1, le=MAX_PAGE)]
+type Text = Annotated[str, Meta(max_length=1000)]
+type Moment = Annotated[datetime, Meta(tz=True)]
 
 
 class Window(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):

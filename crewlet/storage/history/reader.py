@@ -11,7 +11,7 @@ the next page goes on, or None on the last page.
 import re
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec.structs import asdict, replace
 
@@ -58,7 +58,7 @@ _SHORT_ID: Final = re.compile(r"(turn-)?[0-9a-f]{6}[0-9a-f-]{0,29}")
 
 _KINDS: Final = ("turn", "event", "trace", "conversation", "seat")
 
-ReadSteps: TypeAlias = Callable[[str, Sequence[TaskRef]], Awaitable[tuple[StepStatus, ...]]]
+type ReadSteps = Callable[[str, Sequence[TaskRef]], Awaitable[tuple[StepStatus, ...]]]
 """Returns the finished steps of a seat's tasks."""
 
 

@@ -6,7 +6,7 @@ which node sent an unreadable reply. The broker stores neither questions nor rep
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import msgspec
 
@@ -40,7 +40,7 @@ STILL_ASKED: Final = 600 * SECOND
 It may be stopping, or about to renew its session.
 """
 
-Send: TypeAlias = Callable[[str, bytes, float], Awaitable[bytes]]
+type Send = Callable[[str, bytes, float], Awaitable[bytes]]
 """Sends a question to a node and waits so many seconds for its reply, as `ask_node` does."""
 
 

@@ -3,7 +3,7 @@
 Times are microseconds since 1970.
 """
 
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 from msgspec import Raw, Struct, field
 
@@ -34,7 +34,7 @@ KEPT: Final = KEEP_DAYS * 86400 * SECOND
 
 NO_BODY: Final = Raw(b"null")
 
-Name: TypeAlias = Literal[
+type Name = Literal[
     "rows",
     "details",
     "events",

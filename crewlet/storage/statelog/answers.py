@@ -1,14 +1,14 @@
 """What a caller asks of a read, and what reads and writes answer."""
 
-from typing import Any, Literal, TypeAlias
+from typing import Any, Literal
 
 from msgspec import Struct, field
 
 from crewlet.storage.statelog.position import Position
 
-Level: TypeAlias = Literal["linearizable", "session", "stale", "consistent_prefix"]
+type Level = Literal["linearizable", "session", "stale", "consistent_prefix"]
 
-Surface: TypeAlias = Literal["seat", "operator", "command_line", "rest", "replication"]
+type Surface = Literal["seat", "operator", "command_line", "rest", "replication"]
 
 
 class Freshness(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):

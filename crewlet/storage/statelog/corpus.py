@@ -4,7 +4,7 @@ A domain is one kind of data on a state log, such as the tracker. Each data node
 records to its own SQLite copy.
 """
 
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from msgspec import Struct
 
@@ -27,10 +27,10 @@ class Corpus(Struct, frozen=True, kw_only=True):
     document: str
 
 
-Matched: TypeAlias = Literal["all", "some", "meaning"]
+type Matched = Literal["all", "some", "meaning"]
 """Whether a document has all the words of a query, some of them, or was found by meaning."""
 
-Ranking: TypeAlias = Literal["words", "hybrid"]
+type Ranking = Literal["words", "hybrid"]
 
 
 class Match(Struct, frozen=True):

@@ -11,7 +11,7 @@ the same rows from the same records.
 
 from collections.abc import Callable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass
-from typing import Any, Protocol, TypeAlias
+from typing import Any, Protocol
 
 from msgspec import Struct, field
 
@@ -20,8 +20,8 @@ from crewlet.storage.statelog.corpus import Corpus, Found
 from crewlet.storage.statelog.envelope import Author, Envelope
 from crewlet.storage.statelog.position import Position
 
-Value: TypeAlias = int | float | str | bytes | None
-Row: TypeAlias = tuple[Any, ...]
+type Value = int | float | str | bytes | None
+type Row = tuple[Any, ...]
 
 
 class Tables(Protocol):

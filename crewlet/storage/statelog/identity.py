@@ -9,13 +9,13 @@ the record at the checkpoint, the floor. Otherwise a concurrent append or trim l
 """
 
 from collections.abc import Collection, Sequence
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 from msgspec import Struct
 
 from crewlet.storage.statelog.trim import Floor, NodePosition
 
-Action: TypeAlias = Literal["follow", "adopt", "wrong_stream"]
+type Action = Literal["follow", "adopt", "wrong_stream"]
 
 WRONG_STREAM: Final = frozenset({"recreated", "past_end", "other_record"})
 """The findings that need an operator: the log is not the one that the rows came from."""

@@ -1,11 +1,11 @@
 """The position of a record on a state log."""
 
 import re
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec import Struct
 
-Mark: TypeAlias = tuple[int, int]
+type Mark = tuple[int, int]
 """A position within one log: generation and sequence. Each re-anchor begins a new generation."""
 
 NEVER: Final[Mark] = (0, 0)

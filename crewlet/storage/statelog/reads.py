@@ -4,7 +4,7 @@ A copy is one node's SQLite database of a state log. It may lag behind the log, 
 fresh it must be.
 """
 
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 from msgspec import Struct
 
@@ -14,7 +14,7 @@ from crewlet.storage.statelog.position import Mark, Position
 WAIT_S: Final = 2.0
 """How long a read waits for its copy to reach a position."""
 
-Mode: TypeAlias = Literal["normal", "maintenance", "seal"]
+type Mode = Literal["normal", "maintenance", "seal"]
 
 
 class Health(Struct, frozen=True, kw_only=True):
@@ -78,7 +78,7 @@ class Serve(Struct, frozen=True):
     pass
 
 
-Plan: TypeAlias = Refuse | Barrier | Wait | Serve
+type Plan = Refuse | Barrier | Wait | Serve
 
 
 def fault_of(freshness: Freshness, stream: str) -> str:

@@ -9,7 +9,7 @@ facts was retained behind it (`footprint`).
 """
 
 from collections.abc import Mapping
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 from msgspec import Struct, field
 
@@ -19,7 +19,7 @@ from crewlet.storage.statelog.own_records import VOID
 from crewlet.storage.statelog.position import NEVER, Mark
 from crewlet.storage.statelog.scope import operation_path, subject_path
 
-Verdict: TypeAlias = Literal[
+type Verdict = Literal[
     "abandoned",
     "overtaken",
     "evicted",

@@ -1,7 +1,7 @@
 """Decides whether a node may write, and what the broker's answer to an append means."""
 
 import hashlib
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec import Struct
 
@@ -22,7 +22,7 @@ class DecideAfter(Struct, frozen=True):
     seq: int
 
 
-Conflict: TypeAlias = Resend | DecideAfter | Refuse
+type Conflict = Resend | DecideAfter | Refuse
 
 
 def unfit(health: Health) -> Refuse | None:

@@ -4,7 +4,7 @@ import asyncio
 import itertools
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager
-from typing import Final, Literal, Protocol, TypeAlias
+from typing import Final, Literal, Protocol
 
 from msgspec import Struct
 
@@ -143,10 +143,10 @@ async def pass_time(seconds: float) -> None:
     await asyncio.sleep(seconds)
 
 
-Run: TypeAlias = Callable[[Harness], Awaitable[None]]
+type Run = Callable[[Harness], Awaitable[None]]
 
 
-Need: TypeAlias = Literal["restart", "virtual_time"]
+Need = Literal["restart", "virtual_time"]
 """What a case needs of its harness: a restart that keeps the storage, or virtual time."""
 
 

@@ -4,11 +4,11 @@ import traceback
 from asyncio import CancelledError
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import TypeAlias, cast
+from typing import cast
 
 from actors.simulation.history import History, Record, format_record
 
-Invariant: TypeAlias = Callable[[Record], str | None]
+type Invariant = Callable[[Record], str | None]
 """Called with each record. Reports a violation by returning a sentence or by a failed assertion.
 The last record is `over`, for checks of the final state."""
 

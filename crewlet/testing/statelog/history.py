@@ -2,13 +2,13 @@
 
 import math
 from collections.abc import Iterable
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from msgspec import Struct, structs
 
-Scalar: TypeAlias = int | str | None
+type Scalar = int | str | None
 
-Outcome: TypeAlias = Literal["done", "rejected", "refused", "pending", "unknown"]
+type Outcome = Literal["done", "rejected", "refused", "pending", "unknown"]
 
 
 class Call(Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -6,7 +6,7 @@ result. It depends on nothing but the history, so it also checks runs of real pr
 
 import math
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec import Struct
 
@@ -15,7 +15,7 @@ from crewlet.testing.statelog.history import Call, Scalar, operations
 MAX_STATES: Final = 2_000_000
 """Search states per object. Their number can double with each `unknown` write."""
 
-_State: TypeAlias = tuple[int, int, Scalar, int]
+type _State = tuple[int, int, Scalar, int]
 """Index of the first unordered call, bit mask of the ordered calls from that index on, the object's
 value, and bit mask of the `unknown` writes that took effect."""
 

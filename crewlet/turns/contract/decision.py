@@ -1,7 +1,5 @@
 """The three answers to whether a tool call may be made: yes, no, or a person was asked."""
 
-from typing import TypeAlias
-
 from msgspec import Struct
 
 
@@ -23,4 +21,4 @@ class Parked(Struct, frozen=True):
     run_id: str
 
 
-Decision: TypeAlias = Approved | Refused | Parked
+type Decision = Approved | Refused | Parked

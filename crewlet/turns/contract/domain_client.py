@@ -6,7 +6,7 @@ an exception.
 
 from collections.abc import Callable, Coroutine, Mapping
 from datetime import date
-from typing import Any, TypeAlias
+from typing import Any
 
 import msgspec
 
@@ -14,8 +14,8 @@ from crewlet.errors import NodeRefused, StoreUnavailable
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.refusals import refusal_from
 
-Reply: TypeAlias = dict[str, Any]
-AsyncReply: TypeAlias = Coroutine[Any, Any, Reply]
+type Reply = dict[str, Any]
+AsyncReply = Coroutine[Any, Any, Reply]
 
 
 class ToolClient[R]:

@@ -1,7 +1,7 @@
 """The handler protocol, its specification, and the helpers that all handlers share."""
 
 from collections.abc import Awaitable, Callable
-from typing import Protocol, TypeAlias
+from typing import Protocol
 
 import structlog
 
@@ -9,7 +9,7 @@ from crewlet.turns.contract.turn import Outcome, Turn, Unavailable
 
 log = structlog.get_logger()
 
-OnOverdue: TypeAlias = Callable[[str, str], None]
+type OnOverdue = Callable[[str, str], None]
 """Called with (turn_id, reason) if handler code still runs after its outcome was decided."""
 
 
@@ -30,7 +30,7 @@ class Handler(Protocol):
     async def __call__(self, turn: Turn) -> Outcome: ...
 
 
-Probe: TypeAlias = Callable[[], Awaitable[Unavailable | None]]
+type Probe = Callable[[], Awaitable[Unavailable | None]]
 """Returns None if the service appears to be available."""
 
 

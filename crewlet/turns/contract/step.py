@@ -10,7 +10,7 @@ import reprlib
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from contextvars import ContextVar
 from functools import partial
-from typing import Any, Final, TypeAlias, cast
+from typing import Any, Final, cast
 
 from msgspec import Struct
 
@@ -28,8 +28,8 @@ MAX_VALUE_BYTES: Final = 1024 * 1024
 NONE: Final = b"null"
 """The value of a sleep, and of a wait to which nothing came."""
 
-Function: TypeAlias = Callable[[str], Any]
-Blocking: TypeAlias = Callable[[Callable[[], Coroutine[Any, Any, Any]]], Any]
+type Function = Callable[[str], Any]
+type Blocking = Callable[[Callable[[], Coroutine[Any, Any, Any]]], Any]
 """Runs a call of `Steps` to its end, for a handler in a thread."""
 
 

@@ -10,7 +10,7 @@ import re
 import threading
 from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import contextmanager, suppress
-from typing import Final, TypeAlias
+from typing import Final
 
 from crewlet.common.task_status import Piece
 from crewlet.events.ids import new_span
@@ -23,7 +23,7 @@ MAX_PIECE_CHARS: Final = 64_000
 
 _CURSOR: Final = re.compile(r"([0-9a-f]{16})\.([0-9]{1,9})")
 
-Key: TypeAlias = tuple[str, str]
+type Key = tuple[str, str]
 """A seat's handle, and the id of a turn or of a message that it serves."""
 
 

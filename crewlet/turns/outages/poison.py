@@ -4,7 +4,7 @@ Within one turn both look the same, for example a 5xx response. The difference i
 turns with the same provider succeeded in the meantime.
 """
 
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 from msgspec import Struct
 
@@ -19,7 +19,7 @@ messages first. The tenth failure comes about 30 minutes after the first."""
 MOST: Final = 100
 """The number of suspect messages remembered for each seat."""
 
-Blame: TypeAlias = Literal["provider", "message", "unclear"]
+type Blame = Literal["provider", "message", "unclear"]
 """`unclear`: try the seat's other messages to find out."""
 
 

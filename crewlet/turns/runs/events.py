@@ -5,7 +5,7 @@ The ids of a run's events derive from their cause, so a repeated publish is a du
 
 from collections.abc import Sequence
 from datetime import datetime
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import msgspec
 from msgspec import UNSET, Raw, Struct
@@ -23,7 +23,7 @@ ENDS: Final = (types.RUN_COMPLETED, types.RUN_FAILED)
 """The run events that go to the seat's inbox."""
 
 
-Said: TypeAlias = Asked | Ended
+type Said = Asked | Ended
 """The inputs that a control message can carry."""
 
 

@@ -4,14 +4,14 @@ Both are stored in the row of a long run, which keeps the turn waiting meanwhile
 """
 
 from datetime import datetime
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from msgspec import Struct
 
 from crewlet.turns.runs.proposal import PLAN
 from crewlet.turns.runs.publication import MERGE
 
-Kind: TypeAlias = Literal["approval", "question", "loop"]
+type Kind = Literal["approval", "question", "loop"]
 
 
 class Verdict(Struct, frozen=True, kw_only=True):

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from starlette.types import Message, Receive, Scope, Send
 from starlette.websockets import WebSocket, WebSocketDisconnect
@@ -13,10 +13,10 @@ from crewlet.web.api.guard import Login
 from crewlet.web.api.redact import without_secrets
 from crewlet.web.api.verb_runner import VerbRunner
 
-Query: TypeAlias = Callable[[str, Any], Awaitable[bytes]]
+type Query = Callable[[str, Any], Awaitable[bytes]]
 """Answers a question by its verb and arguments with the JSON of REST, or raises Refused."""
 
-Stream: TypeAlias = Callable[[WebSocket, Query], Awaitable[None]]
+type Stream = Callable[[WebSocket, Query], Awaitable[None]]
 
 MOST_SOCKETS: Final = 100
 CLOSE_S: Final = 1.0

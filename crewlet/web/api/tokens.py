@@ -9,7 +9,7 @@ import hmac
 import re
 import secrets
 from datetime import datetime, timedelta
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 import msgspec
 from msgspec import Struct
@@ -22,7 +22,7 @@ from crewlet.common.redaction import OWN_TOKEN
 from crewlet.framework.people import Person
 from crewlet.framework.people import Role as Role
 
-Kind: TypeAlias = Literal["token", "link", "session", "proxy"]
+type Kind = Literal["token", "link", "session", "proxy"]
 """A grant of the kind `proxy` stands for one request that a proxy vouches for. It has no row."""
 
 SESSION_S: Final = 12 * 3600

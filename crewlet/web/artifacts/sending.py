@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from pathlib import PurePosixPath
-from typing import Final, TypeAlias
+from typing import Final
 from urllib.parse import quote
 
 from starlette.responses import Response
@@ -18,7 +18,7 @@ from crewlet.framework.domains.parts import Access
 MAX_WAITING_BYTES: Final = 256 * MIB
 STALLED_S: Final = 60.0
 
-Present: TypeAlias = Callable[[str, bytes], Awaitable[Response]]
+type Present = Callable[[str, bytes], Awaitable[Response]]
 """Makes the response from a file's path and bytes."""
 
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 from datetime import datetime
-from typing import Any, TypeAlias
+from typing import Any
 
 from msgspec import UNSET, Struct, UnsetType, field
 
@@ -139,4 +139,4 @@ class Error(Struct, frozen=True, tag="error"):
     details: dict[str, Any] | UnsetType = UNSET
 
 
-Frame: TypeAlias = Snapshot | Delta | Answer | Error
+type Frame = Snapshot | Delta | Answer | Error

@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from datetime import datetime
 from itertools import islice
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from msgspec.structs import astuple, replace
 
@@ -30,7 +30,7 @@ SEEN: Final = 4_000
 """Event ids that are remembered. A publish that is retried is broadcast twice."""
 MAX_DETAIL: Final = 300
 
-ReadAlarms: TypeAlias = Callable[[], Awaitable[Sequence[Alarm]]]
+type ReadAlarms = Callable[[], Awaitable[Sequence[Alarm]]]
 
 
 class Projection:

@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping
-from typing import Any, Final, Protocol, TypeAlias
+from typing import Any, Final, Protocol
 
 import msgspec
 import structlog
@@ -23,7 +23,7 @@ TOO_SLOW: Final = 1013
 RESTARTING: Final = 1012
 NORMAL: Final = 1000
 
-RunQuery: TypeAlias = Callable[[str, dict[str, Any]], Awaitable[bytes]]
+type RunQuery = Callable[[str, dict[str, Any]], Awaitable[bytes]]
 """Runs a verb of the API and returns its JSON, or raises Refused."""
 
 log = structlog.get_logger(__name__)

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from actors.delivery import Delivery, Mailbox, Requeue, Retry
 from actors.ports import Attachment, BrokerError, Receipt
@@ -18,8 +18,8 @@ COUNTED_S: Final = 0.5
 MOST_S: Final = 10.0
 """An answer that takes longer fails the script."""
 
-Answer: TypeAlias = object
-Line: TypeAlias = tuple[steps.Step, Answer, Answer]
+type Answer = object
+type Line = tuple[steps.Step, Answer, Answer]
 """A step, its answer, and the mailboxes' counts afterwards."""
 
 

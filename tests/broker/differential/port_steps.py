@@ -1,6 +1,6 @@
 """The steps of a script for the broker port, and how hypothesis draws a script."""
 
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from hypothesis import strategies as st
 from msgspec import Struct
@@ -113,12 +113,12 @@ class PassTime(Struct, frozen=True):
     times: int
 
 
-Step: TypeAlias = (
+type Step = (
     Idle | Publish | Fetch | Park | Recall | Settle | Release | Attach | Reclaim | Sweep | Burn
     | Delete | Ensure | Restart | RestartBroker | PassTime
 )  # fmt: skip
 
-Script: TypeAlias = tuple[Step, ...]
+type Script = tuple[Step, ...]
 
 _boxes = st.integers(0, BOXES - 1)
 _clients = st.integers(0, CLIENTS - 1)

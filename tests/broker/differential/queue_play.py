@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable
 from datetime import UTC, datetime, timedelta
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from actors.delivery import Ack, BatchOptions, Defer, Mailbox, Nak, Outcome
 from actors.machines.retry_policy import Backoff
@@ -24,8 +24,8 @@ MOST_S: Final = 10.0
 ROUNDS: Final = 100
 HEARD_S: Final = 1.0
 
-Answer: TypeAlias = object
-Line: TypeAlias = tuple[steps.Step, Answer, Answer]
+type Answer = object
+type Line = tuple[steps.Step, Answer, Answer]
 """A step, its answer, and the handler calls that began before the next step."""
 
 

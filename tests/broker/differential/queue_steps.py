@@ -1,6 +1,6 @@
 """The steps of a script for the queue, and how hypothesis draws a script."""
 
-from typing import Any, Final, Literal, TypeAlias
+from typing import Any, Final, Literal
 
 from hypothesis import strategies as st
 from msgspec import Struct
@@ -14,7 +14,7 @@ BACK_S: Final = 0.2
 
 PASS_S: Final = 0.3
 
-Said: TypeAlias = Literal["nothing", "ack", "nak", "defer", "raise"]
+type Said = Literal["nothing", "ack", "nak", "defer", "raise"]
 
 
 class Idle(Struct, frozen=True):
@@ -90,12 +90,12 @@ class PassTime(Struct, frozen=True):
     times: int
 
 
-Step: TypeAlias = (
+type Step = (
     Idle | Send | Say | Hold | Lift | Quiesce | Unquiesce | Detach | Subscribe | Restart
     | RestartBroker | LetGo | PassTime
 )  # fmt: skip
 
-Script: TypeAlias = tuple[Step, ...]
+type Script = tuple[Step, ...]
 
 _seat = {"seat": st.integers(0, SEATS - 1)}
 _who = {"who": st.integers(0, QUEUES - 1)}

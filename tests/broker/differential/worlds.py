@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable
-from typing import Final, Protocol, TypeAlias
+from typing import Final, Protocol
 
 from actors.consumer.leased_mailbox import REMOVE_AFTER_S
 from actors.delivery import Delivery, Mailbox, Requeue
@@ -17,7 +17,7 @@ from crewlet.broker.memory.client import MemoryClient
 from crewlet.broker.port import CompanyBroker
 from tests.broker.differential.servers import MortalServer
 
-Ping: TypeAlias = Callable[[], Awaitable[None]]
+type Ping = Callable[[], Awaitable[None]]
 
 SETTLED_S: Final = 0.2
 """nats-server stores delivery counts with a short delay, and an earlier kill loses a count."""

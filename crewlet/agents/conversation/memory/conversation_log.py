@@ -9,7 +9,7 @@ import secrets
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from datetime import datetime
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from msgspec import structs
 
@@ -30,7 +30,7 @@ from crewlet.agents.conversation.rows import End, Events, Message, Note, Replace
 from crewlet.agents.models.reply import Call, ErrorKind
 from crewlet.errors import StoreUnavailable
 
-HasCancelled: TypeAlias = Callable[[Sequence[str], datetime], Awaitable[bool]]
+type HasCancelled = Callable[[Sequence[str], datetime], Awaitable[bool]]
 
 
 class ConversationLog:

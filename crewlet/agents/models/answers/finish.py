@@ -6,11 +6,11 @@ own word for that, so the bad reasons cannot be listed.
 """
 
 from collections.abc import Collection, Iterator, Mapping
-from typing import Any, Final, Literal, TypeAlias
+from typing import Any, Final, Literal
 
 from crewlet.agents.models.errors import cut
 
-Finish: TypeAlias = Literal["whole", "cut", "declined", "broken"]
+type Finish = Literal["whole", "cut", "declined", "broken"]
 """`cut` at a limit of tokens, `declined` by the model or a filter, `broken` in any other way."""
 
 CONTEXT_FULL: Final = "model_context_window_exceeded"

@@ -5,13 +5,13 @@ expect.
 """
 
 from collections.abc import Iterator
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from msgspec import Struct
 
 from crewlet.common.wording import counted
 
-Move: TypeAlias = Literal["stay", "reset", "fast-forward"]
+type Move = Literal["stay", "reset", "fast-forward"]
 
 
 class Upstream(Struct, frozen=True, kw_only=True):

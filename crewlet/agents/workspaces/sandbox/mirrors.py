@@ -15,7 +15,7 @@ from base64 import b64decode, b64encode
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 from urllib.parse import unquote, urlsplit
 
 import msgspec
@@ -43,7 +43,7 @@ FILE_VARIABLES: Final = (
 THIS_MACHINE: Final = "mirror.invalid"
 """The sandbox's name for a mirror on loopback. Tools would bypass the gateway for `localhost`."""
 
-Address: TypeAlias = tuple[str, int]
+type Address = tuple[str, int]
 
 _URL: Final = re.compile(r"(https?:)//(?:((?:(?!://)\S)*[^\s/])@)?([^\s,|?]+)(?:\?\S*)?")
 """The scheme, the login and the rest. Unlike `urlsplit`, it finds an unescaped password."""

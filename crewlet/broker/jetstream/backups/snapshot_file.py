@@ -3,7 +3,7 @@
 import hashlib
 import os
 from pathlib import Path
-from typing import IO, Any, Final, TypeAlias
+from typing import IO, Any, Final
 
 import msgspec
 from msgspec import Struct
@@ -51,7 +51,7 @@ class Reached(Struct, frozen=True, tag="reached"):
     sequence: int
 
 
-Frame: TypeAlias = Head | Chunk | Late | Reached
+type Frame = Head | Chunk | Late | Reached
 
 _DECODER: Final = msgspec.msgpack.Decoder(Frame)
 

@@ -1,17 +1,17 @@
 """The arguments of the reads and writes of artifacts."""
 
-from typing import Annotated, TypeAlias
+from typing import Annotated
 
 from msgspec import Meta, Struct
 
-Reference: TypeAlias = Annotated[str, Meta(min_length=1, max_length=64)]
+type Reference = Annotated[str, Meta(min_length=1, max_length=64)]
 """An artifact's id or key."""
 
-Name: TypeAlias = Annotated[str, Meta(max_length=64)]
-Title: TypeAlias = Annotated[str, Meta(max_length=200)]
-Note: TypeAlias = Annotated[str, Meta(max_length=500)]
-FilePath: TypeAlias = Annotated[str, Meta(max_length=1024)]
-Count: TypeAlias = Annotated[int, Meta(ge=0, le=2**62)]
+type Name = Annotated[str, Meta(max_length=64)]
+type Title = Annotated[str, Meta(max_length=200)]
+type Note = Annotated[str, Meta(max_length=500)]
+type FilePath = Annotated[str, Meta(max_length=1024)]
+type Count = Annotated[int, Meta(ge=0, le=2**62)]
 
 
 class Arguments(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):

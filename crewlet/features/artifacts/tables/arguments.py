@@ -3,15 +3,15 @@
 `DataWrite` and `OfStore` are also the bodies of the log's records, which every later version must
 read."""
 
-from typing import Annotated, Any, Final, TypeAlias
+from typing import Annotated, Any, Final
 
 from msgspec import Meta, Struct, field
 
 from crewlet.features.artifacts.tables.columns import MAX_OPS, Cell, Columns
 
-Name: TypeAlias = Annotated[str, Meta(max_length=200)]
-Condition: TypeAlias = Annotated[str, Meta(max_length=1000)]
-Where: TypeAlias = Annotated[tuple[Condition, ...], Meta(max_length=20)]
+type Name = Annotated[str, Meta(max_length=200)]
+type Condition = Annotated[str, Meta(max_length=1000)]
+type Where = Annotated[tuple[Condition, ...], Meta(max_length=20)]
 
 WRITE: Final = "write"
 DROP: Final = "drop"

@@ -7,7 +7,7 @@ import math
 import re
 from contextlib import suppress
 from datetime import date
-from typing import Final, Literal, TypeAlias, get_args
+from typing import Final, Literal, get_args
 
 from crewlet.storage.statelog.domain import Rejected
 
@@ -31,9 +31,9 @@ MAX_INTEGER: Final = 2**53 - 1
 ID: Final = "id"
 """Names a row's id where a column is expected."""
 
-Kind: TypeAlias = Literal["text", "integer", "number", "boolean", "date"]
-Cell: TypeAlias = str | int | float | bool | None
-Columns: TypeAlias = dict[str, Kind]
+Kind = Literal["text", "integer", "number", "boolean", "date"]
+type Cell = str | int | float | bool | None
+type Columns = dict[str, Kind]
 
 KINDS: Final[tuple[Kind, ...]] = get_args(Kind)
 

@@ -4,7 +4,7 @@ import operator
 import re
 from collections.abc import Callable, Mapping, Sequence
 from itertools import pairwise
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from crewlet.features.artifacts.tables.columns import (
     ID,
@@ -16,10 +16,10 @@ from crewlet.features.artifacts.tables.columns import (
 )
 from crewlet.storage.statelog.domain import Rejected
 
-Getter: TypeAlias = Callable[[str, Sequence[Cell]], Cell]
+type Getter = Callable[[str, Sequence[Cell]], Cell]
 """Takes a row's id and its cells, and returns the value of one column."""
 
-Test: TypeAlias = Callable[[str, Sequence[Cell]], bool]
+type Test = Callable[[str, Sequence[Cell]], bool]
 """Takes a row's id and its cells, and returns whether the row matches."""
 
 _REST: Final = re.compile(r" *(==|!=|<=|>=|=|<|>|~) *(.*?) *", re.DOTALL)

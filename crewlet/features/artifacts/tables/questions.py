@@ -5,7 +5,7 @@ A store is a small table that agents and people share.
 
 from collections import Counter
 from collections.abc import Iterator
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from msgspec import MsgspecError, json
 
@@ -26,7 +26,7 @@ from crewlet.storage.statelog.domain import Question, Rejected, Tables
 SORTED_CHARS: Final = 200
 """Texts are ordered by this many characters, which a cursor carries."""
 
-_Place: TypeAlias = tuple[bool, Any, int]
+type _Place = tuple[bool, Any, int]
 """A row's sort key, which is also the cursor of a page that ends with the row.
 
 It has a flag that puts empty cells last, the cell, and the row's number. For a descending order the

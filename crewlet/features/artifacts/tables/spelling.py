@@ -5,12 +5,12 @@ from collections.abc import Iterable
 from contextlib import suppress
 from datetime import date
 from decimal import Decimal
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 from crewlet.features.artifacts.tables.columns import MAX_INTEGER
 
-Mark: TypeAlias = Literal[".", ","]
-DayOrder: TypeAlias = Literal["dmy", "mdy"]
+type Mark = Literal[".", ","]
+type DayOrder = Literal["dmy", "mdy"]
 
 MARKS: Final[tuple[Mark, ...]] = (".", ",")
 DAY_ORDERS: Final[tuple[DayOrder, ...]] = ("dmy", "mdy")

@@ -6,7 +6,6 @@ An import of the result, by `reading.py`, gives the same rows again.
 import csv
 import io
 from collections.abc import Mapping, Sequence
-from typing import TypeAlias
 
 from msgspec import json
 
@@ -14,7 +13,7 @@ from crewlet.features.artifacts.tables.columns import ID, Cell, Columns, Kind
 from crewlet.features.artifacts.tables.inference import Column
 from crewlet.features.artifacts.tables.reading import ESCAPED, TYPED_NAME
 
-Rows: TypeAlias = Sequence[tuple[str, Mapping[str, Cell]]]
+type Rows = Sequence[tuple[str, Mapping[str, Cell]]]
 """Each row's id and values."""
 
 

@@ -10,7 +10,7 @@ import hashlib
 import re
 from collections.abc import Callable, Mapping
 from datetime import datetime
-from typing import Any, Final, Literal, TypeAlias
+from typing import Any, Final, Literal
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -23,7 +23,7 @@ from crewlet.turns.context import AnswerRow
 
 _ID: Final = re.compile(r"a2a-([0-9a-f]{12}|[0-9a-f]{20})")
 
-State: TypeAlias = Literal["open", "answered", "closed"]
+type State = Literal["open", "answered", "closed"]
 """open: no reply yet. answered: a reply is stored but may not have reached the asker. closed: the
 asker has the reply or cannot receive one."""
 
@@ -140,7 +140,7 @@ class Announced(Struct, frozen=True):
     """The closing event is in the event log."""
 
 
-Input: TypeAlias = Owed | Told | Withdrawn | Announced
+type Input = Owed | Told | Withdrawn | Announced
 
 
 class Illegal(Exception):

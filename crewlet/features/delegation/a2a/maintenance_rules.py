@@ -5,7 +5,7 @@ expires or deletes it.
 """
 
 from datetime import datetime, timedelta
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 from msgspec import Struct
 
@@ -65,7 +65,7 @@ class GiveUp(Struct, frozen=True):
     why: str
 
 
-Due: TypeAlias = Literal["nothing", "deliver", "announce", "forget"] | GiveUp
+type Due = Literal["nothing", "deliver", "announce", "forget"] | GiveUp
 
 
 def due(channel: Channel, facts: Facts, kept: timedelta = KEPT) -> Due:

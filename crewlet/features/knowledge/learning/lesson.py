@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Callable, Collection
 from datetime import datetime, timedelta
 from itertools import groupby
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -52,8 +52,8 @@ _BLANK: Final = re.compile(
 )
 """Fillers and variation selectors, which count as printable and show nothing."""
 
-State: TypeAlias = Literal["active", "proposed", "rejected", "removed"]
-Source: TypeAlias = Literal["person", "agent", "unknown"]
+type State = Literal["active", "proposed", "rejected", "removed"]
+type Source = Literal["person", "agent", "unknown"]
 
 
 class Version(Struct, frozen=True, kw_only=True, omit_defaults=True):

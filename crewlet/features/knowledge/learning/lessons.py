@@ -5,7 +5,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from datetime import datetime, timedelta
-from typing import Final, Protocol, TypeAlias, runtime_checkable
+from typing import Final, Protocol, runtime_checkable
 from weakref import WeakKeyDictionary
 
 from crewlet.broker.coordination.store import MEMORY, Store, delete_unchanged
@@ -47,7 +47,7 @@ IN_FLIGHT: Final = timedelta(minutes=5)
 The mark is written first, so the proposal of a younger one may still be on its way.
 """
 
-Change: TypeAlias = Callable[[Lesson], Lesson]
+type Change = Callable[[Lesson], Lesson]
 
 
 @runtime_checkable

@@ -1,7 +1,7 @@
 """The arguments of the commands and questions about pages."""
 
 from datetime import date
-from typing import Annotated, Final, TypeAlias
+from typing import Annotated, Final
 
 from msgspec import UNSET, Meta, Struct, UnsetType
 
@@ -10,15 +10,15 @@ from crewlet.storage.statelog.corpus import Ranking
 
 MAX_ROWS: Final = 500
 
-Reference: TypeAlias = Annotated[
+type Reference = Annotated[
     str, Meta(max_length=1000, description="A page: its id, or SPACE/Title.")
 ]
-Version: TypeAlias = Annotated[int, Meta(ge=1, le=10**9)]
-Count: TypeAlias = Annotated[int, Meta(ge=0, le=10**9)]
-Limit: TypeAlias = Annotated[int, Meta(ge=1, le=MAX_ROWS)]
-Name: TypeAlias = Annotated[str, Meta(max_length=64)]
-Note: TypeAlias = Annotated[str, Meta(max_length=500)]
-Handles: TypeAlias = Annotated[tuple[Name, ...], Meta(max_length=100)]
+type Version = Annotated[int, Meta(ge=1, le=10**9)]
+type Count = Annotated[int, Meta(ge=0, le=10**9)]
+type Limit = Annotated[int, Meta(ge=1, le=MAX_ROWS)]
+type Name = Annotated[str, Meta(max_length=64)]
+type Note = Annotated[str, Meta(max_length=500)]
+type Handles = Annotated[tuple[Name, ...], Meta(max_length=100)]
 
 
 class Arguments(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):

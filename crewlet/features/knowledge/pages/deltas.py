@@ -5,9 +5,9 @@ Stored rows were made by these rules, so `rebuilt` must keep reading them the sa
 
 from bisect import bisect_left
 from collections.abc import Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
-Piece: TypeAlias = str | tuple[int, int]
+type Piece = str | tuple[int, int]
 """A text of its own, or the start and the end of a part of the other text."""
 
 SHORTEST_LINE: Final = 16

@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 from datetime import datetime, timedelta
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 from msgspec import Struct
 
@@ -23,7 +23,7 @@ from crewlet.turns.contract.turn import Turn
 STALE_AFTER: Final = timedelta(days=30)
 ARCHIVED_AFTER: Final = timedelta(days=90)
 
-Age: TypeAlias = Literal["active", "stale", "archived"]
+Age = Literal["active", "stale", "archived"]
 
 _EVENTS: Final = {"active": SkillRevived, "stale": SkillStaled, "archived": SkillArchived}
 
@@ -36,7 +36,7 @@ class Use(Struct, frozen=True, omit_defaults=True):
     age: Age = "active"
 
 
-Uses: TypeAlias = dict[str, Use]
+Uses = dict[str, Use]
 """By the id of the skill's page."""
 
 USES: Final = StoreTable(

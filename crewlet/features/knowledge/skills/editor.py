@@ -1,6 +1,6 @@
 """Writes skills. Only people write to their space, and each of its top pages is a valid skill."""
 
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 from actors.admin import Refused
 from crewlet.company import Company
@@ -23,7 +23,7 @@ from crewlet.storage.statelog.envelope import Author
 
 MAX_SKILLS: Final = 500
 
-Action: TypeAlias = Literal["create", "update", "unchanged"]
+type Action = Literal["create", "update", "unchanged"]
 
 
 class Editor:

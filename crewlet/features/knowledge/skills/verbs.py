@@ -1,7 +1,7 @@
 """The verbs with which people list, read, write, draft and promote skills."""
 
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Annotated, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 from msgspec import Meta, Struct
 
@@ -13,13 +13,13 @@ from crewlet.framework.operation import ACT, Done, Rows, Verbs
 if TYPE_CHECKING:
     from crewlet.features.knowledge.skills.service import Service
 
-Subject: TypeAlias = "Callable[[], Service]"
+type Subject = Callable[[], Service]
 
 VERBS: Final = Verbs[Subject]()
 
 MAX_TURNS: Final = 5
 
-Name: TypeAlias = Annotated[str, Meta(min_length=1, max_length=200)]
+type Name = Annotated[str, Meta(min_length=1, max_length=200)]
 
 
 class ListSkills(Struct, frozen=True, forbid_unknown_fields=True):

@@ -5,7 +5,7 @@ import zlib
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 import msgspec
 import numpy as np
@@ -23,7 +23,7 @@ BLOCK_ROWS: Final = 512
 STEP_NUMBERS: Final = 4_000_000
 """A scan lets the node's other work run after this many numbers: a few milliseconds."""
 
-Floats: TypeAlias = NDArray[np.float32]
+type Floats = NDArray[np.float32]
 
 
 class Vector(NamedTuple):

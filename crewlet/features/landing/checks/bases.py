@@ -7,7 +7,7 @@ import asyncio
 from collections import defaultdict
 from collections.abc import AsyncIterator
 from contextlib import ExitStack, asynccontextmanager
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec import Struct, field
 
@@ -48,4 +48,4 @@ class Base(Struct):
         self.landing.release()
 
 
-Bases: TypeAlias = defaultdict[tuple[str, str], Base]
+type Bases = defaultdict[tuple[str, str], Base]

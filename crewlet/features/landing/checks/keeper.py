@@ -9,7 +9,6 @@ from collections import defaultdict
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from functools import partial
-from typing import TypeAlias
 from weakref import WeakValueDictionary
 
 from msgspec.structs import replace
@@ -29,7 +28,7 @@ from crewlet.features.landing.checks.store import LandingStore
 from crewlet.features.work.tracker.lookup import read_item
 from crewlet.framework.feature import Host
 
-Apply: TypeAlias = Callable[[Input | None], Awaitable[Landing]]
+type Apply = Callable[[Input | None], Awaitable[Landing]]
 
 
 class Keeper:

@@ -15,7 +15,7 @@ missed.
 """
 
 from datetime import datetime, timedelta
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 from msgspec import Struct
 
@@ -32,7 +32,7 @@ MONTH: Final[timedelta] = RENEWED_AFTER
 
 YEAR: Final = timedelta(days=365)
 
-Timing: TypeAlias = Literal["timely", "late", "before_reopening"]
+type Timing = Literal["timely", "late", "before_reopening"]
 """A `late` comment cannot be a yes. If it is `before_reopening`, a review cannot either."""
 
 

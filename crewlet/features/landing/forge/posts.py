@@ -8,7 +8,7 @@ edit, and a push gives a comment on a line a new time.
 """
 
 from collections.abc import Iterable, Iterator
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec import Struct
 
@@ -26,7 +26,7 @@ class Wording(Struct, frozen=True, array_like=True):
     changed_at: float
 
 
-Wordings: TypeAlias = dict[str, Wording]
+Wordings = dict[str, Wording]
 """By the id of a post."""
 
 _UNREAD_EDIT: Final = Wording("", 0.0)

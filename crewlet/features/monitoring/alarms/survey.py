@@ -7,7 +7,7 @@ import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Mapping, Sequence
 from datetime import datetime
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -42,7 +42,7 @@ from crewlet.inbound.refusals import UNKNOWN_SOURCE
 from crewlet.storage.event_store.rows import EventRow, Filter
 from crewlet.turns.outages.rules import Outage
 
-Mail: TypeAlias = Mapping[Mailbox, MailboxState]
+type Mail = Mapping[Mailbox, MailboxState]
 
 LISTING_S: Final = 5.0
 """A broker that does not list the mailboxes within this time counts as away."""

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterator
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final
 from weakref import WeakKeyDictionary
 
 from opentelemetry.metrics import CallbackOptions, Histogram, Meter, Observation
@@ -13,7 +13,7 @@ from crewlet.features.monitoring.telemetry.metrics import Labels, Values
 NODE: Final = "crewlet.node"
 """The attribute that tells apart the nodes that share an embedding program's meter."""
 
-Sources: TypeAlias = dict[str, Callable[[], Values]]
+type Sources = dict[str, Callable[[], Values]]
 """For each node id, the function that returns the node's counters and gauges."""
 
 _known: WeakKeyDictionary[Meter, tuple[Sources, dict[Instrument, Histogram]]] = WeakKeyDictionary()

@@ -5,7 +5,7 @@ They are kept as plain numbers. The Prometheus and OTLP exporters read them when
 
 from bisect import bisect_left
 from collections.abc import Callable, Iterator, Mapping
-from typing import Final, TypeAlias
+from typing import Final
 
 from crewlet import topics
 from crewlet.company import Company
@@ -15,8 +15,8 @@ from crewlet.features.monitoring.telemetry import instruments as names
 from crewlet.features.monitoring.telemetry.instruments import Instrument
 from crewlet.features.monitoring.telemetry.providers import provider_name
 
-Labels: TypeAlias = tuple[str, ...]
-Values: TypeAlias = Mapping[Instrument, Mapping[Labels, float]]
+type Labels = tuple[str, ...]
+type Values = Mapping[Instrument, Mapping[Labels, float]]
 
 MAX_NAMES: Final = 50
 """The most names of models, of providers and of errors that become labels.

@@ -7,7 +7,7 @@ one. Rounds, tool calls and deliveries have no event; their ids derive from thei
 import hashlib
 from collections.abc import Iterator, Sequence
 from datetime import datetime, timedelta
-from typing import Final, TypeAlias
+from typing import Final
 
 import msgspec
 from msgspec import Struct
@@ -20,7 +20,7 @@ from crewlet.events.phases import Round, Spend, ToolUse
 from crewlet.features.monitoring.telemetry.providers import provider_name
 from crewlet.turns.contract.turn import Turn
 
-Attributes: TypeAlias = dict[str, str | int | float | tuple[str, ...]]
+type Attributes = dict[str, str | int | float | tuple[str, ...]]
 
 MAX_CONTENT: Final = 16_000
 """The most characters of an input or answer in a span. Collectors refuse large requests whole."""

@@ -1,11 +1,11 @@
 """Decides from the standard `OTEL_*` variables what a node exports. No I/O."""
 
 from collections.abc import Mapping
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 from msgspec import Struct
 
-Signal: TypeAlias = Literal["traces", "metrics"]
+type Signal = Literal["traces", "metrics"]
 
 PROTOCOL: Final = "http/protobuf"
 CAPTURE_CONTENT: Final = "OTEL_INSTRUMENTATION_GENAI_CAPTURE_MESSAGE_CONTENT"

@@ -2,11 +2,11 @@
 
 import re
 from collections.abc import Callable, Iterable, Iterator
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec import Struct
 
-Size: TypeAlias = Callable[[str], int]
+type Size = Callable[[str], int]
 """Measures a text in the units of the limit, such as UTF-16 units."""
 
 _OPEN_MARKUP: Final = re.compile(r"(?:&#?\w{0,6}|\\+|<[^<>\n]*|\\*\[[^\[\]\n]*)\Z")

@@ -5,7 +5,7 @@ to add a person for each of them, which happens once, when `iam` is first turned
 """
 
 from datetime import datetime
-from typing import Annotated, Any, Final, TypeAlias
+from typing import Annotated, Any, Final
 
 from msgspec import UNSET, Meta, Struct, UnsetType
 
@@ -13,8 +13,8 @@ from crewlet.framework.people import Lookup, Person, Role
 
 MAX_ROWS: Final = 1000
 
-Text: TypeAlias = Annotated[str, Meta(max_length=254)]
-Limit: TypeAlias = Annotated[int, Meta(ge=1, le=MAX_ROWS)]
+type Text = Annotated[str, Meta(max_length=254)]
+type Limit = Annotated[int, Meta(ge=1, le=MAX_ROWS)]
 
 
 class Arguments(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):

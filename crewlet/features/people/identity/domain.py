@@ -5,7 +5,7 @@ it applies the record.
 """
 
 from collections.abc import Callable
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import msgspec
 from msgspec import Struct
@@ -36,7 +36,7 @@ SCOPE: Final = ("people",)
 The rules concern several people at once: no two may have the same seat, and one admin must remain.
 """
 
-Rule: TypeAlias = Callable[[Tables, Any, str], list[Effect]]
+type Rule = Callable[[Tables, Any, str], list[Effect]]
 
 _KINDS: Final[dict[str, tuple[type[Struct], Rule]]] = {
     "add": (arguments.AddPerson, rules.add),

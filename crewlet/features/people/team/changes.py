@@ -7,7 +7,7 @@ company, a unit or a role. `rules.py` then decides whether the result is allowed
 import copy
 import os
 from collections.abc import Callable, Iterator
-from typing import Annotated, Final, Literal, TypeAlias
+from typing import Annotated, Final, Literal
 
 from msgspec import Meta, Struct
 
@@ -19,8 +19,8 @@ from crewlet.features.people.team.rewrite import rewritten
 from crewlet.features.people.team.rules import EDITABLE, has_references, values_of
 from crewlet.features.people.team.spans import Data, data_of
 
-Scalar: TypeAlias = str | int | float
-Value: TypeAlias = Scalar | Annotated[list[Scalar | dict[str, Scalar]], Meta(max_length=500)] | None
+type Scalar = str | int | float
+type Value = Scalar | Annotated[list[Scalar | dict[str, Scalar]], Meta(max_length=500)] | None
 
 IN_THE_FILE: Final = "change it in the company file, then run `crewlet apply`"
 

@@ -1,7 +1,7 @@
 """Finds the company, its units and its roles in the data of a valid company file."""
 
 from collections.abc import Iterator, Mapping
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 from msgspec import Struct
 
@@ -14,7 +14,7 @@ UNITS: Final = ("units", *COMPANY_SECTIONS["unit"]["units"].spellings)
 """The keys under which a file may list units."""
 NESTED: Final = ("roles", *UNITS)
 
-Variables: TypeAlias = Mapping[str, str]
+type Variables = Mapping[str, str]
 """What `${NAME}` stands for in the file."""
 
 

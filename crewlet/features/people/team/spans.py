@@ -1,7 +1,7 @@
 """Reads a YAML text as data, and as a tree that knows where each value is written."""
 
 from collections.abc import Iterator
-from typing import Any, Final, Literal, TypeAlias
+from typing import Any, Final, Literal
 
 import yaml
 from msgspec import Struct
@@ -9,7 +9,7 @@ from msgspec import Struct
 from crewlet.company.problems import FileRefused, Report
 from crewlet.company.yaml import Items, Node, Text, parser_events, read_yaml
 
-Data: TypeAlias = Any
+type Data = Any
 """Dicts, lists and texts as typed, with aliases written out. None is a key without a value."""
 
 LOST: Final = object()

@@ -14,7 +14,7 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from datetime import datetime, timedelta
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final
 
 import structlog
 from msgspec import Struct
@@ -74,7 +74,7 @@ class Remaining(Struct, frozen=True):
     usd: float | None = None
 
 
-ReadItem: TypeAlias = Callable[[], Awaitable[tuple[ItemBudget, ...]]]
+type ReadItem = Callable[[], Awaitable[tuple[ItemBudget, ...]]]
 
 
 class _OfItem(Struct):

@@ -1,13 +1,13 @@
 """The arguments and the answer of `crewlet usage` and `GET /usage`."""
 
 from datetime import date, datetime
-from typing import Annotated, Literal, TypeAlias
+from typing import Annotated, Literal
 
 from msgspec import Meta, Struct
 
 from crewlet.storage.statelog.answers import Level
 
-By: TypeAlias = Literal[
+type By = Literal[
     "seat", "unit", "day", "model", "item", "purpose", "outcome", "page", "skill", "schedule"
 ]
 

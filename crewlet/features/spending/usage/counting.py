@@ -3,7 +3,7 @@
 from collections import defaultdict
 from collections.abc import Iterator
 from datetime import date
-from typing import Final, TypeAlias
+from typing import Final
 
 import msgspec
 from msgspec import Struct
@@ -40,7 +40,7 @@ MAX_KEY_CHARS: Final = 300
 MAX_COUNTED: Final = 10 * MAX_ENTRIES
 """The most keys of one dimension in memory. Beyond it, the smaller half joins `(other)`."""
 
-Counted: TypeAlias = tuple[Amounts, dict[str, str]]
+type Counted = tuple[Amounts, dict[str, str]]
 """Amounts, and the key under which they count in each *dimension*, such as `model` or `item`."""
 
 

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from datetime import date, datetime
 from operator import ge
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec import Struct, field
 from msgspec.structs import astuple
@@ -47,7 +47,7 @@ class Amounts(Struct, omit_defaults=True, gc=False):
 
 NOTHING: Final = Amounts()
 
-Entries: TypeAlias = dict[str, Amounts]
+type Entries = dict[str, Amounts]
 
 
 class SeatDay[T](Struct, frozen=True, kw_only=True):

@@ -1,7 +1,7 @@
 """Reminds people of the agents' questions on tracker items that they have not answered."""
 
 from datetime import datetime
-from typing import Final, TypeAlias
+from typing import Final
 
 from crewlet.features.approvals.notify import Notifier
 from crewlet.features.approvals.reminders import wait_after
@@ -14,7 +14,7 @@ from crewlet.framework.todo import command_of
 MAX_AT_ONCE: Final = 5
 """The most reminders in one round, so that a slow `notify` delays no alarm for long."""
 
-Reminded: TypeAlias = dict[str, tuple[int, datetime]]
+type Reminded = dict[str, tuple[int, datetime]]
 """For each open question with a reminder: the count of its notices, and the time of the last."""
 
 

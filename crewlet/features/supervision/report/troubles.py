@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence, Set
 from datetime import datetime, timedelta
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec import Struct
 
@@ -14,7 +14,7 @@ from crewlet.features.supervision.report.results import Need
 FORGOTTEN_AFTER: Final = timedelta(hours=1)
 MAX_ALARM_CHARS: Final = 450
 
-Told: TypeAlias = dict[str, datetime | None]
+type Told = dict[str, datetime | None]
 """The keys of the troubles that were sent, each with the time at which it went away, or None."""
 
 

@@ -4,17 +4,17 @@ Each is checked and normalised when it is built. An absent field stays as it is;
 """
 
 from collections.abc import Callable
-from typing import Annotated, Literal, TypeAlias
+from typing import Annotated, Literal
 
 from msgspec import UNSET, Meta, Struct, UnsetType
 
 from crewlet.features.work.tracker import fields
 
-State: TypeAlias = Literal["todo", "doing", "review", "done", "dropped"]
-Priority: TypeAlias = Literal["urgent", "high", "normal", "low"]
-Key: TypeAlias = Annotated[str, Meta(description="The item's key, such as ENG-7.")]
-Texts: TypeAlias = tuple[str, ...]
-Options: TypeAlias = Annotated[
+State = Literal["todo", "doing", "review", "done", "dropped"]
+Priority = Literal["urgent", "high", "normal", "low"]
+type Key = Annotated[str, Meta(description="The item's key, such as ENG-7.")]
+type Texts = tuple[str, ...]
+type Options = Annotated[
     Texts, Meta(description="With `ask`: the choices, if the question is a decision.")
 ]
 
@@ -141,9 +141,9 @@ class Update(Arguments, kw_only=True):
             raise ValueError("give either `take` or `assignee`")
 
 
-Usd: TypeAlias = Annotated[float, Meta(ge=0.01, le=1_000_000)]
+type Usd = Annotated[float, Meta(ge=0.01, le=1_000_000)]
 _BUDGET = Meta(description="The most that models may spend on the item and its parts, in USD.")
-Automerge: TypeAlias = Annotated[
+type Automerge = Annotated[
     bool,
     Meta(description="An approver lets its work merge, despite what they have written so far."),
 ]

@@ -1,6 +1,6 @@
 """The arguments of the tracker's reads. Each is checked and normalised when it is built."""
 
-from typing import Annotated, Final, Literal, TypeAlias
+from typing import Annotated, Final, Literal
 
 from msgspec import Meta
 
@@ -11,10 +11,10 @@ from crewlet.storage.statelog.position import Position
 
 MAX_PAGE: Final = 500
 
-Limit: TypeAlias = Annotated[int, Meta(ge=1, le=MAX_PAGE, description="The most entries.")]
-Project: TypeAlias = Annotated[str, Meta(description="Only this project, such as ENG.")]
-Since: TypeAlias = Annotated[str, Meta(description="A position: only what came after it.")]
-Whole: TypeAlias = Annotated[bool, Meta(description="Do not shorten old and new bodies.")]
+type Limit = Annotated[int, Meta(ge=1, le=MAX_PAGE, description="The most entries.")]
+type Project = Annotated[str, Meta(description="Only this project, such as ENG.")]
+type Since = Annotated[str, Meta(description="A position: only what came after it.")]
+type Whole = Annotated[bool, Meta(description="Do not shorten old and new bodies.")]
 
 
 class Filter(Arguments, kw_only=True):

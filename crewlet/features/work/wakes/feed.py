@@ -13,7 +13,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from datetime import datetime, timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 import structlog
@@ -40,13 +40,13 @@ if TYPE_CHECKING:
     from crewlet.storage.statelog.domain import Tables
     from crewlet.storage.statelog.schema import StoredWakes
 
-Amend: TypeAlias = "Callable[[Delivery, StoredWakes, Tables], Delivery]"
+type Amend = Callable[[Delivery, StoredWakes, Tables], Delivery]
 """Adds details to a delivery from the tables of the copy.
 
 They cannot be stored with the record's wakes, which must be equal in all releases.
 """
 
-Listener: TypeAlias = Callable[[Delivery], Awaitable[None]]
+type Listener = Callable[[Delivery], Awaitable[None]]
 """Gets each delivery at least once, also one for no seat. If it raises, the feed tries again."""
 
 BATCH: Final = 64

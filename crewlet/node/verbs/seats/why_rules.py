@@ -5,7 +5,7 @@ importance. In the text of a reason, "it" is the seat.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec import Struct
 
@@ -144,7 +144,7 @@ class Reason(Struct, frozen=True):
     text: str
 
 
-Rule: TypeAlias = Callable[[Facts], Iterator[Reason]]
+type Rule = Callable[[Facts], Iterator[Reason]]
 
 
 def reasons(facts: Facts) -> list[Reason]:

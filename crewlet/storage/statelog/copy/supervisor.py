@@ -7,7 +7,7 @@ records to its own SQLite copy.
 import asyncio
 from collections.abc import Callable, Sequence
 from contextlib import AsyncExitStack, suppress
-from typing import TYPE_CHECKING, Final, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Final, Protocol
 
 import structlog
 
@@ -41,7 +41,7 @@ class Companion(Protocol):
     async def stop(self) -> None: ...
 
 
-CompanionFactory: TypeAlias = "Callable[[Replica], Companion | None]"
+type CompanionFactory = Callable[[Replica], Companion | None]
 
 
 class ReplicaSlot:

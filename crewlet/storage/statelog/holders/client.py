@@ -10,7 +10,7 @@ import hashlib
 import math
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import msgspec
 from msgspec import Struct
@@ -81,7 +81,7 @@ _OF_ONE_HOLDER: Final = _OF_ONE_COPY | {
 }
 """The refusals of one holder after which the next one is still worth asking."""
 
-Positions: TypeAlias = Callable[[str], Awaitable[Sequence[NodePosition]]]
+type Positions = Callable[[str], Awaitable[Sequence[NodePosition]]]
 """Returns what the data nodes last reported about a domain. Raises StoreUnavailable."""
 
 

@@ -5,7 +5,7 @@ A requester ignores unknown fields in a reply. So a new field of a request needs
 not sent: an older holder then refuses only the requests that use the field.
 """
 
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import msgspec
 from msgspec import Raw, Struct
@@ -51,7 +51,7 @@ class WriteRequest(_Request, frozen=True, kw_only=True, tag="write"):
     floor: Position | None = None
 
 
-Request: TypeAlias = ReadRequest | WriteRequest
+type Request = ReadRequest | WriteRequest
 
 
 class Answered(Struct, frozen=True, tag="answered"):
@@ -103,7 +103,7 @@ class Failed(Struct, frozen=True, tag="failed"):
     message: str
 
 
-Reply: TypeAlias = Answered | Wrote | Refused | RuleRejected | Invalid | NotRun | Failed
+type Reply = Answered | Wrote | Refused | RuleRejected | Invalid | NotRun | Failed
 
 _REQUESTS: Final[msgspec.json.Decoder[Request]] = msgspec.json.Decoder(Request)
 _REPLIES: Final[msgspec.json.Decoder[Reply]] = msgspec.json.Decoder(Reply)

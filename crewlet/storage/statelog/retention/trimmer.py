@@ -5,7 +5,7 @@ term gives the *floor*. The floor is published first, and then the records below
 """
 
 from collections.abc import Awaitable, Callable
-from typing import Final, TypeAlias
+from typing import Final
 
 import structlog
 from msgspec.structs import replace
@@ -24,7 +24,7 @@ DAY_S: Final = 86_400
 FIRST_PASS_S: Final = 5.0
 """The wait before the first pass. It is short, so that a node that restarts often still trims."""
 
-Cursor: TypeAlias = Callable[[str], Awaitable[Mark | None]]
+type Cursor = Callable[[str], Awaitable[Mark | None]]
 """Reads up to which record a domain's wakes are published; None if it has no wakes."""
 
 log = structlog.get_logger(__name__)

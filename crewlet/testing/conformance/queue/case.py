@@ -1,15 +1,15 @@
 """A case of the queue suite, and the table that collects the cases of a file."""
 
 from collections.abc import Awaitable, Callable, Iterator
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from msgspec import Struct
 
 from crewlet.testing.conformance.queue.bench import Bench
 from crewlet.testing.conformance.queue.harness import QueueHarness
 
-Run: TypeAlias = Callable[[Bench], Awaitable[None]]
-Need: TypeAlias = Literal["outage", "virtual_time"]
+type Run = Callable[[Bench], Awaitable[None]]
+type Need = Literal["outage", "virtual_time"]
 """What a case needs of its harness: an outage of the broker, or virtual time."""
 
 

@@ -4,14 +4,14 @@ import asyncio
 import itertools
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime, timedelta
-from typing import Final, TypeAlias
+from typing import Final
 
 from actors.delivery import Outcome
 from crewlet.broker.queue import Batch
 from crewlet.events import Event, Trace
 from crewlet.testing.conformance.harness import SOON_S
 
-Said: TypeAlias = Outcome | Exception | None
+type Said = Outcome | Exception | None
 
 BEGIN: Final = datetime(2026, 3, 1, tzinfo=UTC)
 _seconds = itertools.count(1_000)

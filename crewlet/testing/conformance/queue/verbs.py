@@ -1,12 +1,11 @@
 """The calls of a queue by name, for the cases that try them all."""
 
 from collections.abc import Awaitable, Callable, Mapping
-from typing import TypeAlias
 
 from crewlet.broker.queue import EventQueue
 from crewlet.testing.conformance.queue.reader import Reader, event, key_of
 
-Verb: TypeAlias = Callable[[], Awaitable[object]]
+type Verb = Callable[[], Awaitable[object]]
 
 
 def broker_verbs(queue: EventQueue, topic: str, group: str) -> Mapping[str, Verb]:

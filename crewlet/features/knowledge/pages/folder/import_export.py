@@ -7,7 +7,7 @@ only shows their `rows`.
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, Final, Protocol, TypeAlias
+from typing import Any, Final, Protocol
 
 from msgspec.structs import replace
 
@@ -27,7 +27,7 @@ from crewlet.features.knowledge.pages.folder.state import (
 from crewlet.features.knowledge.pages.folder.titles import with_unique_titles
 from crewlet.storage.statelog.position import Position
 
-Json: TypeAlias = dict[str, Any]
+type Json = dict[str, Any]
 
 BATCH: Final = 500
 LINKS_IN_NOTE: Final = 5

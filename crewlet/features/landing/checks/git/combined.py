@@ -8,13 +8,12 @@ shows A to C. If someone else has changed the file in between, the two changes s
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from itertools import permutations
-from typing import TypeAlias
 
 from crewlet.agents.workspaces.repository import Repository
 from crewlet.features.landing.checks.git.diff import Diff, diff_of
 from crewlet.features.landing.checks.git.listing import Entry, tree_with
 
-Span: TypeAlias = tuple[str, str]
+type Span = tuple[str, str]
 """The commits before and after a change."""
 
 

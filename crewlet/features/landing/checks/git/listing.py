@@ -5,7 +5,7 @@ import os
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec import Struct
 
@@ -23,7 +23,7 @@ class Entry(Struct, frozen=True):
     id: str
 
 
-Listing: TypeAlias = Mapping[str, Entry]
+type Listing = Mapping[str, Entry]
 
 
 async def listing_of(repository: Repository, commit: str) -> Listing:

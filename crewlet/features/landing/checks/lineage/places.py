@@ -15,7 +15,7 @@ created it.
 from collections import defaultdict
 from collections.abc import Iterable
 from datetime import datetime
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -36,7 +36,7 @@ from crewlet.turns.context import event_of_log
 MAX_PLACES: Final = 50
 """The most places that one walk follows. Beyond that, a person decides."""
 
-Relation: TypeAlias = Literal["own", "goal", "origin"]
+type Relation = Literal["own", "goal", "origin"]
 """How a place relates to the branch.
 
 - `own`: the branch was made for this item or in this conversation.

@@ -5,7 +5,7 @@ decided. rules.py says what each does. pull_inputs.py has those of a pull reques
 """
 
 from datetime import datetime
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from msgspec import Struct
 
@@ -27,7 +27,7 @@ from crewlet.features.landing.checks.machine.undo import Undo
 from crewlet.features.landing.checks.machine.verdict import Finding
 from crewlet.turns.runs.request import Verdict
 
-Claiming: TypeAlias = Literal["new", "kept", "lapsed"]
+type Claiming = Literal["new", "kept", "lapsed"]
 
 
 class Stale(CrewletError):

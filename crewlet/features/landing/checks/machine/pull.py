@@ -6,15 +6,15 @@ that outlasts the read, and its `Head` the part that a new commit resets.
 
 from collections.abc import Collection
 from datetime import UTC, datetime
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from msgspec import Struct
 
-JobState: TypeAlias = Literal["running", "green", "red", "cancelled", "optional"]
+type JobState = Literal["running", "green", "red", "cancelled", "optional"]
 """`cancelled` has tested nothing. `optional` has failed, which its workflow allows."""
 
-SetbackKind: TypeAlias = Literal["blocked", "refused", "stopped"]
-Due: TypeAlias = Literal["", "fetch", "check", "merge", "update"]
+type SetbackKind = Literal["blocked", "refused", "stopped"]
+type Due = Literal["", "fetch", "check", "merge", "update"]
 """The node's next step for a pull request. `update` pushes its checked merge with the base."""
 
 

@@ -9,7 +9,6 @@ of a pull request. docs/reference/checks.md states the rule in words. No I/O.
 """
 
 from datetime import datetime
-from typing import TypeAlias
 
 from msgspec import Struct
 
@@ -73,7 +72,7 @@ class Tell(Struct, frozen=True):
     at: datetime
 
 
-Ruling: TypeAlias = Merge | Offer | Hold | Keep | Tell
+type Ruling = Merge | Offer | Hold | Keep | Tell
 
 
 def ruling(row: Landing, facts: Facts) -> Ruling:

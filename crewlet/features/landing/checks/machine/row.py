@@ -19,7 +19,7 @@ The words of this module:
 
 from datetime import UTC, datetime
 from itertools import takewhile
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 from msgspec import Struct
 
@@ -35,7 +35,7 @@ from crewlet.turns.contract.branch import MergeRecord
 from crewlet.turns.runs.request import Verdict
 from crewlet.turns.runs.state_machine import Origin
 
-State: TypeAlias = Literal[
+State = Literal[
     "pushed",
     "failed",
     "passed",
@@ -68,7 +68,7 @@ MERGEABLE: Final[tuple[State, ...]] = (
 )
 """The states in which a person's yes counts."""
 
-Mender: TypeAlias = Literal["agent", "node", "person"]
+type Mender = Literal["agent", "node", "person"]
 """Who acts next after a failure."""
 
 PAUSED: Final = "held"
@@ -237,7 +237,7 @@ class Wake(Struct, frozen=True, tag=True):
     advice: str = ""
 
 
-Effect: TypeAlias = (
+type Effect = (
     Ask
     | EndRequest
     | AskForHelp

@@ -5,7 +5,7 @@ called finished, and how often the check has sent it back. No I/O.
 """
 
 from datetime import datetime
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 import msgspec
 from msgspec import Struct, field, structs
@@ -21,7 +21,7 @@ NO_ITEM: Final = ""
 
 NOT_CHECKED: Final = "not checked"
 
-Outcome: TypeAlias = Literal["unchanged", "failed", "passed", "merged", "not checked"]
+type Outcome = Literal["unchanged", "failed", "passed", "merged", "not checked"]
 
 
 class Quote(Struct, frozen=True):
