@@ -216,7 +216,7 @@ def _is_equal(sent: object, back: object) -> bool:
 def _has_type(value: object, shape: Any) -> bool:
     """Whether `value` is a `shape` already. If not, as for a dict, decoding converts it."""
     origin, arguments = typing.get_origin(shape), typing.get_args(shape)
-    if shape is Any or isinstance(shape, typing.TypeVar):
+    if shape is Any or isinstance(shape, typing.TypeVar):  # noqa: TID251
         return True
     if isinstance(origin or shape, typing.TypeAliasType):
         return _has_type(value, (origin or shape).__value__)
