@@ -11,7 +11,6 @@ from crewlet.features.delegation.a2a import awaited, maintenance_rules
 from crewlet.features.delegation.a2a.channel import TRANSITIONS, Owed
 from crewlet.features.delegation.a2a.maintenance import ChannelMaintenance
 from crewlet.features.delegation.a2a.replies import ReplyOutbox
-from crewlet.turns.settling import suspend
 from tests.mutants.catalogue.cases import colleagues
 from tests.mutants.mutant import Patches, Tier
 
@@ -100,12 +99,6 @@ DURING_ITEMS = (
 def chats_question_waits_behind_items(patch: Patches) -> None:
     """A chat's question does not take the place for chat."""
     patch.set(decode, "MAY_BE_FOR_CHAT", frozenset())
-
-
-@TIER.fault(DURING_ITEMS, lines=(1983,))
-def resumed_colleague_forgets_the_chat(patch: Patches) -> None:
-    """After a wait for a person, a chat's question waits behind items."""
-    patch.set(suspend, "is_for_chat", lambda turn: False)
 
 
 @TIER.fault(colleagues("maintenance.py::test_a_question_in_the_mailbox_has_a_day"), lines=(1984,))

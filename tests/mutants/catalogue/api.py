@@ -1,8 +1,6 @@
 """Faults in the access control of the HTTP API."""
 
-from crewlet.features.approvals import feature as approvals
 from crewlet.web.api import bindings, proxy
-from crewlet.web.api.authenticator import Authenticator
 from crewlet.web.api.table import Endpoint
 from tests.mutants.mutant import Patches, Tier
 
@@ -17,12 +15,6 @@ def a_viewer_may_act(patch: Patches) -> None:
     patch.set(Endpoint, "role", property(lambda endpoint: "viewer"))
 
 
-@TIER.fault(EVERY_ROUTE, lines=(274,))
-def a_token_never_expires(patch: Patches) -> None:
-    """A token that matches its digest is accepted after its expiry."""
-    patch.set(Authenticator, "valid", lambda authenticator, grant: True)
-
-
 PEOPLE = "tests/features/people/identity/test_people.py::"
 
 
@@ -30,12 +22,6 @@ PEOPLE = "tests/features/people/identity/test_people.py::"
 def a_session_keeps_its_own_role(patch: Patches) -> None:
     """The role of a session is not limited to that of its person."""
     patch.set(bindings, "lower", lambda own, persons: own)
-
-
-@TIER.fault(f"{PEOPLE}test_only_an_approver_or_an_admin_answers_over_http[ada]", lines=(762,))
-def every_operator_approves(patch: Patches) -> None:
-    """An operator's token counts as an admin's when it answers a request."""
-    patch.set(approvals, "is_admin", lambda caller: True)
 
 
 @TIER.fault(

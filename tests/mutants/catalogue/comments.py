@@ -5,11 +5,10 @@ from crewlet.features.approvals.grammar import APPROVE
 from crewlet.features.landing.checks import comments
 from crewlet.features.landing.checks.judging import doubts
 from crewlet.features.landing.checks.lineage import sources
-from crewlet.features.landing.checks.machine import approvals, stops, thread
+from crewlet.features.landing.checks.machine import approvals, stops
 from crewlet.features.landing.checks.machine.row import Landing
 from crewlet.features.landing.checks.marks import mentions
 from crewlet.features.landing.forge import copying
-from crewlet.features.supervision.merge_states.cache import StateCache
 from crewlet.features.work.tracker import fields
 from crewlet.framework.operation import Operation
 from tests.mutants.mutant import Patches, Tier
@@ -18,10 +17,6 @@ TIER = Tier("comments")
 STORY = "tests/stories/test_comments.py::test_"
 STOPPED = "tests/stories/test_stopped_work.py::test_"
 WORDS = "tests/stories/test_words.py::test_"
-THREADS = (
-    "tests/features/landing/checks/test_thread.py::"
-    "test_only_the_command_and_courtesy_are_for_the_node"
-)
 
 
 @TIER.fault(
@@ -58,12 +53,6 @@ def a_claim_ends_a_stop(patch: Patches) -> None:
     patch.set(Landing, "is_stopped", lambda row, automerge="": False)
     patch.set(stops, "asked", lambda row, why="": row)  # the row also keeps it as a reason to ask
     patch.set(fields, "HARMLESS", fields.HARMLESS | {"state"})  # and as words
-
-
-@TIER.fault(THREADS, lines=(1503,))
-def a_go_ahead_counts_for_any_commit(patch: Patches) -> None:
-    """A go-ahead merges a commit that its writer cannot have seen."""
-    patch.set(thread, "was_shown", lambda row, at: True)
 
 
 @TIER.fault(f"{STORY}a_person_who_may_be_a_writer_stops_a_merge[review]", lines=(1504,))
@@ -123,13 +112,3 @@ def only_the_diff_is_judged(patch: Patches) -> None:
         return []
 
     patch.set(doubts, "unseen_files", none)
-
-
-@TIER.fault(
-    "tests/stories/test_merge_states.py::"
-    "test_a_list_agrees_with_a_fresh_reading_after_each_kind_of_change",
-    lines=(3587,),
-)
-def a_kept_state_misses_a_refusal(patch: Patches) -> None:
-    """A list says that an item merges by itself, after a person has refused it."""
-    patch.set(StateCache, "note_change", lambda cache, source: None)

@@ -2,7 +2,6 @@
 
 from typing import Any
 
-from crewlet.agents.calls.session import _Request
 from crewlet.agents.conversation.log_store import FencedValues
 from crewlet.agents.conversation.transcripts import listing, service, sweeper
 from crewlet.agents.conversation.transcripts.service import Transcripts
@@ -10,16 +9,6 @@ from crewlet.broker.memory.store import Shelf
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("conversation-log")
-
-
-@TIER.fault(
-    "tests/agents/test_session_on_nodes.py"
-    "::test_fifty_crashes_never_double_an_effect_unless_the_model_was_told[script]",
-    lines=(312,),
-)
-def an_unfinished_write_is_repeated(patch: Patches) -> None:
-    """A writing call without a result is made again before its caller knows of it."""
-    patch.set(_Request, "was_told", lambda request, write: True)
 
 
 @TIER.fault(

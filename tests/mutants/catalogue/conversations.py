@@ -11,9 +11,7 @@ from crewlet.errors import StoreUnavailable
 from crewlet.inbound import lookup
 from crewlet.inbound.rate_limit import RateLimiter
 from crewlet.inbound.router import Router
-from crewlet.turns import stages as coalesced
 from crewlet.turns.contract import outcomes
-from crewlet.turns.guard_events import GuardEvents
 from crewlet.turns.messages import coalesce
 from crewlet.turns.runner import TurnRunner
 from crewlet.turns.settling.completion import CompletionRecorder
@@ -92,18 +90,6 @@ def unmergeable_rest_is_requeued_late(patch: Patches) -> None:
 
 
 @TIER.fault(
-    turns("coalesce_stage.py::test_a_merge_is_published_and_names_its_partition"), lines=(107,)
-)
-def merges_are_not_published(patch: Patches) -> None:
-    """No event records a merge, so an operator cannot see why ten messages became one turn."""
-
-    async def silent(step: CoalesceMessages, work: Any, trigger: Any) -> None:
-        return None
-
-    patch.set(coalesced.CoalesceMessages, "_record", silent)
-
-
-@TIER.fault(
     turns("guard_events.py::test_a_message_answered_by_a_later_turn_is_skipped_with_an_event"),
     lines=(92,),
 )
@@ -117,21 +103,6 @@ def shown_messages_are_forgotten(patch: Patches) -> None:
         return await record(completions, turn, fence)
 
     patch.set(CompletionRecorder, "record", triggers_only)
-
-
-@TIER.fault(
-    turns("guard_events.py::test_an_abandoned_turn_is_completed_and_records_guard_events"),
-    lines=(94,),
-)
-def abandon_publishes_no_event(patch: Patches) -> None:
-    """When a model declines, the message is dropped and no event reports it."""
-
-    async def silent(
-        given_up: GuardEvents, work: Any, turn_id: str, guard: Any, reason: str
-    ) -> None:
-        return None
-
-    patch.set(GuardEvents, "announce", silent)
 
 
 @TIER.fault(

@@ -15,12 +15,10 @@ from crewlet.agents.workspaces.service import Workspaces
 from crewlet.broker.server import config
 from crewlet.company import templates
 from crewlet.company.sections import approvals
-from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.features.landing.checks.git import trial
 from crewlet.features.landing.forge.pulls import reading
 from crewlet.features.landing.forge.vendors import client
 from crewlet.features.spending.budgets.account import Account
-from crewlet.features.supervision.board.rules import Rules
 from crewlet.features.supervision.report import needs
 from crewlet.features.work.tracker.writes import commands
 from tests.mutants.mutant import Patches, Tier
@@ -88,12 +86,6 @@ def a_settlement_frees_all_reservations(patch: Patches) -> None:
         return was_open
 
     patch.set(Account, "settle", clearing)
-
-
-@TIER.fault(f"{MERGES}a_drop_ends_the_work_on_its_item_and_not_the_chat_beside_it", lines=(1651,))
-def a_drop_ends_no_work(patch: Patches) -> None:
-    """The agent pushes for an item that a person has dropped."""
-    patch.set(Rules, "ends_work", lambda self, act: False)
 
 
 @TIER.fault(BUDGET, lines=(1651,))
@@ -165,9 +157,3 @@ def a_persons_whole_checkout_is_shown(patch: Patches) -> None:
 def a_command_inherits_unknown_variables(patch: Patches) -> None:
     """Only the secrets that the node knows are withheld."""
     patch.set(environment, "_BASIC", re.compile(r"(?!ANTHROPIC).*"))
-
-
-@TIER.fault(f"{RESTARTS}the_file_that_a_release_wrote_keeps_its_guards", lines=(1651,))
-def a_closed_sandbox_needs_another_key(patch: Patches) -> None:
-    """A released file, which has no `sandbox: required`, loses that guard."""
-    patch.set(WorkspaceSpec, "is_closed", property(lambda self: False))

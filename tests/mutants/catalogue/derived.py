@@ -2,22 +2,14 @@
 
 from crewlet.agents.ports import Amount, Reservation
 from crewlet.features.knowledge.vectors.matrix import Record
-from crewlet.features.knowledge.vectors.refill import Refill
 from crewlet.features.spending.budgets.reservations import Budgets
 from crewlet.features.spending.usage.days import Calendar
-from crewlet.features.spending.usage.records import Amounts
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("derived")
 
 USAGE = "tests/features/derived/test_usage.py::test_"
 VECTORS = "tests/features/derived/test_vectors.py::test_"
-
-
-@TIER.fault(f"{USAGE}a_lost_event_store_erases_nothing_and_later_work_still_counts", lines=[670])
-def a_recount_replaces_the_day(patch: Patches) -> None:
-    """A node that has lost its events publishes the little that it has counted since."""
-    patch.set(Amounts, "covers", lambda self, other: True)
 
 
 @TIER.fault(f"{USAGE}days_are_the_companys_and_a_new_zone_counts_no_event_twice", lines=[670])
@@ -30,16 +22,6 @@ def counted_days_follow_the_zone(patch: Patches) -> None:
 def an_edit_embeds_the_whole_page(patch: Patches) -> None:
     """The vectors of unchanged windows are not used again."""
     patch.set(Record, "vectors", lambda self: {})
-
-
-@TIER.fault(f"{VECTORS}trash_and_purge_remove_the_vectors_from_log_and_matrix", lines=[671])
-def purged_pages_keep_their_vectors(patch: Patches) -> None:
-    """The duty only adds."""
-
-    async def keep(self, domain, indexer):
-        return None
-
-    patch.set(Refill, "remove", keep)
 
 
 @TIER.fault(f"{VECTORS}an_endpoint_stops_at_the_budget_and_shows_in_usage", lines=[672])

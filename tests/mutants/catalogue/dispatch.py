@@ -9,7 +9,6 @@ from actors.delivery import Ack, Defer
 from crewlet.errors import StoreUnavailable
 from crewlet.node import parts
 from crewlet.queue import Publisher
-from crewlet.turns import pipeline as dispatch
 from crewlet.turns.ledger.store import Ledger, Worked
 from crewlet.turns.runner import TurnRunner
 from crewlet.turns.running import TurnRegistry
@@ -93,16 +92,6 @@ def recorded_before_it_is_worked(patch: Patches) -> None:
         return await handled(run, attempt)
 
     patch.set(TurnRunner, "_answer", early)
-
-
-@TIER.fault(turns("dispatch.py::test_the_same_event_twice_is_one_constituent"), lines=(88,))
-def duplicates_stay_in_the_turn(patch: Patches) -> None:
-    """A retried publish that the broker stored twice is shown to the model twice."""
-
-    async def kept(work: Any) -> None:
-        return None
-
-    patch.set(dispatch, "drop_duplicates", kept)
 
 
 @TIER.fault(

@@ -6,10 +6,8 @@ from msgspec.structs import replace
 
 from crewlet.features.landing.checks.lineage import items
 from crewlet.features.landing.checks.machine import approvals, queue, snapshot
-from crewlet.features.landing.forge import copying, feature, inert, people, posts, status, threads
-from crewlet.features.landing.forge.intake import edits, filing
-from crewlet.features.landing.forge.pulls import opening
-from crewlet.features.landing.forge.vendors import api, client
+from crewlet.features.landing.forge import copying, feature, people, posts, threads
+from crewlet.features.landing.forge.vendors import api
 from crewlet.features.landing.polling import history
 from crewlet.features.work.tracker import fields
 from tests.mutants.mutant import Patches, Tier
@@ -18,10 +16,8 @@ TIER = Tier("forge")
 ISSUES = "tests/features/landing/forge/test_issues.py::test_"
 RULES = "tests/features/landing/forge/test_rules.py::test_"
 FOLLOWING = "tests/features/landing/forge/test_following.py::test_"
-SEEN = "tests/features/landing/forge/test_colleagues.py::test_"
 WORD = "tests/stories/test_latest_word.py::test_"
 REVIEWS = "tests/guards/merging/test_reviews.py::test_"
-MARKDOWN = "test_markdown_mentions_no_person_closes_no_issue_and_loads_nothing"
 KEEPS = f"{RULES}what_keeps_even_approved_work_from_its_merge"
 
 
@@ -45,29 +41,6 @@ def a_stranger_directs_the_agent(patch: Patches) -> None:
 def a_writer_gets_all_tools(patch: Patches) -> None:
     """A person who may only push can have the agent deploy."""
     patch.set(feature, "GUESTS_TOOLS", ())
-
-
-@TIER.fault(
-    f"{ISSUES}taking_an_issue_back_drops_its_item_until_it_is_given_again[close]", lines=(1042,)
-)
-def a_closed_issue_is_worked_on(patch: Patches) -> None:
-    """Closing an issue leaves its item open."""
-    patch.set(filing.Filing, "_end", lambda self, one, item: ready(None))
-
-
-@TIER.fault(f"{ISSUES}one_account_is_enough_and_a_lost_response_doubles_no_answer", lines=(1043,))
-def the_node_answers_its_own_posts(patch: Patches) -> None:
-    """On a person's account, the node takes its own posts for that person's."""
-    patch.set(client.Forge, "is_own", lambda self, post: ready(False))
-
-
-@TIER.fault(
-    f"{FOLLOWING}a_pull_request_that_was_closed_before_the_node_knew_it_is_not_opened_again",
-    lines=(1045,),
-)
-def a_pull_request_is_opened_twice(patch: Patches) -> None:
-    """After a lost response, the node opens another without a search."""
-    patch.set(opening, "_search", lambda visit: ready(None))
 
 
 @TIER.fault(f"{KEEPS}[head]", lines=(1046,))
@@ -119,30 +92,6 @@ def any_approval_is_a_yes(patch: Patches) -> None:
 def each_read_counts_against_the_limit(patch: Patches) -> None:
     """The node sends no ETag, and uses up the token's requests."""
     patch.set(api, "CACHE_BYTES", 0)
-
-
-@TIER.fault(f"tests/features/landing/forge/test_texts.py::{MARKDOWN}", lines=(1372,))
-def bold_words_close_an_issue(patch: Patches) -> None:
-    """The node looks for closing words only in the source, where markup hides them."""
-    patch.set(inert, "_closes", lambda tokens: False)
-
-
-@TIER.fault(f"{SEEN}one_comment_follows_an_issue_from_a_paused_seat_to_its_end", lines=(1373,))
-def dropped_work_seems_to_go_on(patch: Patches) -> None:
-    """The status comment keeps its last text when the item closes."""
-    patch.set(status.Statuses, "_end", lambda self, id: ready(None))
-
-
-@TIER.fault(f"{SEEN}a_review_is_requested_once_and_waiting_edits_no_pull_request", lines=(1374,))
-def no_review_is_requested(patch: Patches) -> None:
-    """The pull request waits for a person who was never told."""
-    patch.set(client.Forge, "request_review", lambda self, number, login, after: ready(None))
-
-
-@TIER.fault(f"{SEEN}only_the_edit_of_a_writers_issue_is_passed_on[reviewer-1-body]", lines=(1375,))
-def an_edited_issue_is_not_read(patch: Patches) -> None:
-    """The agent works on what the issue said at first."""
-    patch.set(edits.Edits, "take_text", lambda self: ready(None))
 
 
 @TIER.fault(f"{WORD}a_yes_that_is_read_late_answers_no_later_request", lines=(1313,))

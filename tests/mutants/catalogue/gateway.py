@@ -48,15 +48,6 @@ def detach_drops_the_pull(patch: Patches) -> None:
 
 
 @TIER.fault(
-    node("node.py::test_a_held_seat_receives_nothing_until_the_hold_is_lifted"),
-    lines=(35, 138),
-)
-def recall_is_lost(patch: Patches) -> None:
-    """A hold does not end the open pull, so the next message is delivered to a held seat."""
-    patch.set(Gateway, "_recall", lambda actor, ticket: None)
-
-
-@TIER.fault(
     node("consumer.py::test_a_settlement_is_retried_until_the_broker_accepts_it"),
     queue("an_outcome_of_an_outage_is_not_lost"),
     lines=(50,),

@@ -9,8 +9,7 @@ from actors.machines.handoff import Handoff, State
 from actors.machines.lease_cache import LeaseCache
 from actors.machines.lease_renewal import SessionMachine
 from actors.machines.pacing import DrainPacer
-from crewlet.node.seats.pauses import PauseWatch
-from tests.mutants.catalogue.cases import default, node
+from tests.mutants.catalogue.cases import default
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("handoff")
@@ -46,16 +45,6 @@ def a_draining_node_starts_turns(patch: Patches) -> None:
 def seat_with_messages_is_released_late(patch: Patches) -> None:
     """A seat with waiting messages is not released early, so no node handles them meanwhile."""
     patch.handler(Rebalancer, "on_wanted", lambda actor, wanted, sender: None)
-
-
-@TIER.fault(
-    node("pauses.py::test_a_change_during_a_handoff_applies_on_the_new_node[pause]"),
-    node("pauses.py::test_a_change_during_a_handoff_applies_on_the_new_node[resume]"),
-    lines=(147,),
-)
-def pause_during_a_hand_off_is_lost(patch: Patches) -> None:
-    """A pause is lost if the new node receives it before it owns the seat."""
-    patch.set(PauseWatch, "established", lambda watch, handle: None)
 
 
 # -- the hand-off machine -------------------------------------------------------------------

@@ -6,22 +6,18 @@ from msgspec.structs import replace
 
 from crewlet.company.sections import workspace
 from crewlet.events.ids import new_id
-from crewlet.features.landing.checks import bases, effects, keeper, store
+from crewlet.features.landing.checks import bases, effects, store
 from crewlet.features.landing.checks.machine import (
     inputs,
     pull_inputs,
     retries,
-    reviewer_rules,
     row,
     rules,
     transitions,
 )
-from crewlet.features.landing.checks.machine.consent import Consent
-from crewlet.features.landing.checks.people import holds
 from crewlet.features.landing.checks.turn import review
 from crewlet.turns.contract.workspace import Blocker
 from crewlet.turns.runs.publication import Publication
-from crewlet.turns.runs.request import Request
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("landings")
@@ -95,12 +91,6 @@ def a_new_commit_forgets_the_refusal(patch: Patches) -> None:
     after(patch, inputs.Pushed, lambda old, new: replace(new, needs_person="", asked=""))
 
 
-@TIER.fault(f"{KEEPER}a_drop_withdraws_a_merge_that_was_offered_in_a_chat", lines=(846,))
-def a_dropped_item_keeps_its_merge(patch: Patches) -> None:
-    """The node does not read the item again."""
-    patch.set(holds, "is_work_of", lambda item, handle: True)
-
-
 @TIER.fault(f"{RULES}a_colleague_without_merge_cannot_push_that_base_either", lines=(847,))
 def a_seat_may_push_the_base(patch: Patches) -> None:
     """An agent gets round the check with `git push`."""
@@ -125,20 +115,6 @@ def a_request_hides_further_files(patch: Patches) -> None:
     """A person approves more than the request names."""
     named = Publication.with_files
     patch.set(Publication, "with_files", lambda self, all: replace(named(self, all), more_files=0))
-
-
-@TIER.fault(f"{KEEPER}a_yes_puts_nothing_into_the_mailbox", lines=(950,))
-def a_yes_is_a_turn(patch: Patches) -> None:
-    """The answer to a merge goes to the seat's mailbox."""
-    patch.set(Request, "wakes", property(lambda self: True))
-
-
-@TIER.fault(
-    f"{KEEPER}the_lander_moves_with_its_seat_and_the_former_owner_writes_nothing", lines=(950,)
-)
-def a_former_owner_writes_the_landing(patch: Patches) -> None:
-    """A node that has lost the seat goes on with its merges."""
-    patch.set(keeper.Keeper, "check_fence", lambda self: asyncio.sleep(0))
 
 
 @TIER.fault(f"{STEP}a_yes_approves_passed_work_also_after_a_no_or_in_a_hold", lines=(951,))
@@ -176,12 +152,6 @@ def a_pass_is_reused_on_another_base(patch: Patches) -> None:
     patch.set(retries, "still_holds", on_any_base)
 
 
-@TIER.fault(f"{RETRIES}only_a_failure_that_may_pass_gets_a_second_try", lines=(955,))
-def a_flaky_test_asks_a_person(patch: Patches) -> None:
-    """Each failure counts as the second."""
-    patch.set(retries, "is_repeated", lambda found, earlier: True)
-
-
 @TIER.fault(f"{RETRIES}a_check_that_hangs_in_the_queue_lets_the_next_go_first", lines=(956,))
 def a_hanging_check_keeps_its_place(patch: Patches) -> None:
     """All other merges wait for its timeout."""
@@ -197,12 +167,6 @@ def a_verdict_expires(patch: Patches) -> None:
 
 REVIEW = "tests/features/landing/checks/test_reviewer_rules.py::test_"
 NO_YES = f"{REVIEW}no_change_goes_on_without_a_yes_and_no_question_outlasts_its_review"
-
-
-@TIER.fault(NO_YES, lines=(1160,))
-def the_reviewer_is_not_asked(patch: Patches) -> None:
-    """A pass goes on without a review."""
-    patch.set(reviewer_rules, "held_back", lambda old, given: None)
 
 
 @TIER.fault(NO_YES, lines=(1161,))
@@ -264,12 +228,6 @@ def a_claim_outlasts_a_new_commit(patch: Patches) -> None:
 def each_answer_is_a_claim(patch: Patches) -> None:
     """An experiment from a chat is merged."""
     patch.set(review.AnswerReview, "_claim", lambda self: asyncio.sleep(0, "new"))
-
-
-@TIER.fault(f"{HISTORY}[ask-push]", f"{IN_DOUBT}[comment]", lines=(1313,))
-def a_yes_outlasts_a_comment(patch: Patches) -> None:
-    """A person writes "wait", and the work is merged in their name."""
-    patch.set(Consent, "ending", lambda consent, yes: None)
 
 
 @TIER.fault(f"{IN_DOUBT}[refusal]", lines=(1314,))

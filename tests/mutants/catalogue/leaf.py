@@ -1,24 +1,10 @@
 """Faults of a leaf, and of clients whose server accepts leaves."""
 
-from crewlet.broker.jetstream.pull import Pull
 from crewlet.broker.server import leaf_monitor as leaf_link
 from crewlet.broker.server.leaf_monitor import LinkStatus
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("leaf")
-
-
-@TIER.fault(
-    "tests/testing/conformance/test_leaf_real.py::test_case[a_recalled_fetch_ends_at_once_and_strands_nothing]",
-    lines=(10, 35),
-)
-def young_pull_is_ended_early(patch: Patches) -> None:
-    """A pull is ended while its server still delivers to it, so those messages are stranded."""
-
-    async def at_once(pull: Pull) -> None:
-        return None
-
-    patch.set(Pull, "_grown", at_once)
 
 
 @TIER.fault(

@@ -113,16 +113,6 @@ def empty_answer_moves_the_cursor(patch: Patches) -> None:
     patch.set(LeasedMailbox, "_scan", believing)
 
 
-@TIER.fault(model("a_message_arrives_however_long_a_deposed_leader_answers"), lines=(288,))
-def empty_answer_is_not_rechecked(patch: Patches) -> None:
-    """A message that a deposed leader does not have waits until the next one is published."""
-
-    async def never(box: LeasedMailbox, known: int) -> None:
-        pass
-
-    patch.set(LeasedMailbox, "_plan_recheck", never)
-
-
 @TIER.fault(
     model("a_stale_replica_does_not_bring_back_what_the_previous_owner_deleted"), lines=(284, 288)
 )

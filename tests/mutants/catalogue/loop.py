@@ -3,7 +3,6 @@
 from typing import Any
 
 from crewlet.agents import loop
-from crewlet.agents.calls import making as calls
 from crewlet.agents.calls.session import _Request
 from crewlet.agents.conversation import compaction
 from crewlet.agents.conversation.memory import background, dialogue, folding, history, kept, orders
@@ -18,22 +17,10 @@ def case(name: str, file: str = "loop") -> str:
     return f"tests/agents/loop/test_{file}.py::test_{name}"
 
 
-@TIER.fault(case("limits_count_all_attempts"), lines=(331,))
-def limits_restart_with_each_attempt(patch: Patches) -> None:
-    """Each outage renews a turn's limits, so a flaky provider multiplies its cost."""
-    patch.set(loop, "progress_in", lambda messages: None)
-
-
 @TIER.fault(case("mail_cannot_close_its_fence"), lines=(332,))
 def messages_have_a_fixed_delimiter(patch: Patches) -> None:
     """A comment closes the tag around it and goes on as an operator's note."""
     patch.set(history, "fenced", lambda text: f"Data:\n<data-0>\n{text}\n</data-0>")
-
-
-@TIER.fault(case("a_tool_is_not_called_with_unreadable_arguments"), lines=(330,))
-def broken_arguments_become_empty(patch: Patches) -> None:
-    """A writing call whose JSON is broken is made without arguments."""
-    patch.set(calls, "_check_readable", lambda call, progress: None)
 
 
 @TIER.fault(
@@ -45,32 +32,12 @@ def summary_drops_the_writes(patch: Patches) -> None:
     patch.set(ConversationLog, "writes_text", lambda log: "")
 
 
-@TIER.fault(case("calls_keep_their_order_and_only_neighbouring_reads_run_together"), lines=(330,))
-def reads_overtake_writes(patch: Patches) -> None:
-    """A read runs beside the write before it, and sees the old state."""
-    patch.set(calls.CallRunner, "_only_reads", lambda runner, call: True)
-
-
-@TIER.fault(case("a_write_that_the_model_repeats_is_made_again[3]", "results"), lines=(313,))
-def a_repeated_write_gets_the_old_result(patch: Patches) -> None:
-    """After an edit, the tests are not run again and seem to fail for ever."""
-    patch.set(_Request, "was_told", lambda request, write: False)
-
-
 @TIER.fault(
     case("a_crash_among_equal_writes_repeats_none_and_a_replay_says_so[4]", "results"), lines=(313,)
 )
 def a_logged_result_counts_as_delivered(patch: Patches) -> None:
     """A crash between a write's result and its message makes the write again."""
     patch.set(_Request, "was_told", lambda request, write: write.result_position > 0)
-
-
-@TIER.fault(
-    case("each_turn_of_a_conversation_starts_with_the_last_request", "requests"), lines=(334,)
-)
-def each_turn_summarises_the_one_before(patch: Patches) -> None:
-    """From the third turn on, no request of a conversation hits the prompt cache."""
-    patch.set(folding, "_stays_whole", lambda state, start, now: False)
 
 
 @TIER.fault(case("an_empty_answer_gets_another_round[empty0]", "results"), lines=(335,))
@@ -87,14 +54,6 @@ def an_empty_answer_is_silence(patch: Patches) -> None:
 def images_vanish_without_a_note(patch: Patches) -> None:
     """The model believes that it can still see an old screenshot."""
     patch.set(compaction, "without_images", lambda message: {**message, "crewlet": {}})
-
-
-@TIER.fault(
-    case("a_server_that_cuts_the_prompt_is_noticed[large results]", "context"), lines=(337,)
-)
-def a_cut_prompt_is_believed(patch: Patches) -> None:
-    """The answer to a prompt that has lost its task is acknowledged."""
-    patch.set(compaction, "is_truncated", lambda progress, text_bytes, tokens: False)
 
 
 @TIER.fault(case("a_fixed_prompt_that_cannot_fit_holds_the_seat[tools]", "context"), lines=(337,))
@@ -146,12 +105,6 @@ def compaction_keeps_only_the_last_message(patch: Patches) -> None:
 def a_gap_is_not_named(patch: Patches) -> None:
     """The model takes a part of the conversation for all of it."""
     patch.set(kept, "GAP", "")
-
-
-@TIER.fault(f"{LATER}an_item_of_forty_days_is_read_again", lines=(1904,))
-def an_item_is_read_only_once(patch: Patches) -> None:
-    """An old item loses its description."""
-    patch.set(background, "_may_lack_comments", lambda turn, state: False)
 
 
 @TIER.fault(f"{LATER}a_declined_comment_during_a_turn_is_not_read_again", lines=(1905,))

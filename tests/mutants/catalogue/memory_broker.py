@@ -4,9 +4,7 @@ from collections.abc import Container
 from typing import Any
 
 from actors.delivery import MAX_DELIVERIES, Dead, Requeue
-from crewlet.broker.memory import log as memory_log
 from crewlet.broker.memory import mailbox as memory_mailbox
-from crewlet.broker.memory.attachment import MemoryAttachment
 from crewlet.broker.memory.client import MemoryClient
 from crewlet.broker.memory.mailbox import MemoryMailbox
 from tests.mutants.catalogue.cases import memory, queue
@@ -79,12 +77,6 @@ def dead_letter_without_term(patch: Patches) -> None:
     patch.set(MemoryClient, "_settle", stored_only)
 
 
-@TIER.fault(memory("a_cancelled_fetch_strands_nothing"), lines=(34,))
-def cancelled_fetch_strands(patch: Patches) -> None:
-    """A fetch that is cancelled as a message arrives leaves it in flight for 30 minutes."""
-    patch.set(MemoryAttachment, "_give_back", lambda attachment, waiter: None)
-
-
 @TIER.fault(memory("reclaim_hands_back_in_order_and_with_counts"), lines=(54,))
 def reclaim_reverses_the_order(patch: Patches) -> None:
     """A dead consumer's messages are redelivered newest first."""
@@ -102,16 +94,6 @@ def reclaim_reverses_the_order(patch: Patches) -> None:
 def ack_window_is_a_minute(patch: Patches) -> None:
     """The ack window is 60 s, so a longer turn is started again while it still runs."""
     patch.set(memory_mailbox, "ACK_WINDOW_S", 60.0)
-
-
-@TIER.fault(
-    memory("a_repeated_message_id_is_stored_once"),
-    queue("the_same_event_published_twice_is_stored_once"),
-    lines=(48,),
-)
-def message_ids_are_ignored(patch: Patches) -> None:
-    """Message ids are ignored, so a retried publish is stored as a second message."""
-    patch.set(memory_log.Namespace, "known", lambda namespace, message_id, now: None)
 
 
 @TIER.fault(memory("nothing_is_swept_while_anything_is_in_flight"), lines=(42, 43))

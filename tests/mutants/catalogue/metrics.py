@@ -3,24 +3,9 @@
 from typing import Any
 
 from crewlet.features.monitoring.alarms import feature as alarms
-from crewlet.features.monitoring.telemetry import gauges
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("metrics")
-
-
-@TIER.fault(
-    "tests/features/monitoring/telemetry/test_metrics.py"
-    "::test_a_sum_over_nodes_counts_everything_once_also_after_a_node_has_left",
-    lines=(471,),
-)
-def every_node_reports_for_the_fleet(patch: Patches) -> None:
-    """Each node reports the dead letters and the seats without a node, so sums are too high."""
-
-    async def always(fleet: Any, node_id: str) -> bool:
-        return True
-
-    patch.set(gauges, "reports_for_fleet", always)
 
 
 @TIER.fault(

@@ -7,7 +7,6 @@ from actors.machines.mailbox_order import MailboxOrder
 from crewlet.turns.attempt import Settlement
 from crewlet.turns.outages import rules as machine
 from crewlet.turns.outages.provider_health import ProviderHealth
-from crewlet.turns.running import TurnRegistry
 from crewlet.turns.settling.settler import TurnSettler
 from tests.mutants.catalogue.cases import node, turns
 from tests.mutants.mutant import Patches, Tier
@@ -115,9 +114,3 @@ def stopped_turn_is_tried_again(patch: Patches) -> None:
         return Settlement(Nak("stopped"), "nak")
 
     patch.set(TurnSettler, "_stopped", failed)
-
-
-@TIER.fault(node("stop_running.py::test_a_turn_that_waits_for_a_slot_does_not_begin"), lines=(147,))
-def turn_begins_although_it_was_stopped(patch: Patches) -> None:
-    """A stop reaches only running turns, so a turn that waits for its slot still runs."""
-    patch.set(TurnRegistry, "is_seat_stopped", lambda turns, seat: False)

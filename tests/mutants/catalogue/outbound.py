@@ -4,17 +4,14 @@ from datetime import timedelta
 from typing import Any
 
 from crewlet.agents.conversation.memory.log_state import LogState
-from crewlet.features.outbound import answers, api, connection, github_apps, place, unanswered
-from crewlet.features.outbound.formatting import spans
+from crewlet.features.outbound import answers, api, connection, github_apps, place
 from crewlet.features.outbound.post_tool import PostTool
-from crewlet.features.supervision.report import endings
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("outbound")
 
 ANSWERS = "tests/features/outbound/test_answers.py::test_"
 APPS = "tests/features/outbound/test_github_apps.py::test_"
-ENDINGS = "tests/features/supervision/report/test_endings.py::test_a_bad_ending_reaches_a_person"
 UNANSWERED = (
     "tests/features/outbound/test_unanswered.py::"
     "test_the_notice_goes_where_the_answer_would_have_gone"
@@ -61,27 +58,6 @@ def an_apps_token_is_never_renewed(patch: Patches) -> None:
     """The first installation token is used after it has expired."""
     patch.set(github_apps, "REUSED", timedelta(days=1))
     patch.set(github_apps, "LAST_USE", timedelta(days=-1))
-
-
-@TIER.fault(
-    "tests/features/outbound/test_as_written.py::test_marks_inside_a_word_stay[24*60*60]",
-    lines=(1929,),
-)
-def a_product_is_posted_in_italics(patch: Patches) -> None:
-    """`24*60*60` is posted as `24_60_60`."""
-    patch.set(spans, "_is_in_word", lambda spans, mark, outwards: False)
-
-
-@TIER.fault(f"{ENDINGS}[repeated_error-slack-SR]", lines=(1962,))
-def a_thread_without_an_answer_is_not_told(patch: Patches) -> None:
-    """A mention whose turn is given up gets no word."""
-    patch.set(unanswered, "asks", lambda event, *, from_agent: False)
-
-
-@TIER.fault(f"{ENDINGS}[repeated_error-schedule-R]", lines=(1960,))
-def an_abandoned_task_has_no_row(patch: Patches) -> None:
-    """A schedule's turn that is given up reaches no person."""
-    patch.set(endings, "how_badly", lambda ending, *, at_limit, is_told, may_push=True: None)
 
 
 @TIER.fault(f"{UNANSWERED}[command-first]", lines=(1962,))

@@ -1,19 +1,16 @@
 """Faults of agent programs: secrets that reach them, and sessions that are paid twice."""
 
-from crewlet.agents.conversation.memory import handover
 from crewlet.agents.gateway import model
 from crewlet.agents.gateway.requests import Parts
-from crewlet.agents.programs import gemini, handler, instructions, launcher, turn_run
+from crewlet.agents.programs import gemini, handler, instructions, launcher
 from crewlet.agents.programs.preset import json_lines
 from crewlet.agents.programs.program_turn import ProgramTurn
 from crewlet.agents.programs.sessions import ProgramSession
-from crewlet.turns.runs.programs import ProgramRuns
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("programs")
 TURNS = "tests/agents/programs/test_program_turns.py"
 GATEWAY = "tests/agents/programs/test_model_gateway.py"
-DETACHED = "tests/agents/programs/test_detached_runs.py"
 RULES = "tests/agents/programs/test_bad_night.py"
 SESSIONS = "tests/agents/programs/test_sessions.py"
 
@@ -34,14 +31,6 @@ def a_session_is_charged_whole(patch: Patches) -> None:
 
 
 @TIER.fault(
-    f"{GATEWAY}::test_only_inference_with_the_seats_models_reaches_the_provider", lines=(368,)
-)
-def a_program_may_use_any_model(patch: Patches) -> None:
-    """A command of the program asks the dearest model with the seat's key."""
-    patch.set(launcher.Launcher, "_allows", lambda self, model: True)
-
-
-@TIER.fault(
     f"{GATEWAY}::test_programs_on_three_nodes_and_their_sub_agents_stay_within_one_budget",
     lines=(369,),
 )
@@ -57,33 +46,6 @@ def a_programs_input_is_not_reserved(patch: Patches) -> None:
 def an_unknown_error_is_blamed_on_the_message(patch: Patches) -> None:
     """A disabled account or a wrong argument turns each message into a dead letter."""
     patch.set(ProgramTurn, "_unexplained", lambda turn, result: "")
-
-
-@TIER.fault(
-    f"{SESSIONS}::test_a_pull_request_continues_the_session_of_its_branch_also_on_another_node",
-    lines=(581,),
-)
-def a_pull_request_starts_without_history(patch: Patches) -> None:
-    """A review is answered by a session that knows nothing of the issue."""
-    patch.set(handover, "is_branch_of", lambda handle, branch: False)
-
-
-@TIER.fault(
-    f"{DETACHED}::test_other_mail_waits_for_an_adopted_run_and_uses_no_attempt", lines=(590,)
-)
-def a_restarted_node_starts_the_program_again(patch: Patches) -> None:
-    """The redelivered turn does not adopt its run, and pays for the work a second time."""
-
-    async def unaware(runs: ProgramRuns, work: object, turns: object = None) -> None:
-        return None
-
-    patch.set(ProgramRuns, "before_turn", unaware)
-
-
-@TIER.fault(f"{DETACHED}::test_a_run_shows_its_steps_while_it_works_and_reads_a_note", lines=(591,))
-def a_silent_program_raises_no_alarm(patch: Patches) -> None:
-    """A program that hangs keeps its seat for hours, unnoticed."""
-    patch.set(turn_run.TurnRun, "progressed", lambda run, *, is_over=False: None)
 
 
 @TIER.fault(

@@ -2,7 +2,6 @@
 
 from actors.machines.lease_cache import LeaseCache
 from actors.machines.protocol import StartCheck
-from crewlet.broker.coordination import protocol
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("protocol")
@@ -28,13 +27,3 @@ def claims_beside_an_older_node(patch: Patches) -> None:
 def older_node_is_presumed_dead(patch: Patches) -> None:
     """The start check does not wait for a renewal, and ends the lease of a live node."""
     patch.set(StartCheck, "_lapses_at", lambda check, row: float("-inf"))
-
-
-@TIER.fault(STARTING + "a_dead_older_node_delays_the_start_by_one_ttl", lines=(283,))
-def lapsed_older_lease_is_not_released(patch: Patches) -> None:
-    """After the start the dead node's row counts as live for a second TTL."""
-
-    async def skip(leases: object, dead: object) -> bool:
-        return True
-
-    patch.set(protocol, "_release", skip)

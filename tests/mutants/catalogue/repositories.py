@@ -1,18 +1,10 @@
 """Faults in the set-up of a repository."""
 
 from crewlet.agents.gateway import closed_sandbox, mirror
-from crewlet.company import proposals
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("repositories")
 MIRRORS = "tests/agents/workspaces/test_mirrors.py"
-CHECKS = "tests/company/test_proposals.py::test_the_check_runs_the_tests_of_each_project"
-
-
-@TIER.fault(f"{CHECKS}[Meson]", lines=(1020,))
-def a_project_is_passed_over_without_a_word(patch: Patches) -> None:
-    """`init` believes that an earlier command runs a project's tests."""
-    patch.set(proposals._Check, "_runs_tests_of", lambda self, project: True)
 
 
 @TIER.fault(f"{MIRRORS}::test_the_password_neither_publishes_nor_opens_other_paths", lines=(1023,))

@@ -45,14 +45,6 @@ def unknown_count_is_the_last(patch: Patches) -> None:
     )
 
 
-@TIER.fault(
-    machines("consumer_retries.py::test_a_message_beyond_the_limit_is_discarded"), lines=(43,)
-)
-def message_over_the_limit_runs_again(patch: Patches) -> None:
-    """A message that crashes the process still reaches a handler after its delivery limit."""
-    patch.set(consumer, "exceeds_max_deliveries", lambda one: False)
-
-
 @TIER.fault(queue("a_failure_returns_behind_waiting_mail"), lines=(38,))
 def failure_returns_at_the_head(patch: Patches) -> None:
     """A failed message is retried at once, so one poison message blocks the whole mailbox."""

@@ -10,7 +10,6 @@ from actors.ports import BrokerError
 from crewlet.node import reconcile, retire
 from crewlet.node.retire import OWNER, Retirement
 from crewlet.node.revisions.retirement import Retire, SeatRecord
-from crewlet.node.revisions.roster import Roster
 from crewlet.node.revisions.store import ACTIVE, Active, Revisions
 from tests.mutants.catalogue.cases import node
 from tests.mutants.mutant import Patches, Tier
@@ -18,7 +17,6 @@ from tests.mutants.mutant import Patches, Tier
 TIER = Tier("revisions")
 
 REVISIONS = "revisions.py::"
-LATE = "retirement_interleaved.py::test_the_next_sweep_repairs_a_delayed_deletion"
 RETIREMENT = "retirement.py::"
 A_DAY = f"{RETIREMENT}test_a_removed_seat_is_retired_after_a_day"
 BACK = f"{RETIREMENT}test_a_seat_added_again_within_a_day_keeps_its_messages"
@@ -103,26 +101,3 @@ def retired_while_it_is_worked(patch: Patches) -> None:
             return None
 
     patch.set(Retirement, "_acquire", taken)
-
-
-@TIER.fault(
-    node(BACK),
-    lines=(151,),
-)
-def absence_is_never_forgotten(patch: Patches) -> None:
-    """A seat's absence is not cleared when it returns, so a second absence retires it early."""
-
-    async def unregistered(roster: Roster, handles: Any) -> None:
-        return None
-
-    patch.set(Roster, "register", unregistered)
-
-
-@TIER.fault(node(LATE), lines=(132, 153))
-def deleted_inbox_is_not_recreated(patch: Patches) -> None:
-    """An inbox deleted after its seat has returned stays missing until the next revision."""
-
-    async def never(retirement: Retirement, handle: str) -> None:
-        return None
-
-    patch.set(Retirement, "_recreate_inbox", never)

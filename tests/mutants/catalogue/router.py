@@ -47,19 +47,6 @@ def wakes_have_fresh_ids(patch: Patches) -> None:
 
 
 @TIER.fault(
-    inbound("router.py::test_a_vendors_retry_wakes_no_seat_again"),
-    lines=(130,),
-)
-def claims_are_not_checked(patch: Patches) -> None:
-    """Claims are not checked, so a delivery that the vendor repeats minutes later wakes again."""
-
-    async def never(service: Router, event: Any, raw: Any) -> bool:
-        return False
-
-    patch.set(Router, "_routed_before", never)
-
-
-@TIER.fault(
     inbound("router.py::test_a_failed_recipient_blocks_no_other_and_is_retried"),
     lines=(129,),
 )

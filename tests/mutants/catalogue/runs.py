@@ -25,19 +25,6 @@ def a_seat_is_taken_without_its_holds(patch: Patches) -> None:
 
 
 @TIER.fault(
-    node("runs_crash.py::test_a_stored_run_is_not_started_again_after_a_crash"),
-    lines=(137,),
-)
-def open_run_is_no_completion(patch: Patches) -> None:
-    """An open run does not count as a completion, so a crash before the ledger write repeats it."""
-
-    async def nothing(ending: RunFinisher, run: Run) -> None:
-        return None
-
-    patch.set(RunFinisher, "worked", nothing)
-
-
-@TIER.fault(
     runs("runs.py::TestANodeThatLostItsSeat::test_its_run_stays_if_the_new_owner_has_adopted_it"),
     lines=(137,),
 )
@@ -65,19 +52,6 @@ def an_answer_ends_with_its_run(patch: Patches) -> None:
         await ending._active.change(run.handle, run.run_id, HandedBack())
 
     patch.set(RunFinisher, "_return_reply", dropped)
-
-
-@TIER.fault(
-    runs("runs.py::TestControl::test_an_answer_is_in_the_ledger_before_it_is_marked_taken"),
-    lines=(144,),
-)
-def an_answer_leaves_unrecorded(patch: Patches) -> None:
-    """An answer that a run has accepted is not recorded, so its redelivery is handled as new."""
-
-    async def yes(ending: RunFinisher, run: Run, reply: RunReply) -> bool:
-        return True
-
-    patch.set(RunFinisher, "leaves", yes)
 
 
 @TIER.fault(

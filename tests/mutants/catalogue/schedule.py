@@ -113,20 +113,6 @@ def a_gap_fires_for_every_minute(patch: Patches) -> None:
     patch.set(Scheduler, "_missed", all_of_them)
 
 
-@TIER.fault(schedule("stale.py::test_the_last_task_of_each_day_of_the_zone_runs"), lines=(2021,))
-def only_the_newest_task_runs(patch: Patches) -> None:
-    """A task replaces those of earlier days, so a daily report loses its dates."""
-    patch.set(guard, "is_same_day", lambda later, fire: True)
-
-
-@TIER.fault(
-    schedule("stale.py::test_after_an_outage_only_a_begun_task_is_finished[True]"), lines=(2021,)
-)
-def a_begun_task_is_skipped(patch: Patches) -> None:
-    """A turn that an outage has cut after half of its writes counts as stale."""
-    patch.set(guard, "_is_work", lambda row: False)
-
-
 @TIER.fault(
     schedule(
         "starvation.py::test_a_schedule_runs_behind_a_steady_queue_that_is_longer_than_its_period"

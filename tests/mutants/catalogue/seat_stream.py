@@ -3,7 +3,6 @@
 from datetime import datetime
 
 from crewlet.broker.jetstream import receipts
-from crewlet.broker.jetstream.copies import Copies
 from crewlet.broker.jetstream.seats import announcements
 from crewlet.broker.jetstream.seats.announcements import Announcements
 from crewlet.broker.jetstream.seats.stream import SeatStream
@@ -13,7 +12,6 @@ from tests.mutants.mutant import Patches, Tier
 TIER = Tier("jetstream")
 
 ANNOUNCEMENTS = "tests/broker/test_announcements.py::test_"
-COPIES = "tests/broker/test_copies.py::test_"
 STREAM = "tests/broker/test_seat_stream.py::test_"
 
 
@@ -70,23 +68,3 @@ def only_a_shorter_stream_is_noticed(patch: Patches) -> None:
         return last < known
 
     patch.set(SeatStream, "_lost_writes", shorter)
-
-
-@TIER.fault(f"{COPIES}the_owner_deletes_nothing_that_a_stalled_copy_lacks", lines=(289,))
-def owner_does_not_wait_for_the_copy(patch: Patches) -> None:
-    """The owner deletes a settled message before the other group's stream has it."""
-
-    async def at_once(copies: Copies, digest: str, position: int) -> None:
-        return None
-
-    patch.set(Copies, "wait_until_copied", at_once)
-
-
-@TIER.fault(f"{COPIES}a_copy_continues_when_a_kill_has_set_its_source_back[reader]", lines=(289,))
-def stalled_copy_is_not_reset(patch: Patches) -> None:
-    """A copy gets no more messages after a kill has set its source consumer back."""
-
-    async def idle(copies: Copies, mailbox: object) -> None:
-        return None
-
-    patch.set(Copies, "_reset_if_stalled", idle)

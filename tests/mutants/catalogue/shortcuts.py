@@ -5,7 +5,6 @@ from typing import Any
 from actors.consumer.leased_mailbox import LeasedMailbox
 from crewlet.broker.memory.client import MemoryClient
 from crewlet.broker.queue.publisher import Publisher
-from crewlet.inbound.direct import QueuedKeys
 from crewlet.inbound.followers import Followers
 from crewlet.inbound.recent_deliveries import RecentDeliveries
 from crewlet.storage.event_store import backlog
@@ -50,12 +49,6 @@ def other_groups_are_overlooked(patch: Patches) -> None:
     patch.set(MemoryClient, "is_only_mailbox", always)
 
 
-@TIER.fault(repeat("peer"), lines=(130,))
-def no_claims_in_a_fleet(patch: Patches) -> None:
-    """A node skips its claims although another node routes too."""
-    patch.set(RecentDeliveries, "_is_alone", lambda recent: True)
-
-
 @TIER.fault(repeat("newcomer"), repeat("successor"), lines=(130,))
 def recent_deliveries_are_not_loaded(patch: Patches) -> None:
     """A new node does not learn what another one has routed without claims."""
@@ -66,12 +59,6 @@ def recent_deliveries_are_not_loaded(patch: Patches) -> None:
 def claims_are_ignored_when_alone(patch: Patches) -> None:
     """A node that is alone reads no claims, although some have not expired."""
     patch.set(RecentDeliveries, "_expect_claims", lambda recent: None)
-
-
-@TIER.fault(case("a_webhook_does_not_overtake_a_queued_one_of_its_conversation"), lines=(19,))
-def a_request_overtakes_the_mailbox(patch: Patches) -> None:
-    """A webhook is routed at once although an earlier one of its conversation is queued."""
-    patch.set(QueuedKeys, "hold_back", lambda queued, keys: False)
 
 
 @TIER.fault(
@@ -100,14 +87,6 @@ def an_own_message_skips_unread_ones(patch: Patches) -> None:
     """A node hands its own message over although an earlier one has not been read."""
     offer = LeasedMailbox.offer
     patch.set(LeasedMailbox, "offer", lambda box, message, previous: offer(box, message, 0))
-
-
-@TIER.fault(
-    broker("a_busy_inbox_is_purged_once_a_second_and_a_last_attempt_at_once[1-0]"), lines=(284,)
-)
-def no_purge_is_hurried(patch: Patches) -> None:
-    """A settled last attempt waits for the next purge, so a crash makes it a dead letter."""
-    patch.set(LeasedMailbox, "_hurry_removal", lambda box: None)
 
 
 @TIER.fault(

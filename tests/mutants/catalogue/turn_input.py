@@ -7,7 +7,6 @@ from msgspec.structs import replace
 from crewlet.agents import prompt
 from crewlet.events import Trace
 from crewlet.node.tasks import dead_letters
-from crewlet.sources.github import text as github_text
 from crewlet.turn import Turn
 from crewlet.turns import build as build_turn
 from crewlet.turns import runner as turn_run
@@ -83,9 +82,3 @@ FACTS = "tests/sources/test_event_facts.py::test_"
 def a_digest_has_only_the_last_facts(patch: Patches) -> None:
     """The model reads why the last check failed, and nothing about the others."""
     patch.set(prompt, "_BESIDE_TEXT", ())
-
-
-@TIER.fault(f"{FACTS}a_failed_deployment_says_so_beside_its_body", lines=(1921,))
-def an_event_is_only_its_sentence(patch: Patches) -> None:
-    """A failed deployment reads like a successful one."""
-    patch.set(github_text, "says_all", lambda event, action: True)

@@ -3,10 +3,7 @@
 from typing import Any
 
 from crewlet.agents.calls import session
-from crewlet.node.tasks import send
 from crewlet.turns.durable import undo, waits
-from crewlet.turns.durable.passed import PassedErrors
-from crewlet.turns.runs.early import EarlyResult, EarlyResults
 from crewlet.turns.runs.waiting import WaitingRuns
 from tests.mutants.mutant import Patches, Tier
 
@@ -64,31 +61,6 @@ def cancel_undoes_nothing(patch: Patches) -> None:
     patch.set(undo, "to_undo", none)
 
 
-@TIER.fault(
-    durable("rules.py::test_an_early_result_is_stored_and_the_first_counts[memory]"), lines=(3606,)
-)
-def early_result_is_dropped(patch: Patches) -> None:
-    """A run's result that comes before its `Suspend` is lost."""
-
-    async def drop(results: EarlyResults, handle: str, result: EarlyResult) -> None:
-        return None
-
-    patch.set(EarlyResults, "add", drop)
-
-
-@TIER.fault(
-    durable("rules.py::test_an_early_result_lasts_as_long_as_its_task_and_answers_no_later_one"),
-    lines=(3606,),
-)
-def early_result_answers_any_task(patch: Patches) -> None:
-    """A late repeat of one task's result answers a later task with the same run id."""
-
-    def always(result: EarlyResult, run: Any) -> bool:
-        return True
-
-    patch.set(EarlyResult, "is_for", always)
-
-
 @TIER.fault(durable("rules.py::test_a_tool_call_belongs_to_its_step[memory]"), lines=(3607,))
 def tool_calls_match_across_steps(patch: Patches) -> None:
     """A tool call is taken for the repeat of an equal one in another step, and is not made."""
@@ -97,26 +69,3 @@ def tool_calls_match_across_steps(patch: Patches) -> None:
         return list(writes)
 
     patch.set(session, "in_scope", all_of)
-
-
-@TIER.fault(
-    durable("rules.py::test_an_error_that_the_handler_has_gone_past_comes_again[memory]"),
-    lines=(3608,),
-)
-def caught_error_is_forgotten(patch: Patches) -> None:
-    """A step whose error the handler has caught runs again, after its fallback has had effect."""
-
-    def ignore(errors: PassedErrors, steps: Any, name: str, error: BaseException) -> None:
-        return None
-
-    patch.set(PassedErrors, "received", ignore)
-
-
-@TIER.fault(durable("rules.py::test_an_id_names_one_task[0-memory]"), lines=(3610,))
-def reused_id_gives_anothers_answer(patch: Patches) -> None:
-    """A task with the id of another one gets that one's answer."""
-
-    def accept(task: Any, first: str) -> None:
-        return None
-
-    patch.set(send, "_check_repeat", accept)

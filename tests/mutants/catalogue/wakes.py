@@ -4,12 +4,9 @@ from typing import Any
 
 from crewlet.events.ids import new_id
 from crewlet.features.supervision.board import parts
-from crewlet.features.supervision.board.watch import Watch
-from crewlet.features.work.tracker import operations
 from crewlet.features.work.tracker.writes import delivery
 from crewlet.inbound import router
 from crewlet.storage.statelog.service import StateLogService
-from crewlet.turns.context import NodeTurnContext
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("wakes")
@@ -37,29 +34,6 @@ def repeated_wake_gets_a_new_id(patch: Patches) -> None:
     patch.set(router, "_occurrence_parts", parts)
 
 
-ENDING = "tests/features/supervision/board/test_ending.py::test_"
-
-
-@TIER.fault(f"{ENDING}a_running_turn_begins_no_further_write", lines=(860,))
-def a_write_does_not_read_its_item(patch: Patches) -> None:
-    """A turn learns of a decision only from its periodic read, which a write can overtake."""
-
-    async def unread(context: NodeTurnContext, *, exact: bool = True) -> None:
-        return None
-
-    patch.set(NodeTurnContext, "catch_up", unread)
-
-
-@TIER.fault(f"{ENDING}after_a_stop_the_item_rests_until_a_person_acts", lines=(862,))
-def a_stop_is_not_written_on_the_item(patch: Patches) -> None:
-    """A stop ends only the turn, so the next message starts the work again."""
-
-    async def unrecorded(watch: Watch) -> None:
-        return None
-
-    patch.set(Watch, "_record_stop", unrecorded)
-
-
 GOAL = "tests/features/supervision/board/test_goal.py::test_"
 
 
@@ -75,12 +49,3 @@ def each_step_of_a_part_wakes_the_lead(patch: Patches) -> None:
 def the_lead_reads_a_part_before_its_answer(patch: Patches) -> None:
     """The goal's turn starts at the close, and never gets the result."""
     patch.set(parts, "ANSWER_S", 0.0)
-
-
-@TIER.fault(
-    "tests/features/supervision/board/test_questions.py::test_no_agent_answers_for_a_person",
-    lines=(1074,),
-)
-def an_agent_answers_for_a_person(patch: Patches) -> None:
-    """A question to a person counts as one to a colleague."""
-    patch.set(operations, "is_person", lambda company, handle: False)

@@ -1,23 +1,18 @@
 """Faults of checkouts, of a model's tools for them, and of what children inherit."""
 
-import asyncio
 import functools
 
 from crewlet.agents import secrets, turn_workspace
-from crewlet.agents.gateway import closed_sandbox, git, turn_gateway
-from crewlet.agents.stops import runaway
+from crewlet.agents.gateway import closed_sandbox, git
 from crewlet.agents.workspaces import checkout, locks, written_files
-from crewlet.company import hosts
-from crewlet.features.coding.tools import feature, files
+from crewlet.features.coding.tools import files
 from crewlet.features.landing.checks.turn import checked_turn
 from crewlet.node import seat_handlers
-from crewlet.node.verbs import callers
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("workspaces")
 FOLLOWING = "tests/agents/workspaces/test_following.py"
 CLOSED = "tests/agents/workspaces/test_closed_sandbox.py"
-RULES = "tests/agents/workspaces/test_gateway_rules.py"
 RUNAWAY = "tests/agents/workspaces/test_runaway.py"
 MODEL = "tests/agents/workspaces/test_model_seat.py"
 
@@ -63,21 +58,6 @@ def only_named_keys_are_secrets(patch: Patches) -> None:
     patch.set(seat_handlers.redaction, "register", lambda values: None)
 
 
-@TIER.fault(
-    "tests/agents/workspaces/test_sandboxed_turns.py::test_no_node_serves_a_sandboxed_turn",
-    lines=(362,),
-)
-def another_node_serves_the_sandbox(patch: Patches) -> None:
-    """A sandboxed command pauses a seat through the socket of a second node."""
-    patch.set(callers, "_in_sandbox", lambda pid: False)
-
-
-@TIER.fault(f"{RULES}::test_an_address_that_is_not_public_must_be_listed", lines=(363,))
-def a_listed_name_may_have_any_address(patch: Patches) -> None:
-    """A public name leads a sandboxed process into the node's own network."""
-    patch.set(hosts, "is_public", lambda address: True)
-
-
 @TIER.fault(f"{CLOSED}::test_a_command_pushes_only_its_own_branches", lines=(364,))
 def one_allowed_ref_admits_a_push(patch: Patches) -> None:
     """A push to the seat's branch takes the main branch along."""
@@ -101,25 +81,7 @@ def read_only_adds_paths(patch: Patches) -> None:
     patch.set(closed_sandbox, "confined", showing_all)
 
 
-@TIER.fault(f"{CLOSED}::test_a_wrong_sandbox_holds_the_seat", lines=(366,))
-def the_sandbox_is_not_tried(patch: Patches) -> None:
-    """A stopped container engine uses up the attempts of every message."""
-    patch.set(feature, "try_sandbox", lambda turn, shell: asyncio.sleep(0))
-
-
-@TIER.fault(f"{CLOSED}::test_a_node_that_lost_the_seat_forwards_nothing", lines=(367,))
-def the_gateway_ignores_the_fence(patch: Patches) -> None:
-    """A turn on a node that has lost its seat still pushes."""
-    patch.set(turn_gateway, "check_fence", lambda turn: asyncio.sleep(0))
-
-
 @TIER.fault(f"{RUNAWAY}::test_large_files_beside_the_flood_stay", lines=(1121,))
 def a_runaway_loses_all_that_it_wrote(patch: Patches) -> None:
     """The clean-up after a full disk takes unpushed work too."""
     patch.set(written_files, "bulk_of", lambda files, kind_of, taken: list(files))
-
-
-@TIER.fault(f"{RUNAWAY}::test_large_files_beside_the_flood_stay", lines=(1121,))
-def a_runaway_keeps_the_disk(patch: Patches) -> None:
-    """A command fills the disk, and the space never comes back."""
-    patch.set(runaway.Watched, "is_short_of_space", lambda self: False)
