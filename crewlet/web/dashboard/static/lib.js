@@ -1,8 +1,13 @@
 // Preact, its hooks and htm, and a value that components can subscribe to.
 
-import { useLayoutEffect, useState } from "./vendor/htm-preact.js";
+import htm from "./vendor/htm.js";
+import { useLayoutEffect, useState } from "./vendor/preact-hooks.js";
+import { h } from "./vendor/preact.js";
 
-export * from "./vendor/htm-preact.js";
+export * from "./vendor/preact-hooks.js";
+export { Component, createContext, h, render } from "./vendor/preact.js";
+
+export const html = htm.bind(h);
 
 /** Hold one value. `use()` is a hook that renders its component again after each `set`. */
 export function store(value) {
