@@ -95,7 +95,7 @@ class DashboardSettings(Struct, frozen=True, kw_only=True):
 class ArtifactSettings(Struct, frozen=True, kw_only=True):
     """The port that shows artifacts, and the room for their bytes in the broker.
 
-    Without a port: ARTIFACTS_PORT or, if taken, any free one."""
+    Without a port: that of the last start, ARTIFACTS_PORT or, if taken, any free one."""
 
     host: str = "127.0.0.1"
     port: int | None = None
@@ -231,7 +231,7 @@ _ARTIFACTS: Final = {
     "host": _API["host"],
     "port": Key(
         shape="integer",
-        default=f"{ARTIFACTS_PORT}, or a free port if that is taken",
+        default=f"that of the last start, else {ARTIFACTS_PORT}, else a free port",
         minimum=0,
         maximum=65535,
         example="18401",

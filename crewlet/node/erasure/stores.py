@@ -42,6 +42,7 @@ DATA_FOLDER: Final[Mapping[str, Fate]] = {
     "runs": "erased",
     "stream": "erased",
     "state": "published",
+    "artifacts-port.txt": "no_text",
     "bases": "no_text",
     "crewlet.sock": "no_text",
     "dashboard-port.txt": "no_text",

@@ -96,7 +96,7 @@ class NodeApi:
         if settings.enabled:
             await self.port.open(self.app(), self._parts().data)
             if self._parts().company.artifacts:
-                await self.artifacts.open(self.url)
+                await self.artifacts.open(self.url, self._parts().data)
             self._parts().reconcile.add_listener(self._follow)
 
     async def _follow(self, company: Company) -> None:
@@ -104,7 +104,7 @@ class NodeApi:
         if not company.artifacts or not self.url:
             return await self._close_artifacts()
         try:
-            await self.artifacts.open(self.url)
+            await self.artifacts.open(self.url, self._parts().data)
         except NodeRefused as error:
             log.error("artifacts_port_closed", reason=str(error))
 

@@ -1,19 +1,17 @@
 """A node's two HTTP ports, for webhooks and for the dashboard, and their addresses."""
 
-from contextlib import suppress
 from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
 
 from actors.admin import Refused
-from crewlet.common import disk
 from crewlet.company import NodeSettings
 from crewlet.company.node_file import DASHBOARD_PORT, DashboardSettings
-from crewlet.errors import NodeRefused
 from crewlet.framework.people import lower
 from crewlet.web import WebServer
 from crewlet.web.api.origins import WILDCARDS
 from crewlet.web.api.tokens import UNBOUND, Grant, Holder, Role, Tokens
+from crewlet.web.kept_port import start_on_kept_port
 from crewlet.web.server import Application
 
 LINK_S: Final = 60.0
@@ -90,37 +88,16 @@ class DashboardPort:
         return f"{self.url}/#code={code}"
 
     async def open(self, app: Application, data: Path | None = None) -> None:
-        """Open the port. Raises NodeRefused if a port that the settings name is taken.
+        """Open the port, and keep it in the `data` folder: a browser's drafts belong to it.
 
-        If the settings name none, it tries the port of the last start, then DASHBOARD_PORT unless
-        the setting is 0, and then any free port. The choice is saved in the `data` folder, because
-        open tabs, bookmarks and a browser's drafts depend on the address.
+        Raises NodeRefused if a port that the settings name is taken.
         """
-        host = self.settings.host
-        if self.settings.port:
-            await self._server.start(app, host, self.settings.port)
-            return
-        usual = DASHBOARD_PORT if self.settings.port is None else 0
-        for port in filter(None, (_last_port(data), usual)):
-            with suppress(NodeRefused):
-                await self._server.start(app, host, port)
-                break
-        else:
-            await self._server.start(app, host, 0)
-        if data is not None:
-            with suppress(OSError), disk.replacing(data / PORT_FILE, durable=False) as file:
-                file.write(b"%d" % self._server.port)
+        host, port = self.settings.host, self.settings.port
+        file = data and data / PORT_FILE
+        await start_on_kept_port(self._server, app, host, port, DASHBOARD_PORT, file)
 
     async def close(self) -> None:
         await self._server.stop()
-
-
-def _last_port(data: Path | None) -> int:
-    """Return the port that the last start has saved, or 0 if none is known."""
-    with suppress(OSError, ValueError):
-        if data is not None and (port := int((data / PORT_FILE).read_bytes())) in range(2**16):
-            return port
-    return 0
 
 
 def _url(host: str, port: int) -> str:

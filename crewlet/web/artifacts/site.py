@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import cached_property
+from pathlib import Path
 from typing import Any, Final
 from urllib.parse import quote, urlsplit
 
@@ -14,7 +15,6 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 from actors.admin import Refused
 from crewlet.broker.coordination.store import Store
 from crewlet.company.node_file import ARTIFACTS_PORT, ArtifactSettings
-from crewlet.errors import NodeRefused
 from crewlet.features.artifacts.files import operations
 from crewlet.features.artifacts.files.arguments import OfFile, ShowArtifact
 from crewlet.features.artifacts.files.feature import LOG
@@ -36,11 +36,14 @@ from crewlet.web.artifacts.listener import Listener
 from crewlet.web.artifacts.sending import Sender, as_attachment
 from crewlet.web.artifacts.tickets import Tickets
 from crewlet.web.artifacts.uploads import form_args
+from crewlet.web.kept_port import start_on_kept_port
 from crewlet.web.responses import json_response
 from crewlet.web.server import WebServer
 
 UPLOADS_AT_ONCE: Final = 2
 """An upload is held in memory, so the others wait."""
+
+PORT_FILE: Final = "artifacts-port.txt"
 
 FILE: Final = "/artifacts/{artifact}/{version:int}/{path:path}"
 TICKETS: Final = "/artifacts/{artifact}/tickets"
@@ -75,22 +78,18 @@ class ArtifactSite:
         )
         return Extension(LOG.name, routes, _PATHS, lambda: self._hosting.files_url)
 
-    async def open(self, dashboard_url: str) -> None:
+    async def open(self, dashboard_url: str, data: Path | None) -> None:
         """Start listening on the second port, unless it is open already.
 
-        If the default port is taken, any free one is used. Raises NodeRefused if a port that the
-        settings name is taken.
+        The port is kept in the `data` folder, because shared links name it. Raises NodeRefused if a
+        port that the settings name is taken.
         """
         if self._hosting.files_url:
             return
         host = self._settings.host
         port = self._settings.port
-        try:
-            await self._server.start(self.listener, host, ARTIFACTS_PORT if port is None else port)
-        except NodeRefused:
-            if port is not None:
-                raise
-            await self._server.start(self.listener, host, 0)
+        file = data and data / PORT_FILE
+        await start_on_kept_port(self._server, self.listener, host, port, ARTIFACTS_PORT, file)
         host = WILDCARDS.get(host, host)
         local_url = f"http://{f'[{host}]' if ':' in host else host}:{self._server.port}"
         self._hosting.files_url = self._settings.url.rstrip("/") or local_url
