@@ -13,10 +13,17 @@ from typing import Final
 from msgspec.structs import replace
 
 from crewlet.broker.health import STORAGE_FULL
-from crewlet.common.remedies import remedy
+from crewlet.common.remedies import Remedy, remedy
 from crewlet.common.wording import argument, counted
 from crewlet.features.monitoring.alarms.alarm import CODES, Alarm
-from crewlet.features.monitoring.alarms.facts import Absent, Backlog, FleetFacts, NodeFacts, Refusal
+from crewlet.features.monitoring.alarms.facts import (
+    Absent,
+    Backlog,
+    DeadLetters,
+    FleetFacts,
+    NodeFacts,
+    Refusal,
+)
 from crewlet.features.monitoring.alarms.state_logs import log_alarms
 from crewlet.storage.history.coverage import Missing
 from crewlet.turns.outages.rules import BUDGET, PROVIDER, SETUP, Outage
@@ -460,7 +467,7 @@ def cause_of_failure(seat: str, at: datetime, reason: str) -> str:
 
 def _dead(facts: FleetFacts) -> Iterator[Alarm]:
     if (dead := facts.dead) is not None:
-        show, replay, drop = (remedy("dlq", verb, dead.id) for verb in ("show", "replay", "drop"))
+        fix, remedies = _dead_fix(dead)
         letters = counted(dead.count, "dead letter")
         whose = _listed([seat or "shared mailboxes" for seat in dead.seats])
         yield Alarm(
@@ -470,9 +477,18 @@ def _dead(facts: FleetFacts) -> Iterator[Alarm]:
             causes=(*dead.seats, *dead.causes),
             count=dead.count,
             text=f"{letters} of {whose}; the newest: {dead.reason}",
-            fix=f"{show}; fix the cause and {replay}, or {drop}",
-            remedies=(show, replay, drop),
+            fix=fix,
+            remedies=remedies,
         )
+
+
+def _dead_fix(dead: DeadLetters) -> tuple[str, tuple[Remedy, ...]]:
+    """Of several dead letters it names no single one, whose replay would overtake the others."""
+    if dead.count > 1:
+        listed = remedy("dlq", "list")
+        return f"{listed}; fix the cause and `crewlet dlq replay --all`", (listed,)
+    show, replay, drop = (remedy("dlq", verb, dead.id) for verb in ("show", "replay", "drop"))
+    return f"{show}; fix the cause and {replay}, or {drop}", (show, replay, drop)
 
 
 def _only(seats: Sequence[str]) -> str:

@@ -163,3 +163,12 @@ def test_an_alarm_without_a_known_start_keeps_the_time_when_it_was_first_seen():
     before = node_alarms(NodeFacts(node="n1", now=ago(3), connected=False))
     found = dated(alarms_of(connected=False, behind="3", **mail()), before, NOW)
     assert [alarm.since for alarm in found] == [ago(3), NOW, ago(9)]
+
+
+@pytest.mark.certifies(4202)
+def test_an_alarm_of_several_dead_letters_offers_no_single_one():
+    (several,) = alarms_of(dead=DEAD)
+    assert "`crewlet dlq replay --all`" in several.fix
+    assert [one.verb for one in several.remedies] == ["dlq.list"]
+    (one,) = alarms_of(dead=DeadLetters(count=1, since=NOW, seats=("dev",), id="17", reason="no"))
+    assert {"ids": ["17"]} in [remedy.args for remedy in one.remedies]
