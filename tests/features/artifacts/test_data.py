@@ -146,6 +146,7 @@ def test_a_claim_guards_its_row_until_it_expires_and_is_then_given_out_again():
         ({"set": "a", "delete": "a"}, "invalid"),
         ({"set": "a\nb"}, "invalid"),
         ({"claim": {"where": ["name~a"]}}, "bad_where"),
+        ({"claim": {"where": ["~a"]}}, "unknown_column"),
     ],
 )
 def test_one_bad_operation_undoes_the_whole_write(op, reason):
@@ -177,6 +178,7 @@ def test_a_query_filters_orders_and_pages_without_a_gap():
     }
     table.write(*({"set": id, "values": {"name": s, "n": n}} for id, (s, n) in rows.items()))
     asked = {"n>=9": "acd", "n != 10": "bce", "name~äPF": "a", "name='pear'": "b", "id>c": "de"}
+    asked |= {"~ÄPF": "a", "~ 'pear'": "b", "~-1": "e", "~None": ""}
     assert {where: table.ids(where) for where in asked} == asked
     for order, wanted in {"": "abcde", "n": "ecadb", "-n": "adceb", "name": "bedac"}.items():
         found, after = "", ""

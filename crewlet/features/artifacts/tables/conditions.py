@@ -72,7 +72,10 @@ def matcher(columns: Columns, conditions: Sequence[str], *, searches: bool = Tru
 
 def _test(columns: Columns, condition: str, searches: bool) -> Test:
     """Return the test for one condition. Raises Rejected. For `searches`, see `matcher`."""
-    name, sign, text = _split(columns, condition.lstrip(" "))
+    condition = condition.lstrip(" ")
+    if searches and condition.startswith("~") and not condition.startswith(tuple(columns)):
+        return _in_any_cell(_unquoted(condition[1:].strip(" ")))
+    name, sign, text = _split(columns, condition)
     get, kind = getter(columns, name)
     if sign == "~":
         if not searches or kind != "text":
@@ -91,6 +94,19 @@ def _test(columns: Columns, condition: str, searches: bool) -> Test:
     return lambda id, cells: (cell := get(id, cells)) is not None and _ORDER[sign](cell, wanted)
 
 
+def _in_any_cell(text: str) -> Test:
+    """Return the test for `~text` without a column, which also searches the row's id."""
+    part = text.casefold()
+    return lambda id, cells: any(
+        part in str(cell).casefold() for cell in (id, *cells) if cell is not None
+    )
+
+
+def _unquoted(value: str) -> str:
+    is_quoted = len(value) > 1 and value[0] == value[-1] and value[0] in "'\""
+    return value[1:-1] if is_quoted else value
+
+
 def _split(columns: Columns, condition: str) -> tuple[str, str, str]:
     """Split a condition into column, operator and value.
 
@@ -98,9 +114,7 @@ def _split(columns: Columns, condition: str) -> tuple[str, str, str]:
     """
     for name in sorted((*columns, ID), key=len, reverse=True):
         if condition.startswith(name) and (rest := _REST.fullmatch(condition, len(name))):
-            value = rest[2]
-            quoted = len(value) > 1 and value[0] == value[-1] and value[0] in "'\""
-            return name, rest[1], value[1:-1] if quoted else value
+            return name, rest[1], _unquoted(rest[2])
     if sign := re.search(r" *[=!<>~]", condition):
         raise unknown_column(condition[: sign.start()], columns)
     rule = "write a column, one of = != < <= > >= ~, and a value, such as status=open"
