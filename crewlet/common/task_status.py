@@ -144,12 +144,14 @@ class HistoryPage(Struct, frozen=True, kw_only=True):
     """A page of a conversation. Its `exchanges` are the oldest first.
 
     Pass `before` to get the older ones; it is empty if there are none. `complete` is false if a
-    part may be missing, because a node of the fleet is down or has crashed.
+    part may be missing, because a node of the fleet is down or has crashed. `erased` says that
+    the tasks before these were erased.
     """
 
     exchanges: tuple[Exchange, ...]
     before: str
     complete: bool
+    erased: bool = False
 
 
 class Kept(Struct, frozen=True):

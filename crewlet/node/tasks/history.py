@@ -111,7 +111,7 @@ class _PageReader:
             sent = await self._events.details(wanted, limit, refill_suffices=True)
         tasks = self._decoded(sent)
         # An erasure covers all older tasks too, so there is no older page.
-        if any(ERASED in task.body for task in tasks):
+        if erased := any(ERASED in task.body for task in tasks):
             tasks = [task for task in tasks if ERASED not in task.body]
             sent = structs.replace(sent, cursor="")
         self._page = Exchanges(tasks)
@@ -125,7 +125,12 @@ class _PageReader:
         cursor = sent.cursor
         if len(kept) < len(exchanges):
             cursor = cursor_of("events", Key(micros(kept[-1].at), kept[-1].event_id))
-        return HistoryPage(exchanges=tuple(kept[::-1]), before=cursor, complete=self._is_complete)
+        return HistoryPage(
+            exchanges=tuple(kept[::-1]),
+            before=cursor,
+            complete=self._is_complete,
+            erased=erased and not cursor,
+        )
 
     async def _find_ends(self, until: datetime | None) -> None:
         """Find how each task of the page has ended.

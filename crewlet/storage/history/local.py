@@ -10,8 +10,10 @@ import msgspec
 import structlog
 from msgspec.structs import replace
 
+from crewlet.broker.queue.decode import CHAT
 from crewlet.errors import CrewletError
 from crewlet.events import types
+from crewlet.events.redaction import ERASED
 from crewlet.storage.event_store.rows import (
     MAX_ROWS,
     EventRow,
@@ -32,6 +34,7 @@ from crewlet.storage.history.wire import (
     MAX_REPLY_BYTES,
     NO_BODY,
     VERSION,
+    ChatTitle,
     ConversationShare,
     Mark,
     Question,
@@ -52,6 +55,8 @@ SUMS_S: Final = 0.5
 
 TURNS_AT_ONCE: Final = 2000
 """The turns of a conversation whose failures and spend are read together."""
+
+TITLE_CHARS: Final = 100
 
 KEYS_AT_ONCE: Final = 100
 """Bodies that are read together. A page stops reading them when it is full."""
@@ -178,16 +183,31 @@ class LocalHistory:
 
     async def _conversations(self, question: Question) -> Reply:
         """Sum as many of the conversations in `ids` as time and room allow."""
-        shares: list[ConversationShare | None] = []
+        parts: list[tuple[ConversationShare | None, ChatTitle | None]] = []
         until = self._monotonic() + SUMS_S
         for key in question.ids:
             wanted = replace(question.filter, conversation=key)
-            shares.append(turns.conversation_share(await self._all(wanted, question), wanted))
+            share = turns.conversation_share(await self._all(wanted, question), wanted)
+            parts.append((share, await self._title(wanted, question.floor)))
             if self._monotonic() > until:
                 break
-        covered = fitting(shares, self._room)
-        found = tuple(filter(None, shares[:covered]))
-        return Reply(version=VERSION, conversations=found, covered=covered)
+        covered = fitting(parts, self._room)
+        shares = tuple(share for share, _ in parts[:covered] if share)
+        titles = tuple(title for _, title in parts[:covered] if title)
+        return Reply(version=VERSION, conversations=shares, titles=titles, covered=covered)
+
+    async def _title(self, wanted: Filter, floor: int) -> ChatTitle | None:
+        """Read it also without a turn here: a message is stored by the node that accepts it."""
+        if not wanted.conversation.startswith(CHAT):
+            return None
+        sent = Filter(seat=wanted.seat, conversation=wanted.conversation, type=types.TASK_ASSIGNED)
+        rows, _ = await self._store.page(sent, None, 1, floor)
+        for stored in await self._store.bodies([row.key for row in rows]):
+            if (event := turns.opened(stored)) is not None:
+                text = event.value("text", str, "").strip()[:TITLE_CHARS]
+                at = stored.row.key.microseconds
+                return ChatTitle(wanted.conversation, at, text, ERASED in event.body)
+        return None
 
     async def _all(self, wanted: Filter, question: Question) -> list[Mark]:
         """Return the marks that count for the sums of one conversation: the starts of its turns,

@@ -273,8 +273,9 @@ class FleetHistory:
         replies = await read.ask("conversations", filter=wanted, ids=ids[: args.limit])
         ids, edge = _covered(listed, ids, replies, edge)
         shares = (each for reply in replies for each in reply.conversations if each.key in ids)
+        titles = (each for reply in replies for each in reply.titles)
         return answers.ConversationPage(
-            rows=tuple(turns.conversations_of_page(shares, before)),
+            rows=tuple(turns.with_titles(turns.conversations_of_page(shares, before), titles)),
             cursor=cursor_of("conversations", None if args.conversation and ids else edge),
             coverage=self._coverage(read, _period(wanted, read)[0]),
         )

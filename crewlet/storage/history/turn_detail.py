@@ -7,7 +7,7 @@ from typing import Final
 
 from crewlet.common.wording import ASK_RECEIPT
 from crewlet.events import Event, types
-from crewlet.events.bodies.tasks import TaskRef, continued_by
+from crewlet.events.bodies.tasks import TaskRef, continued_by, task_id_of
 from crewlet.events.phases import Round, Spend, ToolUse
 from crewlet.storage.event_store.rows import StoredEvent
 from crewlet.storage.history.answers import Phase, TurnInput
@@ -59,12 +59,13 @@ def message_for(start: StoredEvent, sent: Sequence[StoredEvent]) -> list[StoredE
 
 def input_of(stored: StoredEvent) -> TurnInput:
     """Return a trigger with its text: a task's, or a notification's subject and body."""
-    text = ""
+    text = id = ""
     if (event := opened(stored)) is not None:
+        id = task_id_of(event)
         notification = event.value("notification", dict[str, object], {})
         parts = (notification.get(key) for key in ("subject", "body"))
         text = event.value("text", str, "") or "\n\n".join(str(part) for part in parts if part)
-    return TurnInput(row=stored.row, text=text or stored.row.summary)
+    return TurnInput(row=stored.row, text=text or stored.row.summary, task_id=id)
 
 
 def answer_of(events: Sequence[StoredEvent]) -> str | None:

@@ -5,7 +5,7 @@ node that asks merges the marks of all nodes. A *share* is one node's sums for o
 """
 
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import pairwise
 from typing import Final
 
@@ -17,7 +17,7 @@ from crewlet.events.bodies import WorkItem
 from crewlet.events.phases import Spend
 from crewlet.storage.event_store.rows import Filter, Key, Start, StoredEvent, micros, moment
 from crewlet.storage.history.answers import ConversationRow, TurnRow
-from crewlet.storage.history.wire import SECOND, ConversationShare, Mark
+from crewlet.storage.history.wire import SECOND, ChatTitle, ConversationShare, Mark
 
 RUNNING: Final = "running"
 INTERRUPTED: Final = "interrupted"
@@ -207,6 +207,16 @@ def conversations_of_page(
         grouped[share.key].append(share)
     ordered = sorted(grouped.values(), key=lambda parts: parts[-1].last, reverse=True)
     return [_conversation(parts) for parts in ordered if before is None or parts[-1].last < before]
+
+
+def with_titles(
+    rows: Iterable[ConversationRow], titles: Iterable[ChatTitle]
+) -> Iterator[ConversationRow]:
+    """Give each chat the latest of the titles that the nodes have for it."""
+    latest = {one.key: one for one in sorted(titles, key=lambda one: one.at)}
+    for row in rows:
+        title = latest.get(row.key)
+        yield row if title is None else replace(row, title=title.text, erased=title.erased)
 
 
 def _conversation(shares: Sequence[ConversationShare]) -> ConversationRow:

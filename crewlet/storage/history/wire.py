@@ -118,6 +118,15 @@ class ConversationShare(Struct, frozen=True, kw_only=True):
     spend: Spend
 
 
+class ChatTitle(Struct, frozen=True, array_like=True):
+    """The start of the latest message that one node has of the chat `key`, sent `at` that time."""
+
+    key: str
+    at: int
+    text: str
+    erased: bool
+
+
 class Reply(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """One node's reply. Only the fields that fit the question are filled.
 
@@ -137,6 +146,7 @@ class Reply(Struct, frozen=True, kw_only=True, omit_defaults=True):
     buckets: tuple[Bucket, ...] = ()
     marks: tuple[Mark, ...] = ()
     conversations: tuple[ConversationShare, ...] = ()
+    titles: tuple[ChatTitle, ...] = ()
     sums: tuple[Sum, ...] = ()
     tallies: tuple[Tally, ...] = ()
     kinds: tuple[str, ...] = ()

@@ -346,6 +346,24 @@ def test_an_item_that_names_the_chat_as_its_source_is_listed():
     play(test)
 
 
+@pytest.mark.certifies(4203)
+def test_a_chat_has_a_title_until_it_is_erased_and_then_says_so():
+    async def test(desk):
+        async def shown():
+            await asyncio.sleep(1)
+            (row,) = (await desk.verb("history.conversations"))[0]["rows"]
+            return row["title"], row["erased"], (await desk.node.history("code", "ada")).erased
+
+        await desk.node.request("code", "plain first", conversation="ada")
+        assert await shown() == ("plain first", False, False)
+        await desk.node.erase("code", "ada")
+        assert await shown() == ("", True, True)
+        await desk.node.request("code", "plain new", conversation="ada")
+        assert await shown() == ("plain new", False, True)
+
+    play(test)
+
+
 @pytest.mark.certifies(3380)
 def test_a_wrong_call_changes_nothing_and_an_unknown_conversation_is_not_found():
     async def test(desk):
