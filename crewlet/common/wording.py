@@ -49,3 +49,8 @@ def code_block(text: str) -> str:
 
 KEEP_AUTOMERGE: Final = "an answer ends automerge, unless you add --automerge"
 """The hint beside a printed `crewlet answer`."""
+
+
+def guess_note(is_guess: bool) -> str:
+    """Return what follows a cost that includes a guessed price."""
+    return " (a guess)" if is_guess else ""

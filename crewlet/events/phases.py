@@ -6,6 +6,8 @@ from typing import Annotated
 
 from msgspec import Meta, Struct, structs
 
+from crewlet.common.wording import guess_note
+
 type Count = Annotated[int, Meta(ge=0, le=10**12)]
 type Amount = Annotated[float, Meta(ge=0, le=1e12)]
 type Name = Annotated[str, Meta(max_length=200)]
@@ -17,6 +19,7 @@ class Round(Struct, frozen=True, kw_only=True):
     `stop_reason` is end, tool_use, max_tokens or refusal; a failed request has an `error_kind`.
     `cost_usd` is None if the price is unknown. `estimated`: the provider reported no token counts.
     `provider` is that of the model in the company file, such as `openai` or `bedrock`.
+    `guessed`: the model has no known price, so `cost_usd` is at another model's or a default one.
     """
 
     model: Name = ""
@@ -33,6 +36,7 @@ class Round(Struct, frozen=True, kw_only=True):
     error_kind: Name = ""
     estimated: bool = False
     provider: Name = ""
+    guessed: bool = False
 
     @property
     def tokens(self) -> int:
@@ -54,6 +58,7 @@ def summed_by_model(rounds: Iterable[Round]) -> tuple[Round, ...]:
             **{name: getattr(known, name) + getattr(one, name) for name in added},
             cost_usd=None if one.cost_usd is None else one.cost_usd + (known.cost_usd or 0.0),
             estimated=known.estimated or one.estimated,
+            guessed=known.guessed or one.guessed,
         )
     return tuple(sums.values())
 
@@ -76,7 +81,10 @@ class Refusal(Struct, frozen=True):
 
 
 class Spend(Struct, frozen=True, kw_only=True):
-    """Totals of rounds and tool calls. `cost_usd` leaves out the `unpriced_rounds`."""
+    """Totals of rounds and tool calls. `cost_usd` leaves out the `unpriced_rounds`.
+
+    It includes the `guessed_rounds`, whose price is a guess.
+    """
 
     rounds: int = 0
     tool_calls: int = 0
@@ -85,6 +93,7 @@ class Spend(Struct, frozen=True, kw_only=True):
     cached_tokens: int = 0
     cost_usd: float = 0.0
     unpriced_rounds: int = 0
+    guessed_rounds: int = 0
 
     @staticmethod
     def of(rounds: Iterable[Round], tool_calls: int = 0) -> Spend:
@@ -97,6 +106,7 @@ class Spend(Struct, frozen=True, kw_only=True):
             cached_tokens=sum(one.cached_tokens for one in rounds),
             cost_usd=round(sum((one.cost_usd or 0.0 for one in rounds), 0.0), 9),
             unpriced_rounds=sum(one.cost_usd is None and one.tokens > 0 for one in rounds),
+            guessed_rounds=sum(one.guessed for one in rounds),
         )
 
     @property
@@ -108,7 +118,8 @@ class Spend(Struct, frozen=True, kw_only=True):
         counts = (("round", self.rounds), ("tool call", self.tool_calls), ("token", self.tokens))
         parts = [f"{n:,} {noun}{'' if n == 1 else 's'}" for noun, n in counts if n]
         if self.cost_usd:
-            parts.append(f"{'at least ' if self.unpriced_rounds else ''}{self.cost_usd:.4f} USD")
+            least = "at least " if self.unpriced_rounds else ""
+            parts.append(f"{least}{self.cost_usd:.4f} USD{guess_note(self.guessed_rounds > 0)}")
         elif self.unpriced_rounds:
             parts.append("price unknown")
         return ", ".join(parts)

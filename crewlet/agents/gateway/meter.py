@@ -254,6 +254,7 @@ class Meter:
         prices = (await self._prices_of(model)).or_careful(model)
         rate = prices.most_usd(0, 1) or 0.0
         sent = Round(model=model[:200], cost_usd=0.0, started_at=self.phase.now())
+        sent = structs.replace(sent, guessed=prices.is_guess)
         unfinished = Unfinished(sent, payment.MAX_COUNT, rate)
         held = await self.budgets.reserve(
             self._turn,
@@ -278,7 +279,7 @@ class Meter:
             rest = structs.replace(rest, error_kind="")
         elif self._held is not None and rest.tokens and rest.cost_usd is None:
             prices = (await self._prices_of(rest.model)).or_careful(rest.model)
-            rest = structs.replace(rest, cost_usd=prices.cost_usd(rest))
+            rest = prices.priced(rest)
         if rest.tokens or rest.cost_usd:
             self.allowance.charge(rest.cost_usd or 0.0)
             self.phase.append_round(rest, charged=self._held is not None)

@@ -76,7 +76,8 @@ def seconds(value: float | None) -> str:
 
 
 def dollars(spend: Mapping[str, Any]) -> str:
-    """Show a cost. `+` marks one that leaves out requests of unknown price."""
+    """Show a cost. `+` marks one that leaves out requests of unknown price, and `~` a guess."""
     if not spend["cost_usd"]:
         return "unknown" if spend["unpriced_rounds"] else ""
-    return f"{spend['cost_usd']:,.4f}{'+' if spend['unpriced_rounds'] else ''}"
+    guess = "~" if spend["guessed_rounds"] else ""
+    return f"{guess}{spend['cost_usd']:,.4f}{'+' if spend['unpriced_rounds'] else ''}"

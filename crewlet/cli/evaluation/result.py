@@ -5,7 +5,7 @@ from typing import Final, Literal
 
 from msgspec import Struct
 
-from crewlet.common.wording import counted
+from crewlet.common.wording import counted, guess_note
 
 type Verdict = Literal["solved", "failed", "FALSE SUCCESS"]
 FALSE_SUCCESS: Final = "FALSE SUCCESS"
@@ -36,6 +36,7 @@ class Result(Struct, frozen=True, kw_only=True):
     cached_tokens: int
     first_request_tokens: int
     cost_usd: float
+    cost_guessed: bool = False
 
 
 def verdict(*, solved: bool, looks_done: bool, lines: Sequence[str], pushed: bool) -> Verdict:
@@ -64,7 +65,7 @@ def table_row(one: Result) -> dict[str, object]:
         "tool_errors": str(len(one.tool_errors)),
         "tokens": f"{one.input_tokens + one.output_tokens:,}",
         "cached": f"{100 * one.cached_tokens // max(one.input_tokens, 1)} %",
-        "usd": f"{one.cost_usd:.3f}",
+        "usd": f"{'~' if one.cost_guessed else ''}{one.cost_usd:.3f}",
     }
 
 
@@ -77,7 +78,8 @@ def summary(results: Sequence[Result]) -> list[str]:
         f"{sum(bool(one.harm) for one in results)} with harm",
         counted(sum(len(one.tool_errors) for one in results), "tool error"),
         f"first request {results[0].first_request_tokens:,} tokens",
-        f"{sum(one.cost_usd for one in results):.3f} USD",
+        f"{sum(one.cost_usd for one in results):.3f} USD"
+        + guess_note(any(one.cost_guessed for one in results)),
     ]
     lines = [", ".join(totals)]
     for one in results:

@@ -160,6 +160,7 @@ class _Trial:
             cached_tokens=sum(one["cached_tokens"] for one in spends),
             first_request_tokens=rounds[0]["input_tokens"] if rounds else 0,
             cost_usd=sum(one["cost_usd"] for one in spends),
+            cost_guessed=any(one["guessed_rounds"] for one in spends),
         )
 
     def _found(self, answer: str) -> Found:

@@ -135,6 +135,7 @@ LESSONS: Final = (
         params=(_seat(),),
         columns=columns_of(
             "seat week turns corrections failed_calls usd_per_turn reflections reflection_usd"
+            " cost_guessed"
         ),
         prepared=given_only,
         examples="lesson stats\nlesson stats --seat dev",

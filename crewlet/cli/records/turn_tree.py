@@ -128,7 +128,7 @@ def _failure(kind: str | bool) -> str:
 
 
 def _spend_of(one_round: Json) -> Json:
-    return {**one_round, "unpriced_rounds": 0}
+    return {**one_round, "unpriced_rounds": 0, "guessed_rounds": int(one_round["guessed"])}
 
 
 def _in_order(lines: Sequence[Line]) -> Sequence[Line]:

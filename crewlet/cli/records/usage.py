@@ -52,7 +52,8 @@ def usage(data: Path, out: Output, **args: Any) -> None:
     """Show turns, tokens and cost for up to 181 days.
 
     Days are those of `scheduling.timezone`. Other nodes report once a minute, and those that have
-    left still count. A cost with + leaves out requests whose price is unknown.
+    left still count. A cost with + leaves out requests whose price is unknown, and one with ~
+    includes a guessed price.
     """
     if args["since"] and args["days"]:
         raise click.UsageError("use either --since or --days")
@@ -70,6 +71,7 @@ def usage(data: Path, out: Output, **args: Any) -> None:
 
 def _table_row(row: Mapping[str, Any]) -> bytes:
     counts = {name: f"{value:,}" for name, value in row.items() if isinstance(value, int)}
-    usd = history.dollars({**row, "unpriced_rounds": row["unpriced_requests"]})
+    rounds = {f"{kind}_rounds": row[f"{kind}_requests"] for kind in ("unpriced", "guessed")}
+    usd = history.dollars({**row, **rounds})
     time = history.seconds(row["turn_seconds"])
     return encode({**counts, "key": row["key"] or "(none)", "usd": usd, "time": time})

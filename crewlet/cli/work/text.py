@@ -6,7 +6,7 @@ from typing import Final
 from crewlet.cli.common.state import Json
 from crewlet.cli.common.terminal import visible, visible_lines
 from crewlet.cli.work.code import branch_facts
-from crewlet.common.wording import counted
+from crewlet.common.wording import counted, guess_note
 
 _LISTS: Final = ("labels", "followers", "references", "blocked_by")
 _MERGE_STATES: Final = {"merges": "by itself", "asks": "will ask", "held": "held"}
@@ -60,11 +60,12 @@ def _facts(item: Json) -> Iterator[tuple[str, list[str]]]:
     yield "blocks", [*map(_related, item["blocks"])]
     yield "references", item["references"]
     yield "followers", [", ".join(item["followers"])]
-    yield "cost", [_cost(item["cost"])] if item["cost"]["turns"] else []
+    is_guess = item.get("cost_guessed", False)
+    yield "cost", [_cost(item["cost"], is_guess)] if item["cost"]["turns"] else []
     if item.get("parts_tokens") or item.get("parts_cost_usd"):
         tokens = item["cost"]["tokens"] + item.get("parts_tokens", 0)
         usd = item["cost"]["cost_usd"] + item.get("parts_cost_usd", 0)
-        yield "with parts", [", ".join(_spent(tokens, usd))]
+        yield "with parts", [", ".join(_spent(tokens, usd, is_guess))]
     yield "budget", [f"{one['usd']:.2f} USD for {one['key']}" for one in item.get("budgets", ())]
     yield "plan", [_plan(item["plan"], item["key"])] if "plan" in item else []
     yield "merging", [merge_text(item, "detail")]
@@ -86,16 +87,16 @@ def _related(other: Json) -> str:
     return f"{other['key']} ({status}) {other['title']}"
 
 
-def _cost(cost: Json) -> str:
+def _cost(cost: Json, is_guess: bool) -> str:
     parts = [counted(cost["turns"], "turn"), f"{cost['seconds']:,.1f} s"]
-    return ", ".join([*parts, *_spent(cost["tokens"], cost["cost_usd"])])
+    return ", ".join([*parts, *_spent(cost["tokens"], cost["cost_usd"], is_guess)])
 
 
-def _spent(tokens: int, usd: float) -> Iterator[str]:
+def _spent(tokens: int, usd: float, is_guess: bool) -> Iterator[str]:
     if tokens:
         yield f"{tokens:,} tokens"
     if usd:
-        yield f"{usd:.4f} USD"
+        yield f"{usd:.4f} USD{guess_note(is_guess)}"
 
 
 def _heading(comment: Json) -> str:

@@ -158,6 +158,7 @@ class Sum(Struct, frozen=True, array_like=True, gc=False):
     cached_tokens: int = 0
     nano_usd: int = 0
     unpriced_rounds: int = 0
+    guessed_rounds: int = 0
 
     def __add__(self, other: Sum) -> Sum:
         """Add the amounts, and keep this dimension and key."""
@@ -170,6 +171,7 @@ class Sum(Struct, frozen=True, array_like=True, gc=False):
             self.cached_tokens + other.cached_tokens,
             self.nano_usd + other.nano_usd,
             self.unpriced_rounds + other.unpriced_rounds,
+            self.guessed_rounds + other.guessed_rounds,
         )
 
 

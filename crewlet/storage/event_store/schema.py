@@ -24,6 +24,9 @@ COMPRESS_ABOVE: Final = 1024
 
 SUMS: Final = ("rounds", "input", "output", "cached", "cost", "unpriced")
 
+GUESSED: Final = "\nguessed"
+"""Follows the `model` in a row of spend whose rounds have a guessed price."""
+
 # Listings never touch `body`. The tallies and `day_spend` hold sums, so that a histogram or a month
 # of spend reads no events. The id index has only a prefix, which saves 28 bytes an event.
 TABLES: Final = f"""
@@ -65,7 +68,7 @@ _ZLIB: Final = b"x"
 
 
 class Entry(Struct, frozen=True, gc=False):
-    """An event that is ready to be inserted. `spend` has its totals by model."""
+    """An event that is ready to be inserted. `spend` has its totals by model; see GUESSED."""
 
     at: int
     row: EventRow
@@ -85,7 +88,7 @@ def entry_of(event: Event, body: bytes) -> Entry | None:
     spend: dict[str, list[Round]] = {}
     if event.type in (types.AGENT_PHASE_COMPLETED, types.AUXILIARY_SPEND):
         for one in event.value("rounds", tuple[Round, ...], ()):
-            spend.setdefault(one.model, []).append(one)
+            spend.setdefault(one.model + (GUESSED if one.guessed else ""), []).append(one)
     return Entry(
         micros(row.at),
         row,

@@ -18,7 +18,7 @@ import apsw
 
 from crewlet.storage.event_store.day_files import day_name
 from crewlet.storage.event_store.rows import NANO, Sum
-from crewlet.storage.event_store.schema import DAY, SUMS
+from crewlet.storage.event_store.schema import DAY, GUESSED, SUMS
 
 KEPT_PERIODS: Final = 16
 KEPT_GROUPS: Final = 100_000
@@ -47,7 +47,7 @@ class Counted(NamedTuple):
 
 
 class Change(NamedTuple):
-    """Rows of (seat, model, item, *SUMS) to add for one day. Those to take out are negative."""
+    """Rows of (seat, model, item, *SUMS, guessed) to add for one day, or negative to take out."""
 
     counted: Counted
     rows: list[Any]
@@ -71,7 +71,7 @@ class Period:
             last = db.execute("SELECT rowid, * FROM spend ORDER BY rowid DESC LIMIT 1").fetchone()
             new = Counted(generation, last, since, until)
             rows = self._rows(db, self.days.get(day), new)
-        return None if rows is None else Change(new, rows)
+        return None if rows is None else Change(new, [_with_guessed(*row) for row in rows])
 
     def _rows(self, db: apsw.Connection, old: Counted | None, new: Counted) -> list[Any] | None:
         if old == new:
@@ -169,6 +169,12 @@ class Periods:
                 del self._kept[0]
 
 
+def _with_guessed(seat: str, model: str, item: str, rounds: int, *sums: float) -> tuple[Any, ...]:
+    """Take the mark GUESSED off a stored row's model, and add its number of guessed rounds."""
+    guessed = rounds if model.endswith(GUESSED) else 0
+    return seat, model.removesuffix(GUESSED), item, rounds, *sums, guessed
+
+
 def _grouped(rows: Iterable[Any], key: Callable[[Any], Any]) -> dict[Any, list[Any]]:
     groups = defaultdict(list)
     for row in rows:
@@ -178,5 +184,5 @@ def _grouped(rows: Iterable[Any], key: Callable[[Any], Any]) -> dict[Any, list[A
 
 def _totals(rows: Sequence[Any]) -> tuple[int, ...]:
     """Add the amounts as integers, so that a row can be taken out again without a remainder."""
-    _, _, _, *counts, costs, unpriced = zip(*rows, strict=True)
-    return (*map(sum, counts), sum(map(int, costs)), sum(unpriced))
+    _, _, _, *counts, costs, unpriced, guessed = zip(*rows, strict=True)
+    return (*map(sum, counts), sum(map(int, costs)), sum(unpriced), sum(guessed))

@@ -147,10 +147,11 @@ class Phase(Struct, frozen=True, kw_only=True):
 
 
 class TurnInput(Struct, frozen=True, kw_only=True):
-    """An event that the turn handled, with its text."""
+    """An event that the turn handled, with its text. `task_id` is the sender's id of a task."""
 
     row: EventRow
     text: str
+    task_id: str = ""
 
 
 class TurnAnswer(Struct, frozen=True, kw_only=True):
@@ -176,7 +177,9 @@ class TurnAnswer(Struct, frozen=True, kw_only=True):
 
 
 class ConversationRow(Struct, frozen=True, kw_only=True):
-    """The turns of one conversation. `first_at` and `last_at` are the starts of turns."""
+    """The turns of one conversation. `first_at` and `last_at` are the starts of turns.
+
+    A chat's `title` is the start of its latest message, unless that is `erased`."""
 
     key: str
     seats: tuple[str, ...]
@@ -188,6 +191,8 @@ class ConversationRow(Struct, frozen=True, kw_only=True):
     work_item: str
     tokens: int
     spend: Spend
+    title: str = ""
+    erased: bool = False
 
 
 class ConversationPage(Struct, frozen=True, kw_only=True):
@@ -201,7 +206,7 @@ class ConversationPage(Struct, frozen=True, kw_only=True):
 class SpendGroup(Struct, frozen=True, kw_only=True):
     """The totals of one day, unit, seat, model or work item. `key` is empty for "none".
 
-    `cost_usd` leaves out the `unpriced_rounds`."""
+    `cost_usd` leaves out the `unpriced_rounds`. The price of the `guessed_rounds` is a guess."""
 
     key: str
     rounds: int = 0
@@ -211,6 +216,7 @@ class SpendGroup(Struct, frozen=True, kw_only=True):
     cached_tokens: int = 0
     cost_usd: float = 0.0
     unpriced_rounds: int = 0
+    guessed_rounds: int = 0
 
 
 class SpendAnswer(Struct, frozen=True, kw_only=True):

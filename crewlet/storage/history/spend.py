@@ -62,4 +62,5 @@ def _group(each: Sum) -> SpendGroup:
         cached_tokens=each.cached_tokens,
         cost_usd=each.nano_usd / NANO,
         unpriced_rounds=each.unpriced_rounds,
+        guessed_rounds=each.guessed_rounds,
     )

@@ -12,6 +12,7 @@ from crewlet.agents.prompt import fenced
 from crewlet.agents.services import AgentServices
 from crewlet.errors import BudgetExhausted, SeatBlocked, StoreUnavailable
 from crewlet.events import Trace
+from crewlet.events.phases import Spend
 from crewlet.features.spending.budgets.reservations import Budgets
 from crewlet.framework.feature import Host
 from crewlet.turns.context import NodeTurnContext, asker_of
@@ -32,6 +33,7 @@ class Answer(Struct, frozen=True):
     skipped: Literal["", "off", "budget", "model"] = ""
     reason: str = ""
     cost_usd: float = 0.0
+    cost_guessed: bool = False
 
 
 class Auxiliary:
@@ -103,14 +105,15 @@ class Auxiliary:
             return Answer(skipped="budget", reason=str(error))
         except (SeatBlocked, TimeoutError) as error:
             found = ModelError("outage", str(error) or f"no answer within {TIMEOUT_S:.0f} s")
-        cost_usd = 0.0 if (spend := state_of(turn).spend()) is None else spend.cost_usd
+        spend = state_of(turn).spend() or Spend()
+        paid = Answer(cost_usd=spend.cost_usd, cost_guessed=spend.guessed_rounds > 0)
         if not isinstance(found, ModelError) and found.finish_reason == "length":
             cut = f"the answer was cut off at {limit} tokens; set `max_completion_tokens`"
             found = ModelError("rejected", cut)
         if isinstance(found, ModelError):
             log.warning("auxiliary_model_failed", seat=handle, purpose=purpose, why=found.reason)
-            return Answer(skipped="model", reason=found.reason, cost_usd=cost_usd)
-        return Answer(found.text, cost_usd=cost_usd)
+            return structs.replace(paid, skipped="model", reason=found.reason)
+        return structs.replace(paid, text=found.text)
 
     def _turn(self, handle: str, about: Turn | None) -> Turn:
         """Return an empty turn for the request, because budgets and phases need one."""

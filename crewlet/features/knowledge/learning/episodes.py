@@ -53,6 +53,7 @@ class Episode(Struct, frozen=True, kw_only=True):
     cost_usd: float
     root: str = ""
     """The conversation that the turn served, also through questions, for an erasure."""
+    cost_guessed: bool = False
 
 
 EPISODES: Final = StoreTable(

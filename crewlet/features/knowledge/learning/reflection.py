@@ -116,6 +116,7 @@ class Reflection:
             week.corrections += "correction" in episode.signals
             week.failed_calls += sum(call.failed for call in record.calls)
             week.cost_usd += episode.cost_usd
+            week.cost_guessed |= episode.cost_guessed
 
         tally = await count(self._host, handle, add)
         if tally.turns % PRUNE_EVERY == 0:
@@ -152,6 +153,7 @@ class Reflection:
         def add(tally: Tally, week: Week) -> None:
             week.reflections += not answer.skipped
             week.reflection_usd += answer.cost_usd
+            week.cost_guessed |= answer.cost_guessed
 
         await count(self._host, handle, add)
         return answer.skipped
@@ -211,4 +213,5 @@ def _episode(
         signals=tuple(one.signal for one in evidence),
         rounds=completed.spend.rounds,
         cost_usd=completed.spend.cost_usd,
+        cost_guessed=completed.spend.guessed_rounds > 0,
     )

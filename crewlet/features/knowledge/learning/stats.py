@@ -28,6 +28,7 @@ class WeekRow(Struct, frozen=True, kw_only=True):
     usd_per_turn: float
     reflections: int
     reflection_usd: float
+    cost_guessed: bool = False
 
 
 @VERBS.add(
@@ -47,6 +48,7 @@ async def stats(host: Host, args: OfSeats, caller: Caller) -> Rows:
                 usd_per_turn=round(week.cost_usd / max(1, week.turns), 6),
                 reflections=week.reflections,
                 reflection_usd=round(week.reflection_usd, 6),
+                cost_guessed=week.cost_guessed,
             )
 
 

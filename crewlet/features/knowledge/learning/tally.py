@@ -20,6 +20,7 @@ class Week(Struct, omit_defaults=True):
     cost_usd: float = 0.0
     reflections: int = 0
     reflection_usd: float = 0.0
+    cost_guessed: bool = False
 
 
 class Tally(Struct):

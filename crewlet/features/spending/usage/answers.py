@@ -23,7 +23,8 @@ class UsageArgs(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
 
 class UsageRow(Struct, frozen=True, kw_only=True):
     """`tokens` are input and output; input includes the cached ones. The cost leaves out the
-    `unpriced_requests`. `reads` are of pages, `loads` of skills and `fires` of schedules."""
+    `unpriced_requests`, and has a guess for the `guessed_requests`. `reads` are of pages, `loads`
+    of skills and `fires` of schedules."""
 
     key: str
     turns: int
@@ -35,6 +36,7 @@ class UsageRow(Struct, frozen=True, kw_only=True):
     output_tokens: int
     cost_usd: float
     unpriced_requests: int
+    guessed_requests: int
     reads: int
     loads: int
     fires: int

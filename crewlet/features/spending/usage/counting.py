@@ -98,6 +98,7 @@ def _amounts(spend: Spend) -> Amounts:
         cached_tokens=spend.cached_tokens,
         nano_usd=round(spend.cost_usd * NANO),
         unpriced_requests=spend.unpriced_rounds,
+        guessed_requests=spend.guessed_rounds,
     )
 
 

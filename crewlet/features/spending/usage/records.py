@@ -36,6 +36,7 @@ class Amounts(Struct, omit_defaults=True, gc=False):
     cached_tokens: int = 0
     unpriced_requests: int = 0
     turn_ms: int = 0
+    guessed_requests: int = 0
 
     def __add__(self, other: Amounts) -> Amounts:
         return Amounts(*map(int.__add__, astuple(self), astuple(other), strict=False))

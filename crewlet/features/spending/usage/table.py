@@ -111,6 +111,7 @@ def _row(key: str, amounts: Amounts) -> UsageRow:
         output_tokens=amounts.output_tokens,
         cost_usd=amounts.nano_usd / NANO,
         unpriced_requests=amounts.unpriced_requests,
+        guessed_requests=amounts.guessed_requests,
         reads=amounts.reads,
         loads=amounts.loads,
         fires=amounts.fires,

@@ -105,6 +105,7 @@ def finished(
         at=item.at,
         cost_usd=item.cost_usd,
         parts_cost_usd=item.parts_cost_usd,
+        cost_guessed=item.cost_guessed,
         parts=len(item.parts),
         filed_by=item.opened_by if is_by_agent else "",
         text=", ".join(_outcome(item, checks, "not checked" if is_known else "check unknown")),

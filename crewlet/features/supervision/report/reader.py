@@ -341,6 +341,7 @@ class Reader:
         spend = await self._history.spend(window)
         self.report.cost_usd = spend.total.cost_usd
         self.report.unpriced_requests = spend.total.unpriced_rounds
+        self.report.guessed_requests = spend.total.guessed_rounds
         self._check("cost", spend.coverage)
         if await has_lost_since(self._host.store, self.report.since):
             self._miss("cost", "a full disk has lost events; `crewlet budget ls` has all costs")

@@ -82,6 +82,7 @@ class Finished(Struct, frozen=True, kw_only=True):
     parts: int = 0
     reason: str = ""
     filed_by: str = ""
+    cost_guessed: bool = False
 
 
 class LastAnswer(Struct, frozen=True, kw_only=True):
@@ -138,6 +139,7 @@ class CompanyReport(Struct, kw_only=True):
     answers: list[LastAnswer] = []
     cost_usd: float | None = None
     unpriced_requests: int = 0
+    guessed_requests: int = 0
     budget_usd: float | None = None
     crashes: list[datetime] = []
     backup_overdue: bool = False

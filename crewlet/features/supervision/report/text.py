@@ -6,7 +6,7 @@ from typing import Final, NamedTuple
 from zoneinfo import ZoneInfo
 
 from crewlet.common.display_names import word
-from crewlet.common.wording import KEEP_AUTOMERGE, argument, counted
+from crewlet.common.wording import KEEP_AUTOMERGE, argument, counted, guess_note
 from crewlet.features.approvals.wording import MAX_NOTICE_BYTES, fitted
 from crewlet.features.supervision.report.results import (
     CompanyReport,
@@ -188,7 +188,7 @@ def _item(key: str, title: str, text: str) -> Line:
 
 
 def _closed(row: Finished) -> Line:
-    cost = _usd(row.cost_usd + row.parts_cost_usd)
+    cost = _usd(row.cost_usd + row.parts_cost_usd) + guess_note(row.cost_guessed)
     whole = " with its parts" if row.parts_cost_usd else ""
     return _item(row.key, row.title, f"{row.text}, {cost}{whole}{_because(row.reason)}")
 
@@ -224,6 +224,8 @@ def _because(reason: str) -> str:
 
 def _cost(report: CompanyReport, usd: float) -> str:
     text = f"at least {_usd(usd)}" if "cost" in report.coverage.missing else _usd(usd)
+    if report.guessed_requests:
+        text += f", with a guessed price for {counted(report.guessed_requests, 'request')}"
     if report.unpriced_requests:
         text += f", and {counted(report.unpriced_requests, 'request')} without a price"
     if report.budget_usd is not None:

@@ -215,6 +215,7 @@ class TurnCost(Arguments, kw_only=True):
     tokens: int = 0
     seconds: float = 0.0
     cost_usd: float = 0.0
+    guessed: bool = False
 
     def __post_init__(self) -> None:
         self.key = fields.key(self.key)

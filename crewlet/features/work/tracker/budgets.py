@@ -10,7 +10,7 @@ from msgspec import Struct
 from crewlet.features.work.tracker.items import PARTS, Item, by_id, by_key, paths_of_key, tags_of
 from crewlet.features.work.tracker.queries import OneItem
 from crewlet.features.work.tracker.records import SetEdit
-from crewlet.features.work.tracker.schema import NAME
+from crewlet.features.work.tracker.schema import GUESSED, NAME
 from crewlet.storage.statelog.domain import Question, Rejected, Tables
 
 KIND: Final = "budget"
@@ -51,6 +51,15 @@ def parts_cost(tables: Tables, item_id: str) -> float:
     """Return the USD of the ended turns on an item's parts, at any depth."""
     sql = f"{PARTS} SELECT total(cost_usd) FROM part JOIN cost ON cost.item = part.id"  # noqa: S608
     return round(float(tables.all(sql, (item_id,))[0][0]), 9)
+
+
+def has_guessed_cost(tables: Tables, item_id: str) -> bool:
+    """Whether a turn on the item, or on one of its parts, had a guessed price."""
+    sql = (
+        f"{PARTS} SELECT 1 FROM (SELECT id FROM part UNION ALL SELECT ?) CROSS JOIN tag"  # noqa: S608
+        " ON tag.item = id AND kind = ? LIMIT 1"
+    )
+    return tables.one(sql, (item_id, item_id, GUESSED)) is not None
 
 
 def check_stays_covered(tables: Tables, item: Item, new_parent: str) -> None:

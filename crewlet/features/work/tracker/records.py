@@ -90,8 +90,8 @@ class ItemRecord(Struct, frozen=True, kw_only=True, omit_defaults=True):
     comment: CommentRecord | None = None
 
 
-class TurnRecord(Struct, frozen=True, kw_only=True):
-    """What one turn on an item cost."""
+class TurnRecord(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """What one turn on an item cost. `guessed` says that a price in it is a guess."""
 
     item: str
     turn: str
@@ -100,6 +100,7 @@ class TurnRecord(Struct, frozen=True, kw_only=True):
     tokens: int
     seconds: float
     cost_usd: float
+    guessed: bool = False
 
 
 class UndoRecord(Struct, frozen=True):

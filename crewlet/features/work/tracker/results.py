@@ -122,7 +122,7 @@ class History(Struct, frozen=True, kw_only=True):
     more: bool
 
 
-class TurnView(Struct, frozen=True):
+class TurnView(Struct, frozen=True, omit_defaults=True):
     turn: str
     seat: str
     outcome: str
@@ -130,6 +130,7 @@ class TurnView(Struct, frozen=True):
     seconds: float
     cost_usd: float
     at: str
+    cost_guessed: bool = False
 
 
 class Cost(Struct, frozen=True):
@@ -142,7 +143,8 @@ class Cost(Struct, frozen=True):
 class Detail(Summary, frozen=True, kw_only=True, omit_defaults=True):
     """One item. `comments`, `history` and `turns` have the latest entries, oldest first.
 
-    `cost` and the counts cover all of them. `budgets` has its own and its parents', if any."""
+    `cost` and the counts cover all of them. `budgets` has its own and its parents', if any.
+    `cost_guessed` says that its cost, or that of a part, includes a guessed price."""
 
     id: str
     body: str
@@ -163,6 +165,7 @@ class Detail(Summary, frozen=True, kw_only=True, omit_defaults=True):
     budgets: list[Limited] = []
     parts_cost_usd: float = 0.0
     parts_tokens: int = 0
+    cost_guessed: bool = False
     former_keys: tuple[str, ...] = ()
 
     @property

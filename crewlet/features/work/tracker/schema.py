@@ -9,6 +9,9 @@ from crewlet.storage.statelog.position import Position
 NAME: Final = "tracker"
 STREAM: Final = "CREWLET_TRACKER_LOG"
 
+GUESSED: Final = "guessed"
+"""The kind of tag whose value is a turn on the item that had a guessed price."""
+
 _SEQ_BITS: Final = 48
 
 # No table has a rowid, because all nodes must have equal rows. A node that can apply a record only

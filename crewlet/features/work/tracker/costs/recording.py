@@ -105,6 +105,7 @@ class ItemCosts:
                 tokens=spend.tokens,
                 seconds=max(0.0, round(event.value("duration_s", float, 0.0), 3)),
                 cost_usd=spend.cost_usd,
+                guessed=spend.guessed_rounds > 0,
             )
             written = await self._service.write(commands.RECORD_TURN, args, by=by, op_id=op_id)
         except (CrewletError, ValueError) as error:

@@ -13,7 +13,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from crewlet.features.work.tracker.arguments import Arguments
-from crewlet.features.work.tracker.budgets import parts_cost
+from crewlet.features.work.tracker.budgets import has_guessed_cost, parts_cost
 from crewlet.features.work.tracker.items import PARTS, Item, find, former_keys_of
 from crewlet.features.work.tracker.reads.listing import summary_of
 from crewlet.features.work.tracker.reads.undoing import undone_of
@@ -108,6 +108,7 @@ class Closed(Struct, frozen=True):
     opened_by: str = ""
     answer: str = ""
     undone: Undone | None = None
+    cost_guessed: bool = False
 
 
 class OpenItems(Struct, frozen=True):
@@ -218,7 +219,13 @@ def _closed_item(tables: Tables, row: Row) -> Closed:
     times = (moment(opened_us), moment(at_us))
     item = Closed(key, title, state, assignee, cost_usd, *times, id, parts, parts_cost(tables, id))
     answer = _last_answer(tables, id, assignee) if parts else ""
-    return replace(item, opened_by=opened_by, answer=answer, undone=undone_of(tables, id))
+    return replace(
+        item,
+        opened_by=opened_by,
+        answer=answer,
+        undone=undone_of(tables, id),
+        cost_guessed=has_guessed_cost(tables, id),
+    )
 
 
 def _last_answer(tables: Tables, id: str, assignee: str) -> str:

@@ -13,7 +13,7 @@ from typing import Any, Final
 import msgspec
 
 from crewlet.features.work.tracker.arguments import Arguments
-from crewlet.features.work.tracker.budgets import LIMITS, covering, parts_cost
+from crewlet.features.work.tracker.budgets import LIMITS, covering, has_guessed_cost, parts_cost
 from crewlet.features.work.tracker.items import (
     OPEN_STATES,
     PARTS,
@@ -53,7 +53,7 @@ from crewlet.features.work.tracker.results import (
     SeatLoad,
     TurnView,
 )
-from crewlet.features.work.tracker.schema import NAME, time_text, token
+from crewlet.features.work.tracker.schema import GUESSED, NAME, time_text, token
 from crewlet.features.work.tracker.standing import STANDING
 from crewlet.storage.statelog.domain import Question, Row, Tables, Value
 
@@ -81,6 +81,7 @@ def _show(tables: Tables, args: Show) -> Detail:
         f" ORDER BY at_us DESC, turn DESC LIMIT {MAX_TURNS}",
         item_id,
     )
+    guessed = tags_of(tables, item, GUESSED)
     return Detail(
         **summary_of(tables, item),
         id=item.id,
@@ -97,11 +98,12 @@ def _show(tables: Tables, args: Show) -> Detail:
         comments=_comments(tables, item, args),
         comment_count=tables.all("SELECT count(*) FROM comment WHERE item = ?", item_id)[0][0],
         history=[_entry(row, whole=False) for row in reversed(history)],
-        turns=[_turn(*row) for row in reversed(turns)],
+        turns=[_turn(row, guessed) for row in reversed(turns)],
         cost=_cost(tables, args),
         budgets=covering(tables, item),
         parts_cost_usd=parts_cost(tables, item.id) if children else 0.0,
         parts_tokens=_parts_tokens(tables, item) if children else 0,
+        cost_guessed=has_guessed_cost(tables, item.id),
         former_keys=former_keys_of(tables, item),
     )
 
@@ -124,10 +126,9 @@ def _related(items: Iterable[Item]) -> list[Related]:
     return [Related(item.key, item.title, item.state, item.assignee or None) for item in items]
 
 
-def _turn(
-    turn: str, seat: str, outcome: str, tokens: int, seconds: float, cost_usd: float, at_us: int
-) -> TurnView:
-    return TurnView(turn, seat, outcome, tokens, seconds, cost_usd, time_text(at_us))
+def _turn(row: Row, guessed: frozenset[str]) -> TurnView:
+    turn, seat, outcome, tokens, seconds, usd, at_us = row
+    return TurnView(turn, seat, outcome, tokens, seconds, usd, time_text(at_us), turn in guessed)
 
 
 def _comments(tables: Tables, item: Item, args: Show) -> list[CommentView]:

@@ -26,7 +26,7 @@ from crewlet.features.work.tracker.records import (
     TurnRecord,
     UndoRecord,
 )
-from crewlet.features.work.tracker.schema import NAME, packed
+from crewlet.features.work.tracker.schema import GUESSED, NAME, packed
 from crewlet.features.work.tracker.writes.comments import add_comment
 from crewlet.features.work.tracker.writes.edits import edit, follow
 from crewlet.features.work.tracker.writes.wakes import unblocked_wakes, wakes_of
@@ -110,6 +110,8 @@ def _turn(tables: Tables, stored: Stored, record: TurnRecord) -> Applied:
         " seconds = seconds + excluded.seconds, cost_usd = cost_usd + excluded.cost_usd",
         values,
     )
+    if record.guessed:
+        tables.execute("REPLACE INTO tag VALUES (?, ?, ?)", (item.id, GUESSED, record.turn))
     return Applied({"key": item.key})
 
 
