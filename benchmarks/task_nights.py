@@ -26,7 +26,7 @@ from benchmarks.task_counts import NAME, merge_item, new_workspace
 from benchmarks.task_projects import sh
 from crewlet import logs
 from crewlet.agents.workspaces.sandbox.confinement import why_unavailable
-from crewlet.features.landing.checks import closed
+from crewlet.features.landing.checks.background import closed
 
 FREE_S: Final = 3.0
 """A night here takes about a minute, and must pay for freeing its own checkouts."""

@@ -18,7 +18,7 @@ ENDS = re.compile(r"cancel_and_wait|\.cancel\(\)|asyncio\.(wait|gather|shield)\(
 LOOPS_OF_THEIR_OWN = {
     "crewlet/common/chores.py": "it runs the chores",
     "crewlet/features/landing/forge/feature.py": "the round of an endless chore",
-    "crewlet/features/landing/forge/pulls/follower.py": "the round of an endless chore",
+    "crewlet/features/landing/forge/pulls/watcher.py": "the round of an endless chore",
     "crewlet/node/seats/pauses.py": "the round of an endless chore",
     "crewlet/node/tasks/timers.py": "the round of an endless chore",
     "crewlet/storage/event_store/custody.py": "the round of an endless chore",

@@ -3,8 +3,8 @@
 import pytest
 from msgspec.structs import replace
 
-from crewlet.features.landing.checks.people.holds import Holds
-from tests.features.landing.checks.test_keeper import in_shop, keeper_of, offer
+from crewlet.features.landing.checks.people.holds import HoldFinder
+from tests.features.landing.checks.test_keeper import controller_of, in_shop, offer
 from tests.features.work.wakes.scene import ADA, seat
 
 COLLEAGUE = replace(seat("lead"), turn="t1")
@@ -26,6 +26,8 @@ def test_no_work_is_merged_over_a_persons_correction_to_another_seat(by, text, a
         await team.first.ask("seat.pause", handle="ops")
         row = await offer(team)
         await team.comment(text, by=by, wait_s=0, **ask)
-        assert bool(await Holds(keeper_of(team).host, "dev", exact=True).first(row)) == holds
+        assert (
+            bool(await HoldFinder(controller_of(team).host, "dev", exact=True).first(row)) == holds
+        )
 
     in_shop(test)

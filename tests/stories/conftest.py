@@ -1,6 +1,6 @@
 import pytest
 
-from crewlet.features.landing.checks import lander
+from crewlet.features.landing.checks.background import lander
 from tests.features.landing.checks import shop
 
 

@@ -4,7 +4,7 @@
 import pytest
 
 from crewlet.features.landing.checks.machine.hint import BY_COMMENT
-from crewlet.features.landing.checks.store import LandingStore
+from crewlet.features.landing.checks.storage.landings import LandingStore
 from tests.features.landing.checks.embedded import embedded
 from tests.features.landing.checks.shop import call, claim, mend, work
 from tests.features.landing.forge.team import working

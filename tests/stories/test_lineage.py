@@ -6,8 +6,8 @@ import sys
 import pytest
 
 from crewlet.features.landing.checks.consent import watch
-from crewlet.features.landing.checks.marks.recorder import Recorder
-from crewlet.features.landing.checks.marks.store import IN_CONVERSATIONS, ON_ITEMS
+from crewlet.features.landing.checks.recording.recorder import Recorder
+from crewlet.features.landing.checks.storage.acts import IN_CONVERSATIONS, ON_ITEMS
 from tests.features.landing.checks import shop as shops
 from tests.features.landing.checks.crew import KINDS, crewed
 from tests.stories.test_comments import ada_says
@@ -564,7 +564,7 @@ def test_no_text_but_an_approvers_own_last_line_sets_automerge(asking):
 def marks_of(shop):
     tables = (ON_ITEMS, IN_CONVERSATIONS)
     rows = [row for one in tables for row in shop.on_node(one.rows(shop.host.store))]
-    return [mark for row in rows for mark in row.value.marks]
+    return [mark for row in rows for mark in row.value.acts]
 
 
 @pytest.mark.certifies(3015)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from crewlet.features.landing.checks import lander
+from crewlet.features.landing.checks.background import lander
 from tests.features.landing.checks.embedded import embedded
 from tests.features.landing.checks.shop import (
     FINISH,

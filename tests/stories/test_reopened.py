@@ -5,7 +5,7 @@ from datetime import timedelta
 
 import pytest
 
-from crewlet.features.landing.checks import upkeep
+from crewlet.features.landing.checks.background import upkeep
 from tests.features.landing.checks.shop import claim, work
 from tests.features.landing.forge import reopening
 from tests.features.landing.forge.team import working

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from crewlet.features.landing.checks import lander
+from crewlet.features.landing.checks.background import lander
 from tests.features.landing.checks.embedded import embedded
 from tests.features.landing.checks.shop import call, run, work
 from tests.features.landing.forge.team import working

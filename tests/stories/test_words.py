@@ -6,8 +6,8 @@ import re
 import pytest
 
 from crewlet.features.approvals.wording import STILL_OPEN
-from crewlet.features.landing.checks import lander
-from crewlet.features.landing.checks.lineage import reader, sources
+from crewlet.features.landing.checks.background import lander
+from crewlet.features.landing.checks.lineage import read_cache, reader
 from crewlet.features.landing.checks.machine import sentences
 from crewlet.features.landing.checks.machine.hint import BY_COMMENT
 from tests.features.landing.checks.embedded import embedded
@@ -240,7 +240,7 @@ def test_only_a_yes_merges_while_the_mailbox_is_too_long_to_read(shop, monkeypat
         for number in range(3):
             send(shop, "Other work", f"other-{number}")
 
-    monkeypatch.setattr(sources, "MAX_READ", 2)
+    monkeypatch.setattr(read_cache, "MAX_READ", 2)
     monkeypatch.setattr(reader, "MAX_READ", 2)
     send(shop, shop.task(meanwhile(fill), *finished(A)))
     assert "messages in the mailbox of dev" in outcome(shop)

@@ -9,7 +9,7 @@ import msgspec
 import pytest
 
 from crewlet.features.landing.checks.machine.upgrade import upgraded
-from crewlet.features.landing.forge.links import Link
+from crewlet.features.landing.forge.links import ForgeLink
 from crewlet.features.landing.forge.posts import Wording
 from crewlet.features.landing.forge.upgrade import as_act
 from tests.end_to_end.harness import until
@@ -86,7 +86,7 @@ def test_each_field_is_kept_when_its_row_is_converted(old):
         assert written[name] == fields[name]
     assert msgspec.json.encode(msgspec.json.decode(wording, type=Wording)) == wording
     was = msgspec.json.decode(link)
-    posts = msgspec.convert(was | {"uncopied": [*map(as_act, was["uncopied"])]}, Link).uncopied
+    posts = msgspec.convert(was | {"uncopied": [*map(as_act, was["uncopied"])]}, ForgeLink).uncopied
     assert [one.effect for one in posts] == ["words", "words", "words", "courtesy", "words"]
 
 

@@ -8,8 +8,8 @@ from msgspec.structs import replace
 
 from crewlet.features.landing.checks.machine.acts import Act
 from crewlet.features.landing.checks.machine.inputs import Stale
+from crewlet.features.landing.checks.machine.landing import NEVER, Item, LastTurn, Pass
 from crewlet.features.landing.checks.machine.pull import Comparison, Head, Pull
-from crewlet.features.landing.checks.machine.row import NEVER, Item, Pass, Source
 from crewlet.features.landing.checks.machine.rules import step
 from tests.features.landing.checks.exploration import HOLD, ITEM, START, finding, work
 
@@ -34,7 +34,7 @@ FAILURE = finding("failed", "a", reason="check")
 REQUEST = "approval-0123456789"
 YES = Act(effect="yes", by="ada", commit="a", at=at(100), shown=())
 BY_REVIEW = Act(effect="yes", by="ada", commit="a", at=at(100), review=7)
-CHAT = Source(conversation="slack:a", posts=True)
+CHAT = LastTurn(conversation="slack:a", posts=True)
 PULL = Pull(
     state="open",
     number=2,
@@ -61,16 +61,16 @@ MERGED = replace(UNCLAIMED, state="merged", work=replace(work("a"), check=PASS.m
 WITHDRAWN = replace(UNCLAIMED, state="withdrawn")
 
 
-def expect(row, owes=None, **fields):
+def expect(landing, owes=None, **fields):
     """`owes` names the row's effects in their order. `yes__by` stands for `yes.by`."""
     __tracebackhide__ = True
-    found = {name: attrgetter(name.replace("__", "."))(row) for name in fields}
+    found = {name: attrgetter(name.replace("__", "."))(landing) for name in fields}
     assert found == fields, f"found {found}"
-    effects = " ".join(type(one).__name__ for one in row.effects)
+    effects = " ".join(type(one).__name__ for one in landing.effects)
     assert owes in (None, effects), f"it owes {effects}"
 
 
-def expect_stale(row, given):
+def expect_stale(landing, given):
     __tracebackhide__ = True
     with pytest.raises(Stale):
-        step(row, given)
+        step(landing, given)

@@ -10,7 +10,7 @@ from crewlet.agents.conversation.origins import Origin
 from crewlet.events.ids import work_key
 from crewlet.features.delegation.a2a.store import ChannelStore
 from crewlet.features.landing.checks.lineage import questions as lineage_questions
-from crewlet.features.landing.checks.machine.row import Source
+from crewlet.features.landing.checks.machine.landing import LastTurn
 from crewlet.features.landing.checks.people import colleagues
 from crewlet.turns.context import log_of_event
 from crewlet.turns.inquiries.rules import reply_id, request_id
@@ -60,8 +60,8 @@ async def test_a_reply_is_missed_if_a_later_turn_has_given_it_up(monkeypatch, fa
     log = LogState()
     log.earlier = (SimpleNamespace(**turn, event_ids=[reply_id("c")]),)
     log.event_ids = facts.get("current", [])
-    row = SimpleNamespace(seat="dev", source=Source(began=at(10)))
-    assert await colleagues.missed(host, row, log) is (asked if is_missed else None)
+    landing = SimpleNamespace(seat="dev", source=LastTurn(began=at(10)))
+    assert await colleagues.missed(host, landing, log) is (asked if is_missed else None)
 
 
 @pytest.mark.parametrize(

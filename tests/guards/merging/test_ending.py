@@ -34,7 +34,7 @@ def visit_of(row, repository, *, seat="dev"):
         company=lambda: SimpleNamespace(workspaces={seat: "spec"}),
         workspaces=lambda: workspaces,
     )
-    return SimpleNamespace(row=row, host=host, forge=AsyncMock())
+    return SimpleNamespace(landing=row, host=host, forge=AsyncMock())
 
 
 def ending(history, *, known="head", tip="head", took="head", merge="squash", start="", base=""):

@@ -11,21 +11,21 @@ from msgspec.structs import replace
 
 from actors.system import run_virtual
 from crewlet.features.delegation.a2a.store import ChannelStore
-from crewlet.features.landing.checks.lineage.places import Places
+from crewlet.features.landing.checks.lineage.ancestors import Ancestors
+from crewlet.features.landing.checks.lineage.read_cache import ReadCache
 from crewlet.features.landing.checks.lineage.reader import consent_from, read_consent
-from crewlet.features.landing.checks.lineage.sources import Sources
 from crewlet.features.landing.checks.machine import sentences
 from crewlet.features.landing.checks.machine.acts import Act
-from crewlet.features.landing.checks.machine.row import Hold, Item, Pass, Taken
-from crewlet.features.landing.checks.moves import moves_of
-from crewlet.features.landing.checks.people.holds import Holds
+from crewlet.features.landing.checks.machine.landing import HandledComment, Hold, Item, Pass
+from crewlet.features.landing.checks.merging.moves import moves_of
+from crewlet.features.landing.checks.people.holds import HoldFinder
 from crewlet.features.landing.checks.people.items import ItemWriter
 from crewlet.features.work.tracker.lookup import note_id
 from crewlet.features.work.tracker.queries import ItemHistory, start_of
 from crewlet.features.work.tracker.schema import token
 from crewlet.sources.native import POSITION, TRACKER
 from tests.features.landing.checks.exploration import SOURCE
-from tests.features.landing.checks.test_keeper import in_shop, keeper_of
+from tests.features.landing.checks.test_keeper import controller_of, in_shop
 from tests.features.work.wakes.scene import ADA, ROOT, seat
 from tests.guards.merging.rows import PASSED, PULL, REQUEST, UNCLAIMED, YES, at
 
@@ -33,24 +33,24 @@ DEV, LEAD, OPS = (replace(seat(name), turn="t1") for name in ("dev", "lead", "op
 
 
 class Fresh:
-    """A `Holds` reads each record once, so each call gets a new one."""
+    """A `HoldFinder` reads each record once, so each call gets a new one."""
 
     def __init__(self, host):
         self._host = host
 
     def __getattr__(self, name):
-        return getattr(Holds(self._host, "dev", exact=True), name)
+        return getattr(HoldFinder(self._host, "dev", exact=True), name)
 
 
 class Board:
     """`row` is passed work for the newest item. Writes to that item return their position."""
 
     def __init__(self, team):
-        self.team, self.host, self.count = team, keeper_of(team).host, 0
+        self.team, self.host, self.count = team, controller_of(team).host, 0
         self.holds = Fresh(self.host)
 
-    async def words(self, row):
-        return [one.position for one in (await read_consent(self.host, row, exact=True)).words]
+    async def words(self, landing):
+        return [one.position for one in (await read_consent(self.host, landing, exact=True)).words]
 
     async def new(self, **fields):
         await self.team.new(wait_s=0, **{"assignee": "dev", **fields})
@@ -59,8 +59,10 @@ class Board:
         item = Item(self.key, (await self.team.item(self.key)).id, "done", await self.position())
         now = self.host.clock.now()
         source = replace(SOURCE, conversation=f"tracker:{self.key}")
-        self.row = replace(PASSED, source=source, items=(item,), passed=Pass(at=now, shown_at=now))
-        return self.row
+        self.landing = replace(
+            PASSED, source=source, items=(item,), passed=Pass(at=now, shown_at=now)
+        )
+        return self.landing
 
     async def position(self):
         return start_of((await self.holds.record(self.key)).changes[-1].position)
@@ -97,12 +99,12 @@ def on_board(test):
 def test_no_work_is_merged_for_an_item_that_no_longer_asks_for_it():
     async def test(board, holds):
         for change in ({"state": "dropped"}, {"assignee": "ops"}):
-            row = await board.new()
-            assert await holds.lost(row) == ()
+            landing = await board.new()
+            assert await holds.lost(landing) == ()
             await board.set(ADA, **change)
-            assert await holds.lost(row) == (board.key,)
+            assert await holds.lost(landing) == (board.key,)
         await board.new()
-        purged = replace(row, items=(Item(board.key, "earlier"), Item("ENG-9", "gone", "done")))
+        purged = replace(landing, items=(Item(board.key, "earlier"), Item("ENG-9", "gone", "done")))
         assert await holds.lost(purged) == (board.key, "ENG-9")
         assert await holds.finished_goals(purged) == ()
 
@@ -111,7 +113,7 @@ def test_no_work_is_merged_for_an_item_that_no_longer_asks_for_it():
 
 def test_the_reads_before_a_merge_are_never_stale():
     async def test(board, holds):
-        row, logs = await board.new(), board.host.state_logs
+        landing, logs = await board.new(), board.host.state_logs
         spy = AsyncMock(wraps=logs.read)
         spied = SimpleNamespace(read=spy, domains=logs.domains)
         host = SimpleNamespace(
@@ -119,9 +121,9 @@ def test_the_reads_before_a_merge_are_never_stale():
             store=board.host.store,
             company=board.host.company,
         )
-        holds = Holds(host, "dev", exact=True)
+        holds = HoldFinder(host, "dev", exact=True)
         for read in (holds.lost, holds.finished_goals, holds.doubt, holds.on_items):
-            await read(row)
+            await read(landing)
         assert spy.called and all(one.kwargs == {"surface": "seat"} for one in spy.await_args_list)
 
     on_board(test)
@@ -130,15 +132,15 @@ def test_the_reads_before_a_merge_are_never_stale():
 def test_a_decision_reads_its_item_once(monkeypatch):
     async def test(board, holds):
         await board.new(assignee="lead")
-        row = await board.new(parent="ENG-1")
+        landing = await board.new(parent="ENG-1")
         await board.say(ADA, "Wait")
         spy = AsyncMock(wraps=board.host.state_logs.read)
         monkeypatch.setattr(board.host.state_logs, "read", spy)
-        holds = Holds(board.host, "dev", exact=True)
-        await holds.sources.read_items(row)
-        assert not (await holds.lost(row) or await holds.doubt(row))
-        assert not await moves_of(holds.sources, row)
-        assert await holds.on_items(row) and (await consent_from(holds.sources, row)).words
+        holds = HoldFinder(board.host, "dev", exact=True)
+        await holds.reads.read_items(landing)
+        assert not (await holds.lost(landing) or await holds.doubt(landing))
+        assert not await moves_of(holds.reads, landing)
+        assert await holds.on_items(landing) and (await consent_from(holds.reads, landing)).words
         exact = [one for one in spy.await_args_list if one.kwargs == {"surface": "seat"}]
         assert [one.args[0].name for one in exact] == ["dossier"]
 
@@ -149,16 +151,16 @@ def test_auto_merges_no_work_for_an_outsider_or_a_dropped_goal():
     async def test(board, holds):
         goal = await board.new(by=replace(LEAD, outsider=True))
         assert await holds.doubt(goal) == sentences.filed_for_outsider("ENG-1")
-        row = await board.new(parent="ENG-1")
+        landing = await board.new(parent="ENG-1")
         await board.team.set("ENG-1", ADA, wait_s=0, state="dropped")
-        assert (await read_consent(board.host, row, exact=True)).ending(YES).by == "ada"
+        assert (await read_consent(board.host, landing, exact=True)).ending(YES).by == "ada"
         node = ItemWriter(board.host.state_logs, "dev", "", outsider=False)
         for answer, doubt in [("no", sentences.goal_dropped("ENG-2", "ENG-1")), ("yes", "")]:
             await node.ask("ENG-2", "ada", "Go on?", "")
             await board.say(
                 ADA, answer, answers=(await holds.thread("ENG-2")).questions[-1].comment
             )
-            assert await holds.doubt(row) == doubt
+            assert await holds.doubt(landing) == doubt
 
     on_board(test)
 
@@ -184,12 +186,12 @@ def test_words_to_an_agent_that_has_left_the_company_are_not_the_task():
         await board.new()
         words = await board.say(ADA, "Please wait")
         await board.set(ADA, assignee="ops")
-        sources = Sources(board.host, exact=True)
+        sources = ReadCache(board.host, exact=True)
         (item,) = await sources.trail(board.key)
         renamed = [
             replace(one, new="gone") if one.new == "dev" else one for one in item.assignments
         ]
-        assert 0 < Places(sources).end_of_task(replace(item, assignments=renamed)) < words
+        assert 0 < Ancestors(sources).end_of_task(replace(item, assignments=renamed)) < words
 
     on_board(test)
 
@@ -205,16 +207,19 @@ def test_the_agents_question_holds_its_work_until_it_is_answered():
             ("ada", OPS, "90", {}, True),
             ("ops", OPS, "90, says @lead", {}, False),
         ]:
-            row = await board.new()
+            landing = await board.new()
             await board.say(ADA if asked == "ada" else OPS, "When?", ask="lead")
             await board.say(DEV, "How much?", ask=asked)
             await board.say(DEV, "With VAT?", ask=asked)
             await board.say(by, text, **more)
-            hold = await holds.first(row)
+            hold = await holds.first(landing)
             assert (hold is not None and hold.code == "question") == is_open, (by, text, more)
-        row = await board.new(blocked_by=("ENG-1",))
-        assert await holds.first(row) == Hold("blocked", "ENG-1")
-        assert await holds.first(replace(row, items=(replace(row.items[0], claim=""),))) is None
+        landing = await board.new(blocked_by=("ENG-1",))
+        assert await holds.first(landing) == Hold("blocked", "ENG-1")
+        assert (
+            await holds.first(replace(landing, items=(replace(landing.items[0], claim=""),)))
+            is None
+        )
 
     on_board(test)
 
@@ -237,18 +242,18 @@ def test_a_question_to_a_colleague_holds_the_work_until_the_agent_has_the_answer
             channels = [SimpleNamespace(**asked | one) for one in ({"asker": "lead"}, change)]
             stored = [SimpleNamespace(channel=one) for one in channels]
             monkeypatch.setattr(ChannelStore, "all", AsyncMock(return_value=stored))
-            hold = await Holds(host, "dev", exact=True).first(UNCLAIMED)
+            hold = await HoldFinder(host, "dev", exact=True).first(UNCLAIMED)
             assert hold == (Hold("question", "an answer from ops") if is_held else None), change
 
     run_virtual(main)
 
 
 def test_each_word_for_the_agent_holds_the_work_until_it_is_read(monkeypatch):
-    monkeypatch.setattr(f"{Holds.__module__}.ItemHistory", partial(ItemHistory, limit=2))
+    monkeypatch.setattr(f"{HoldFinder.__module__}.ItemHistory", partial(ItemHistory, limit=2))
 
     async def test(board, holds):
-        row = await board.new()
-        (item,) = row.items
+        landing = await board.new()
+        (item,) = landing.items
         await board.say(DEV, "Which port?", ask="ops")
         await board.say(LEAD, "When?", ask="ops")
         await board.say(OPS, "Today", answers=2)
@@ -261,10 +266,10 @@ def test_each_word_for_the_agent_holds_the_work_until_it_is_read(monkeypatch):
 
         turn = turn_on(item.key)
         for noted, read in [(words[1], item.read), (words[0], words[1]), (words[2], words[2])]:
-            assert (await holds.first(row)).code == "unread"
+            assert (await holds.first(landing)).code == "unread"
             await board.note(noted)
             assert await holds.read_by(turn, item, at(0)) == read
-        assert await holds.first(row) is None
+        assert await holds.first(landing) is None
 
     on_board(test)
 
@@ -289,7 +294,7 @@ def test_a_turn_has_read_only_what_woke_it_or_came_before_its_start():
 
 def test_only_what_a_person_writes_after_a_yes_ends_it():
     async def test(board, holds):
-        row = await board.new()
+        landing = await board.new()
         await board.say(ADA, "Is it 90")
         own = await board.say(ADA, "crewlet approve")
         yes = replace(
@@ -301,7 +306,7 @@ def test_only_what_a_person_writes_after_a_yes_ends_it():
         await board.set(ADA, priority="high")
         words = [await board.say(ADA, "Wait"), await board.set(ADA, title="Mend it")]
         words.append(await board.set(ADA, state="review"))
-        consent = await read_consent(board.host, row, exact=True)
+        consent = await read_consent(board.host, landing, exact=True)
         assert [one.position for one in consent.beyond(yes, consent.acts)] == words
 
         for text, effect, objects in [
@@ -309,21 +314,23 @@ def test_only_what_a_person_writes_after_a_yes_ends_it():
             (f"crewlet approve {REQUEST}", "answer", False),
             ("crewlet refuse", "answer", True),
         ]:
-            taken = Taken(await board.say(ADA, text), effect, "e")
-            assert (taken.position in await board.words(replace(row, taken=(taken,)))) == objects
+            taken = HandledComment(await board.say(ADA, text), effect, "e")
+            assert (
+                taken.position in await board.words(replace(landing, taken=(taken,)))
+            ) == objects
 
     on_board(test)
 
 
 def test_auto_merges_over_no_words_of_a_person_who_may_be_a_writer():
     async def test(board, holds):
-        row = replace(await board.new(), pull=replace(PULL, state="wanted"))
+        landing = replace(await board.new(), pull=replace(PULL, state="wanted"))
         post = Act(effect="words", by="carol", at=board.host.clock.now(), thread=PULL.number)
         for effect, has_doubt in [("courtesy", False), ("words", True)]:
             forge = SimpleNamespace(
                 complete=AsyncMock(return_value=([replace(post, effect=effect)], ""))
             )
-            consent = await consent_from(Sources(board.host, exact=True, forge=forge), row)
+            consent = await consent_from(ReadCache(board.host, exact=True, forge=forge), landing)
             assert ("carol has commented" in consent.doubt) == has_doubt
 
     on_board(test)
@@ -331,9 +338,9 @@ def test_auto_merges_over_no_words_of_a_person_who_may_be_a_writer():
 
 def test_thanks_hold_no_work():
     async def test(board, holds):
-        row = await board.new()
+        landing = await board.new()
         position = await board.say(ADA, "Thanks")
-        assert await holds.first(row) is None and await board.words(row) == []
+        assert await holds.first(landing) is None and await board.words(landing) == []
         assert await holds.comment_at(board.key, position) == "1"
         assert await holds.comment_at(board.key, await board.say(LEAD, "@ops look")) == "2"
 
@@ -343,18 +350,18 @@ def test_thanks_hold_no_work():
 @pytest.mark.certifies(2553)
 def test_what_is_written_until_an_agent_has_the_item_is_its_task():
     async def test(board, holds):
-        row = await board.new(assignee="ada")
+        landing = await board.new(assignee="ada")
         await board.say(ADA, "It must be 90")
         await board.set(ADA, title="Mend it")
         await board.set(ADA, assignee="ops", comment="Over to you")
-        assert await board.words(row) == []
+        assert await board.words(landing) == []
         words = await board.say(ADA, "Wait")
         await board.set(ADA, assignee="dev")
-        assert await board.words(row) == [words]
+        assert await board.words(landing) == [words]
 
-        row = await board.new(assignee="ops")
+        landing = await board.new(assignee="ops")
         words = await board.say(ADA, "Wait")
         await board.set(ADA, assignee="dev")
-        assert await board.words(row) == [words]
+        assert await board.words(landing) == [words]
 
     on_board(test)

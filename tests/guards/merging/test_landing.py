@@ -3,7 +3,7 @@
 from msgspec.structs import replace
 
 from crewlet.features.landing.checks.machine import inputs, sentences
-from crewlet.features.landing.checks.machine.row import SetState
+from crewlet.features.landing.checks.machine.landing import SetState
 from crewlet.features.landing.checks.machine.rules import MAX_MERGES, MAX_STARTS, step
 from crewlet.turns.contract.branch import MergeRecord
 from tests.features.landing.checks.exploration import (
@@ -63,8 +63,8 @@ def test_work_is_judged_from_where_its_unmerged_part_began():
 def test_an_old_branch_does_not_grow_its_row_without_bound():
     starts = step(PUSHED, inputs.Started("main", (*map(str, range(999)), "last"))).starts
     assert (len(starts), starts[0], starts[-1]) == (MAX_STARTS, "m", "last")
-    row = replace(MERGED, merges=(MergeRecord("x", "y"),) * MAX_MERGES)
-    merges = step(row, inputs.Pushed(work("b"))).merges
+    landing = replace(MERGED, merges=(MergeRecord("x", "y"),) * MAX_MERGES)
+    merges = step(landing, inputs.Pushed(work("b"))).merges
     assert (len(merges), merges[-1]) == (MAX_MERGES, MergeRecord("a", "n"))
 
 
@@ -78,58 +78,60 @@ def test_a_new_assignee_does_not_lose_a_branch_that_an_assignee_has_made():
 
 
 def test_a_commit_that_missed_the_merge_is_new_work_only_in_the_next_turn():
-    row, pushed = replace(MERGED, late="b"), inputs.Pushed(work("b"), (ITEM,))
-    assert step(step(row, inputs.Started("main", ())), pushed) == row
-    expect(step(step(row, inputs.Started("main", (), tip="n")), pushed), "Reopen", head="b")
-    expect(step(row, inputs.Pushed(work("c"))), late="", state="pushed")
+    landing, pushed = replace(MERGED, late="b"), inputs.Pushed(work("b"), (ITEM,))
+    assert step(step(landing, inputs.Started("main", ())), pushed) == landing
+    expect(step(step(landing, inputs.Started("main", (), tip="n")), pushed), "Reopen", head="b")
+    expect(step(landing, inputs.Pushed(work("c"))), late="", state="pushed")
 
 
 def test_a_turn_without_a_commit_costs_no_yes_and_reopens_nothing():
     for head in ("a", ""):
-        row = step(APPROVED, inputs.Pushed(replace(work(head), unpushed="1 file"), (SECOND,)))
-        expect(row, approved_by="ada", items=(DONE, SECOND), work__unpushed="1 file", check=PASS)
+        landing = step(APPROVED, inputs.Pushed(replace(work(head), unpushed="1 file"), (SECOND,)))
+        expect(
+            landing, approved_by="ada", items=(DONE, SECOND), work__unpushed="1 file", check=PASS
+        )
     assert step(MERGED, inputs.Pushed(replace(work("n"), files=()), (SECOND,))) == MERGED
 
 
 def test_a_new_commit_inherits_no_pass_claim_or_yes():
     for new in (work("b"), replace(work("b"), files=())):
-        row = step(replace(APPROVED, description="Why"), inputs.Pushed(new, (SECOND,)))
-        expect(row, "", state="pushed", check=None, yes=None, is_claimed=False, passed=None)
-        expect(row, items=(DONE, SECOND), description="Why", foreign="")
-    row = step(APPROVED, inputs.Pushed(work("b"), in_turn=False))
-    expect(row, state="held", yes=None, claim="", foreign="b", base="main")
+        landing = step(replace(APPROVED, description="Why"), inputs.Pushed(new, (SECOND,)))
+        expect(landing, "", state="pushed", check=None, yes=None, is_claimed=False, passed=None)
+        expect(landing, items=(DONE, SECOND), description="Why", foreign="")
+    landing = step(APPROVED, inputs.Pushed(work("b"), in_turn=False))
+    expect(landing, state="held", yes=None, claim="", foreign="b", base="main")
     expect_stale(WAITING, inputs.Pushed(work("b"), in_turn=False))
 
 
 def test_a_yes_to_one_base_merges_into_no_other():
-    row = step(APPROVED, inputs.Pushed(work("a"), in_turn=False, new_base="next"))
-    expect(row, state="held", base="next", yes=None, check=None, foreign="")
+    landing = step(APPROVED, inputs.Pushed(work("a"), in_turn=False, new_base="next"))
+    expect(landing, state="held", base="next", yes=None, check=None, foreign="")
     expect(step(APPROVED, answered(base="next")), state="pushed", base="next", yes=None)
     expect(step(MERGED, answered(base="next")), state="merged")
 
 
 def test_later_work_closes_no_item_of_the_earlier_work():
     for ended in (MERGED, WITHDRAWN):
-        row = replace(ended, description="Why", described_in="t")
-        row = step(row, inputs.Pushed(work("b"), (SECOND,)))
-        expect(row, items=(SECOND,), description="", described_in="")
+        landing = replace(ended, description="Why", described_in="t")
+        landing = step(landing, inputs.Pushed(work("b"), (SECOND,)))
+        expect(landing, items=(SECOND,), description="", described_in="")
 
 
 def test_a_replay_needs_a_new_check_but_no_new_yes():
     replayed = inputs.Replayed("a", replace(work("b"), check=PASS), ("n",), "Mixed.")
-    row = step(APPROVED, replayed)
-    expect(row, state="approved", approved_by="ada", check=None, starts=("n",))
-    expect(row, needs_person="Mixed.")
+    landing = step(APPROVED, replayed)
+    expect(landing, state="approved", approved_by="ada", check=None, starts=("n",))
+    expect(landing, needs_person="Mixed.")
     for before in (PASSED, WAITING, DECLINED):
-        row = step(replace(before, needs_person="Asked."), replayed)
-        expect(row, state="pushed", needs_person="Asked.")
+        landing = step(replace(before, needs_person="Asked."), replayed)
+        expect(landing, state="pushed", needs_person="Asked.")
     expect_stale(APPROVED, replace(replayed, old="z"))
 
 
 def test_words_for_the_agent_end_its_claim_and_are_read_once():
-    row = step(replace(PUSHED, items=(DONE, SECOND)), inputs.Read("ENG-1", 7, had_words=False))
-    expect(row, items=(replace(DONE, read=7), SECOND), claim="a")
-    expect(step(row, inputs.Read("ENG-1", 3, had_words=True)), items=row.items, claim="")
+    landing = step(replace(PUSHED, items=(DONE, SECOND)), inputs.Read("ENG-1", 7, had_words=False))
+    expect(landing, items=(replace(DONE, read=7), SECOND), claim="a")
+    expect(step(landing, inputs.Read("ENG-1", 3, had_words=True)), items=landing.items, claim="")
     answer = replace(answered(), items=(replace(DONE, read=7),))
     expect(step(WITHDRAWN, answer), items=answer.items, state="pushed")
     expect(step(PUSHED, answer), items=(DONE,))
@@ -140,8 +142,8 @@ def test_an_answer_claims_only_what_the_agent_has_called_finished():
         expect(step(replace(PUSHED, claim="z"), replace(answered(), claim=claiming)), claim=claim)
     expect(step(APPROVED, answered("")), items=(DONE,))
     expect(step(APPROVED, answered("review")), claims={"ENG-1": "review"})
-    for row in (PASSED, replace(APPROVED, state="merged")):
-        expect(step(row, answered("")), claims={}, state=row.state)
+    for landing in (PASSED, replace(APPROVED, state="merged")):
+        expect(step(landing, answered("")), claims={}, state=landing.state)
 
 
 def test_a_later_answer_hides_no_doubt_and_no_failure():
@@ -151,9 +153,9 @@ def test_a_later_answer_hides_no_doubt_and_no_failure():
 
 def test_a_request_closes_no_item_that_it_did_not_name():
     both = replace(answered(), items=(replace(SECOND, claim="done"),))
-    for row in (WAITING, SUBMITTED):
-        expect(step(row, both), state="pushed")
-        expect(step(row, answered("done")), "", state=row.state)
+    for landing in (WAITING, SUBMITTED):
+        expect(step(landing, both), state="pushed")
+        expect(step(landing, answered("done")), "", state=landing.state)
 
 
 # -- the node checks -------------------------------------------------------------------
@@ -163,11 +165,11 @@ def test_a_late_verdict_overrides_no_new_commit_and_no_decision():
     other = finding("passed", "z")
     for given in (passed(), failed("agent"), inputs.Unchanged(PASS, "auto"), inputs.Merged(PASS)):
         expect_stale(APPROVED, replace(given, found=other))
-    for row in (PUSHED, PASSED, WAITING, DECLINED, WITHDRAWN):
-        expect_stale(row, passed(in_turn=False))
-        expect_stale(row, failed("agent"))
-    for row in (APPROVED, DECLINED, MERGED):
-        expect_stale(row, inputs.Held(HOLD))
+    for landing in (PUSHED, PASSED, WAITING, DECLINED, WITHDRAWN):
+        expect_stale(landing, passed(in_turn=False))
+        expect_stale(landing, failed("agent"))
+    for landing in (APPROVED, DECLINED, MERGED):
+        expect_stale(landing, inputs.Held(HOLD))
 
 
 def test_a_check_revives_no_work_that_has_ended():
@@ -175,8 +177,8 @@ def test_a_check_revives_no_work_that_has_ended():
     expect(step(WITHDRAWN, passed()), state="withdrawn", check__obstacle=sentences.CLOSED)
     expect(step(WITHDRAWN, passed("off")), state="withdrawn", check=PASS)
     assert step(MERGED, failed("agent", in_turn=True)) == MERGED
-    row = step(MERGED, failed("person", in_turn=True))
-    expect(row, "Record", state="merged", check=MERGED.check, source__verdict=FAILURE.text)
+    landing = step(MERGED, failed("person", in_turn=True))
+    expect(landing, "Record", state="merged", check=MERGED.check, source__verdict=FAILURE.text)
 
 
 def test_a_pass_goes_only_as_far_as_the_rule_allows():
@@ -185,15 +187,15 @@ def test_a_pass_goes_only_as_far_as_the_rule_allows():
         expect(step(PUSHED, given), state="waiting")
     expect(step(PUSHED, passed(is_paused=True)), state="held", claim="a")
     expect(step(PUSHED, passed(reviewer="lead")), state="reviewing")
-    row = step(PUSHED, passed(hold=HOLD))
-    expect(row, "CloseQuestion Record", state="held", claim="")
-    assert HOLD.text in row.check.text
+    landing = step(PUSHED, passed(hold=HOLD))
+    expect(landing, "CloseQuestion Record", state="held", claim="")
+    assert HOLD.text in landing.check.text
     expect(step(WAITING, inputs.Held(HOLD)), "EndRequest", state="held", claim="")
 
 
 def test_work_for_a_forge_is_never_pushed_to_the_base():
-    row = replace(APPROVED, answer="Why")
-    expect(step(row, passed(submits=True)), state="submitted", description="Why")
+    landing = replace(APPROVED, answer="Why")
+    expect(step(landing, passed(submits=True)), state="submitted", description="Why")
     expect(step(replace(SUBMITTED, yes=YES), passed("ask")), state="waiting", pull=None)
 
 
@@ -206,14 +208,14 @@ def test_a_turn_and_the_lander_never_both_merge():
 
 def test_without_merges_a_lapsed_claim_closes_no_item():
     for claim, state in [("a", "done"), ("", "review")]:
-        row = step(replace(PUSHED, claim=claim), passed("off"))
-        assert (row.state, row.effects[-1]) == ("passed", SetState("ENG-1", state))
+        landing = step(replace(PUSHED, claim=claim), passed("off"))
+        assert (landing.state, landing.effects[-1]) == ("passed", SetState("ENG-1", state))
 
 
 def test_each_failure_reaches_the_one_who_can_mend_it_once():
     asked = replace(FAILED, mender="person", rechecks=1)
     in_chat = replace(APPROVED, items=(), source=CHAT)
-    for row, given, owes in [
+    for landing, given, owes in [
         (PUSHED, failed("agent", in_turn=True), ""),
         (APPROVED, failed("agent"), "Record CloseQuestion Wake"),
         (APPROVED, failed("node"), "Record"),
@@ -226,7 +228,9 @@ def test_each_failure_reaches_the_one_who_can_mend_it_once():
         (in_chat, failed("person"), "Record Post"),
         (in_chat, failed("person", in_turn=True), "Record AskForHelp"),
     ]:
-        expect(step(row, given), owes, state="failed", check=FAILURE, yes=row.yes, claim="a")
+        expect(
+            step(landing, given), owes, state="failed", check=FAILURE, yes=landing.yes, claim="a"
+        )
     expect(step(asked, failed("person")), hold=None, rechecks=2)
     expect(step(asked, failed("person", reason="base")), hold__code="base")
     expect(step(asked, failed("node", in_turn=True)), hold__code="setup", rechecks=0)
@@ -245,9 +249,9 @@ def test_a_claim_without_a_change_closes_only_a_finished_goal():
         ("auto", ("ENG-1",), "done"),
         ("off", (), "done"),
     ]:
-        row = step(PUSHED, inputs.Unchanged(nothing, merge, goals))
-        expect(row, "Record CloseQuestion SetState", check=nothing, source__verdict="")
-        assert row.effects[-1] == SetState("ENG-1", state)
+        landing = step(PUSHED, inputs.Unchanged(nothing, merge, goals))
+        expect(landing, "Record CloseQuestion SetState", check=nothing, source__verdict="")
+        assert landing.effects[-1] == SetState("ENG-1", state)
     given = inputs.Unchanged(nothing, "auto")
     expect(step(WAITING, given), state="passed", check=PASS, source__verdict=nothing.text)
     expect(step(replace(PASSED, work=replace(PASSED.work, files=())), given), check=nothing)
@@ -259,7 +263,7 @@ def test_a_claim_without_a_change_closes_only_a_finished_goal():
 
 def test_dropped_work_is_not_merged_with_the_next_work_on_its_branch():
     both, warning = replace(APPROVED, items=(DONE, SECOND)), sentences.HAS_WITHDRAWN_WORK
-    for row, keys, why in [
+    for landing, keys, why in [
         (APPROVED, ("ENG-1",), ""),
         (UNCLAIMED, ("ENG-1",), ""),
         (both, ("ENG-1",), warning),
@@ -268,15 +272,15 @@ def test_dropped_work_is_not_merged_with_the_next_work_on_its_branch():
         (replace(APPROVED, source=CHAT), ("ENG-1",), warning),
         (replace(APPROVED, source=CHAT, made_for=ITEM.id), ("ENG-1",), ""),
     ]:
-        after = step(row, inputs.Withdrawn(keys))
+        after = step(landing, inputs.Withdrawn(keys))
         expect(after, state="withdrawn", needs_person=why, yes=None, claim="", claims={})
     assert step(both, inputs.Withdrawn(("ENG-2",))) == APPROVED
     assert step(MERGED, inputs.Withdrawn()) == MERGED
 
 
 def test_a_new_assignee_inherits_no_claim_and_no_yes():
-    row = step(replace(APPROVED, request=REQUEST), inputs.Moved("ops"))
-    expect(row, "", seat="ops", state="pushed", yes=None, claim="", claims={}, request="")
+    landing = step(replace(APPROVED, request=REQUEST), inputs.Moved("ops"))
+    expect(landing, "", seat="ops", state="pushed", yes=None, claim="", claims={}, request="")
     expect(step(MERGED, inputs.Moved("ops")), seat="ops", state="merged")
     assert step(APPROVED, inputs.Moved("dev")) == APPROVED
 

@@ -3,8 +3,8 @@
 from msgspec.structs import replace
 
 from crewlet.features.landing.checks.machine import inputs, sentences
+from crewlet.features.landing.checks.machine.landing import HandledComment, Move
 from crewlet.features.landing.checks.machine.person_rules import MAX_TAKEN
-from crewlet.features.landing.checks.machine.row import Move, Taken
 from crewlet.features.landing.checks.machine.rules import step
 from crewlet.features.landing.checks.machine.snapshot import with_head
 from crewlet.features.landing.checks.machine.transitions import with_check
@@ -36,7 +36,7 @@ from tests.guards.merging.rows import (
     stop,
 )
 
-TAKEN = Taken(5, "yes", "e")
+TAKEN = HandledComment(5, "yes", "e")
 
 
 def said(answer, seconds=100, run_id="", by="ada", **more):
@@ -49,53 +49,60 @@ def move(seconds, key="ENG-1", turn=""):
 
 
 def test_a_yes_counts_only_for_the_work_that_its_giver_saw():
-    for row in (PASSED, WAITING, DECLINED, APPROVED, UNCLAIMED):
-        expect(step(row, said("yes")), state="approved", yes=YES, in_turn=False, items=(DONE,))
+    for landing in (PASSED, WAITING, DECLINED, APPROVED, UNCLAIMED):
+        expect(step(landing, said("yes")), state="approved", yes=YES, in_turn=False, items=(DONE,))
     for given in (said("yes"), said("expired")):
         expect_stale(WAITING, replace(given, head="z"))
         expect_stale(WAITING, replace(given, base="next"))
-        for row in (PUSHED, FAILED, MERGED, WITHDRAWN):
-            expect_stale(row, given)
-    row = with_check(replace(WAITING, pull=PULL), PASS.held_by("It asks."))
-    expect(step(row, said("yes")), state="submitted", check=PASS)
+        for landing in (PUSHED, FAILED, MERGED, WITHDRAWN):
+            expect_stale(landing, given)
+    landing = with_check(replace(WAITING, pull=PULL), PASS.held_by("It asks."))
+    expect(step(landing, said("yes")), state="submitted", check=PASS)
 
 
 def test_a_yes_that_arrives_again_or_late_undoes_no_later_word():
-    row = step(step(WAITING, said("yes", run_id=REQUEST)), said("no"))
-    assert step(row, said("yes", run_id=REQUEST)) == row
+    landing = step(step(WAITING, said("yes", run_id=REQUEST)), said("no"))
+    assert step(landing, said("yes", run_id=REQUEST)) == landing
     expect_stale(DECLINED, said("yes", 49))
     expect(step(DECLINED, said("yes", 50)), approved_by="ada")
-    for row, seconds, by in [
+    for landing, seconds, by in [
         (APPROVED, 99, "ada"),
         (APPROVED, 100, "bob"),
         (replace(HELD, yes=replace(YES, commit="z")), 99, "bob"),
     ]:
-        heard = inputs.Heard(TAKEN, said("yes", seconds, by="bob"))
-        expect(step(row, heard), approved_by=by, taken=(TAKEN,))
+        heard = inputs.CommentHandled(TAKEN, said("yes", seconds, by="bob"))
+        expect(step(landing, heard), approved_by=by, taken=(TAKEN,))
 
 
 def test_each_of_the_latest_comments_has_one_effect():
-    row = replace(WAITING, taken=tuple(Taken(n, "words", "") for n in range(MAX_TAKEN)))
-    expect(step(row, inputs.Heard(TAKEN)), taken=(*row.taken[:5], *row.taken[6:], TAKEN))
+    landing = replace(
+        WAITING, taken=tuple(HandledComment(n, "words", "") for n in range(MAX_TAKEN))
+    )
+    expect(
+        step(landing, inputs.CommentHandled(TAKEN)),
+        taken=(*landing.taken[:5], *landing.taken[6:], TAKEN),
+    )
     newest = replace(TAKEN, position=999)
-    expect(step(row, inputs.Heard(newest)), taken=(*row.taken[1:], newest), yes=None)
+    expect(
+        step(landing, inputs.CommentHandled(newest)), taken=(*landing.taken[1:], newest), yes=None
+    )
 
 
 def test_a_yes_overrides_only_the_hold_and_the_trouble_that_were_shown():
-    row = with_head(replace(HELD, pull=PULL, taken=(TAKEN,)), waiver="slow")
+    landing = with_head(replace(HELD, pull=PULL, taken=(TAKEN,)), waiver="slow")
     shown = replace(YES, despite=HOLD.code, waives="slow")
     comment = said("yes", event_id="e")
     by_comment = {"event_id": "e", "is_own": True, "position": 5}
-    expect(step(row, said("yes")), yes=shown)
-    expect(step(replace(row, yes=YES), said("yes")), yes=shown)
-    expect(step(replace(row, state="submitted"), said("yes")), yes__despite="")
-    expect(step(row, comment), yes=replace(YES, **by_comment))
-    expect(step(row, replace(comment, run_id=REQUEST)), yes=replace(shown, **by_comment))
-    expect(step(replace(row, yes=shown), comment), yes=replace(shown, **by_comment))
+    expect(step(landing, said("yes")), yes=shown)
+    expect(step(replace(landing, yes=YES), said("yes")), yes=shown)
+    expect(step(replace(landing, state="submitted"), said("yes")), yes__despite="")
+    expect(step(landing, comment), yes=replace(YES, **by_comment))
+    expect(step(landing, replace(comment, run_id=REQUEST)), yes=replace(shown, **by_comment))
+    expect(step(replace(landing, yes=shown), comment), yes=replace(shown, **by_comment))
 
 
 def test_a_no_stops_the_merge_in_every_open_state():
-    for row, state, owes in [
+    for landing, state, owes in [
         (WAITING, "declined", "EndRequest Comment"),
         (APPROVED, "declined", "Comment"),
         (DECLINED, "declined", ""),
@@ -104,7 +111,7 @@ def test_a_no_stops_the_merge_in_every_open_state():
         (FAILED, "failed", "Comment"),
         (replace(APPROVED, work=work("b")), "held", "Comment"),
     ]:
-        after = step(row, said("no"))
+        after = step(landing, said("no"))
         expect(after, owes, state=state, yes=None, claim="", refused_at=at(100))
         expect(after, asked=sentences.ASKED_BEFORE)
     expect(step(replace(WAITING, needs_person="Odd."), said("no")), needs_person="Odd.")
@@ -113,18 +120,18 @@ def test_a_no_stops_the_merge_in_every_open_state():
 
 
 def test_the_reason_for_a_no_is_on_the_item_before_the_agent_wakes():
-    for row in (replace(APPROVED, items=(DONE, SECOND)), UNCLAIMED):
-        after = step(row, said("no", text="Add VAT"))
+    for landing in (replace(APPROVED, items=(DONE, SECOND)), UNCLAIMED):
+        after = step(landing, said("no", text="Add VAT"))
         expect(after, "Comment SetState Wake", state="pushed", send_backs=1, yes=None)
 
 
 def test_words_after_a_yes_stop_a_merge_that_is_under_way():
-    words = inputs.Noted(having(remark(101)))
-    for row, state in [(APPROVED, "held"), (SUBMITTED, "held"), (FAILED, "failed")]:
-        expect(step(replace(row, yes=YES), words), state=state, yes=None)
+    words = inputs.ActsRead(having(remark(101)))
+    for landing, state in [(APPROVED, "held"), (SUBMITTED, "held"), (FAILED, "failed")]:
+        expect(step(replace(landing, yes=YES), words), state=state, yes=None)
     seen = replace(APPROVED, yes=replace(YES, shown=(remark(99).id,)))
-    expect(step(seen, inputs.Noted(having(remark(99)))), state="approved", yes=seen.yes)
-    expect(step(APPROVED, inputs.Noted(having(remark(99)))), state="held", yes=None)
+    expect(step(seen, inputs.ActsRead(having(remark(99)))), state="approved", yes=seen.yes)
+    expect(step(APPROVED, inputs.ActsRead(having(remark(99)))), state="held", yes=None)
 
 
 def test_if_their_order_is_in_doubt_the_words_end_the_yes():
@@ -156,13 +163,13 @@ def test_if_their_order_is_in_doubt_the_words_end_the_yes():
 
 def test_moving_the_item_back_ends_the_claim_and_an_earlier_yes():
     back = inputs.MovedBack(move(100))
-    row = step(APPROVED, back)
-    expect(row, state="passed", yes=None, claim="", claims={}, refused_at=at(100))
-    expect(row, needs_person=sentences.moved_after_yes(back.move, "ada"))
+    landing = step(APPROVED, back)
+    expect(landing, state="passed", yes=None, claim="", claims={}, refused_at=at(100))
+    expect(landing, needs_person=sentences.moved_after_yes(back.move, "ada"))
     expect(step(APPROVED, inputs.MovedBack(move(99))), state="approved", yes=YES, claim="")
-    for row in (PUSHED, FAILED, DECLINED):
-        expect(step(row, back), state=row.state, claims={}, refused_at=at(100))
-        expect(step(row, back), needs_person=sentences.STOPPED, stopped_by=back.move.by)
+    for landing in (PUSHED, FAILED, DECLINED):
+        expect(step(landing, back), state=landing.state, claims={}, refused_at=at(100))
+        expect(step(landing, back), needs_person=sentences.STOPPED, stopped_by=back.move.by)
     expect(step(replace(PUSHED, items=(SECOND,)), back), needs_person="")
     both = replace(WAITING, items=(DONE, replace(SECOND, claim="done")))
     expect(step(both, back), "EndRequest", state="held", claims={"ENG-2": "done"})
@@ -172,28 +179,32 @@ def test_moving_the_item_back_ends_the_claim_and_an_earlier_yes():
 
 def test_a_move_that_is_read_again_takes_back_no_later_refusal():
     assert step(DECLINED, inputs.MovedBack(move(50))) == DECLINED
-    row = replace(WAITING, acts=(stop(50),), moves=(move(40), move(41)))
-    expect(step(row, inputs.MovedBack(move(40))), claim="", refused_at=at(50), moves=(move(41),))
+    landing = replace(WAITING, acts=(stop(50),), moves=(move(40), move(41)))
+    expect(
+        step(landing, inputs.MovedBack(move(40))), claim="", refused_at=at(50), moves=(move(41),)
+    )
 
 
 def test_only_a_claim_in_the_same_turn_undoes_the_agents_own_move():
     first, second, again = move(1, turn="s"), move(2, "ENG-2", "s"), move(3, turn="s")
-    row = step(WAITING, inputs.TakingBack(first))
-    thrice = step(step(row, inputs.TakingBack(second)), inputs.TakingBack(again))
+    landing = step(WAITING, inputs.TakingBack(first))
+    thrice = step(step(landing, inputs.TakingBack(second)), inputs.TakingBack(again))
     expect(thrice, state="waiting", moves=(second, again))
-    expect(step(row, inputs.TakingBack(move(2, turn="next"))), state="passed", refused_at=at(1))
+    expect(step(landing, inputs.TakingBack(move(2, turn="next"))), state="passed", refused_at=at(1))
 
     claim = replace(answered("done"), source=replace(SOURCE, step="s"))
     for state, owes in [("waiting", "SetState"), ("submitted", "SetState"), ("held", "")]:
-        expect(step(replace(row, state=state), claim), owes, state=state, moves=(), refused_at=None)
+        expect(
+            step(replace(landing, state=state), claim), owes, state=state, moves=(), refused_at=None
+        )
     for other in (answered("done"), replace(claim, items=(ITEM,))):
-        expect(step(row, other), state="passed", moves=(), refused_at=at(1))
+        expect(step(landing, other), state="passed", moves=(), refused_at=at(1))
 
 
 def test_deleting_the_branch_ends_a_yes_but_not_the_next_one():
     gone = inputs.Passed(PASS, "auto", in_turn=False, is_deleted=True)
-    row = step(APPROVED, gone)
-    expect(row, state="waiting", yes=None, claim="", needs_person=sentences.BRANCH_DELETED)
-    row = step(row, said("yes"))
-    expect(step(row, gone), state="approved")
-    expect(step(step(row, replace(gone, is_deleted=False)), gone), state="waiting")
+    landing = step(APPROVED, gone)
+    expect(landing, state="waiting", yes=None, claim="", needs_person=sentences.BRANCH_DELETED)
+    landing = step(landing, said("yes"))
+    expect(step(landing, gone), state="approved")
+    expect(step(step(landing, replace(gone, is_deleted=False)), gone), state="waiting")

@@ -11,7 +11,7 @@ from actors.system import run_virtual
 from crewlet.agents.conversation.origins import Origin as Saved
 from crewlet.features.delegation.a2a.store import ChannelStore
 from crewlet.features.landing.checks.machine import inputs, leftover_rules, sentences
-from crewlet.features.landing.checks.machine.row import Source
+from crewlet.features.landing.checks.machine.landing import LastTurn
 from crewlet.features.landing.checks.machine.rules import step
 from crewlet.features.landing.checks.people import colleagues
 from crewlet.features.supervision.report import branches
@@ -26,7 +26,7 @@ from tests.features.landing.checks.exploration import (
     finding,
     work,
 )
-from tests.features.landing.checks.test_keeper import in_shop, keeper_of
+from tests.features.landing.checks.test_keeper import controller_of, in_shop
 from tests.guards.merging.rows import (
     APPROVED,
     FAILED,
@@ -40,15 +40,15 @@ from tests.guards.merging.rows import (
     expect_stale,
 )
 
-TASK = Source(origin=Origin(turn_id="t"), conversation="event:1", began=at(10))
+TASK = LastTurn(origin=Origin(turn_id="t"), conversation="event:1", began=at(10))
 ASKED = replace(SOURCE, origin=replace(SOURCE.origin, chain=("lead",)), is_trusted=True)
 ALONE = replace(PUSHED, items=(), claim="", source=TASK)
 
 
-def after(row, *given):
+def after(landing, *given):
     for one in given:
-        row = replace(step(row, one), effects=())
-    return row
+        landing = replace(step(landing, one), effects=())
+    return landing
 
 
 def passes(merge="auto", hold=None):
@@ -67,9 +67,9 @@ LEFT = inputs.LeftOver(at(50))
 def test_a_pass_is_remembered_until_it_is_merged_refused_or_taken_back():
     sent_back = after(OFFERED, decided(OFFERED, "no", "Add VAT"))
     of_a_release = after(replace(OFFERED, unmerged=""), decided(OFFERED, "expired"))
-    for row in (OFFERED, HELD, EXPIRED, OVERTAKEN, ASIDE, sent_back, of_a_release):
-        expect(row, is_unmerged=True, unmerged="a")
-    for row, given in [
+    for landing in (OFFERED, HELD, EXPIRED, OVERTAKEN, ASIDE, sent_back, of_a_release):
+        expect(landing, is_unmerged=True, unmerged="a")
+    for landing, given in [
         (ALONE, passes("off")),
         (PUSHED, passes("ask")),
         (OFFERED, decided(OFFERED, "no")),
@@ -77,7 +77,7 @@ def test_a_pass_is_remembered_until_it_is_merged_refused_or_taken_back():
         (OVERTAKEN, inputs.Unchanged(finding("unchanged", "b"), "auto")),
         (after(EXPIRED, LEFT), inputs.Cleared()),
     ]:
-        expect(step(row, given), unmerged="", left_at=None)
+        expect(step(landing, given), unmerged="", left_at=None)
 
 
 @pytest.mark.certifies(1945)
@@ -92,8 +92,8 @@ def test_work_rests_if_only_a_turn_would_move_it():
 @pytest.mark.certifies(1943)
 def test_help_on_an_item_is_offered_and_no_claim_merges_it():
     answer = inputs.Answered(source=ASKED, base="main", claim="new", offers_help=True)
-    row = after(ALONE, answer, passes())
-    expect(row, state="waiting", helps="ENG-1", source__is_trusted=True, needs_claim=False)
+    landing = after(ALONE, answer, passes())
+    expect(landing, state="waiting", helps="ENG-1", source__is_trusted=True, needs_claim=False)
     expect(step(ALONE, replace(answer, has_guest=True)), source__is_trusted=False)
     in_a_chat = replace(ASKED, origin=replace(ASKED.origin, conversation_identity="chat:a"))
     for other in ({"offers_help": False}, {"source": SOURCE}, {"source": in_a_chat}):
@@ -104,10 +104,12 @@ def test_help_on_an_item_is_offered_and_no_claim_merges_it():
 
 @pytest.mark.certifies(1946)
 def test_stranded_work_needs_a_yes_from_then_on():
-    row = after(HELD, inputs.Stranded(("a2a-1",)))
-    expect(row, state="waiting", check__obstacle=sentences.STRANDED, source__given_up=("a2a-1",))
+    landing = after(HELD, inputs.Stranded(("a2a-1",)))
+    expect(
+        landing, state="waiting", check__obstacle=sentences.STRANDED, source__given_up=("a2a-1",)
+    )
     claim = inputs.Answered(source=TASK, base="main", claim="new")
-    expect(after(row, claim, passes()), state="waiting")
+    expect(after(landing, claim, passes()), state="waiting")
     old = replace(after(replace(ALONE, source=ASKED), passes()), unmerged="")
     expect(step(old, inputs.Overlooked()), unmerged="a")
     expect(step(old, inputs.Stranded(())), state="waiting", helps="ENG-1")
@@ -159,17 +161,17 @@ def test_a_reply_to_an_earlier_turn_holds_until_a_turn_has_had_it(monkeypatch, f
 
 def test_a_row_says_why_the_branch_is_left_and_what_to_do():
     skipped = replace(EXPIRED, work=replace(EXPIRED.work, check=replace(PASS, skipped=True)))
-    for row, words, command in [
+    for landing, words, command in [
         (OVERTAKEN, "passed its check at a, and is not merged: its task has", "turn show t"),
         (EXPIRED, "its request has expired", f"approve {OFFERED.request}"),
         (skipped, "was not checked", f"approve {OFFERED.request}"),
         (ASIDE, "ENG-1 was finished without it", "work show ENG-1"),
     ]:
-        assert branches.need_of(row, has_seat=True) is None
-        need = branches.need_of(after(row, LEFT), has_seat=True)
+        assert branches.need_of(landing, has_seat=True) is None
+        need = branches.need_of(after(landing, LEFT), has_seat=True)
         assert words in need.text and need.command == f"crewlet {command}"
-        assert "was removed" in branches.need_of(row, has_seat=False).text
-    assert not any(branches.need_of(row, has_seat=False) for row in (OFFERED, ALONE))
+        assert "was removed" in branches.need_of(landing, has_seat=False).text
+    assert not any(branches.need_of(landing, has_seat=False) for landing in (OFFERED, ALONE))
 
 
 @pytest.mark.certifies(1945)
@@ -177,18 +179,18 @@ def test_the_report_has_the_newest_branches_of_its_period(monkeypatch):
     monkeypatch.setattr(branches, "MAX_BRANCHES", 2)
 
     async def test(team):
-        keeper = keeper_of(team)
+        controller = controller_of(team)
         times = []
         for name in "xyz":
             await sleep(1)
-            times.append(keeper.host.clock.now())
-            row = replace(OVERTAKEN, work=replace(OVERTAKEN.work, branch=name))
-            await keeper.apply(row, inputs.LeftOver(times[-1]))
-        older, newest = await branches.unmerged_branches(keeper.host, times[0])
+            times.append(controller.host.clock.now())
+            landing = replace(OVERTAKEN, work=replace(OVERTAKEN.work, branch=name))
+            await controller.apply(landing, inputs.LeftOver(times[-1]))
+        older, newest = await branches.unmerged_branches(controller.host, times[0])
         assert older.text.startswith("y ") and older.text.endswith("older, not listed: 1")
-        assert await branches.unmerged_branches(keeper.host, times[2]) == [newest]
-        await keeper.apply(row, inputs.Cleared())
-        assert len(await keeper.store.unmerged()) == len(keeper.unmerged) == 2
+        assert await branches.unmerged_branches(controller.host, times[2]) == [newest]
+        await controller.apply(landing, inputs.Cleared())
+        assert len(await controller.store.unmerged()) == len(controller.unmerged) == 2
 
     in_shop(test)
 

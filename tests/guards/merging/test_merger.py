@@ -11,9 +11,9 @@ from actors.fleet.lease import Fenced
 from crewlet.agents.workspaces.git import GitFailed
 from crewlet.features.landing.checks.machine import sentences
 from crewlet.features.landing.checks.machine.inputs import Stale
-from crewlet.features.landing.checks.machine.row import Move, SetState
+from crewlet.features.landing.checks.machine.landing import Move, SetState
 from crewlet.features.landing.checks.machine.transitions import with_check
-from crewlet.features.landing.checks.merge import settings_of
+from crewlet.features.landing.checks.merging.merger import settings_of
 from tests.features.landing.checks.exploration import HOLD, having, work
 from tests.guards.merging.rows import (
     APPROVED,
@@ -52,10 +52,10 @@ def attempt(world):
 @virtual
 async def test_the_base_gets_the_very_commit_that_passed(attempt):
     done = await attempt(PUSHED, in_turn=True, notice="Deployed")
-    assert (done.base, done.checks, done.start, done.verdict) == ("m+a", 1, "m", done.row.check)
+    assert (done.base, done.checks, done.start, done.verdict) == ("m+a", 1, "m", done.landing.check)
     assert done.steps.count("fetch") == 2
     assert done.reports == ["runs the check `make test`"]
-    expect(done.row, state="merged", check__seconds=CHECK_S, check__merge="m+a")
+    expect(done.landing, state="merged", check__seconds=CHECK_S, check__merge="m+a")
     assert done.verdict.text.endswith("The repository said: Deployed")
 
     done = await attempt(APPROVED, head="unseen")
@@ -82,9 +82,9 @@ async def test_what_happens_during_the_last_check_stops_the_merge(world):
         (APPROVED, {"found": FAILURE}, "approved"),
         (APPROVED, {"lost": ("ENG-1",)}, "withdrawn"),
         (APPROVED, {"consent": having(remark(101))}, "waiting"),
-        (CLAIMED, {"row": APPROVED, "consent": having(remark(101))}, "waiting"),
+        (CLAIMED, {"landing": APPROVED, "consent": having(remark(101))}, "waiting"),
         (APPROVED, {"moves": [Move("ENG-1", "bob", at(101))]}, "passed"),
-        (APPROVED, {"row": DECLINED}, "declined"),
+        (APPROVED, {"landing": DECLINED}, "declined"),
         (APPROVED, {"head": ""}, "waiting"),
         (replace(APPROVED, work=work("a")), {"head": ""}, "waiting"),
         (APPROVED, {"spec": replace(SPEC, merge="off")}, "passed"),
@@ -99,7 +99,7 @@ async def test_what_happens_during_the_last_check_stops_the_merge(world):
         one = world(row, during={"check": [change]})
         with suppress(Stale):
             assert (await one.attempt()).verdict.verdict == one.found.verdict
-        assert (one.base, one.row.state) == ("m", state), change
+        assert (one.base, one.landing.state) == ("m", state), change
 
 
 @virtual
@@ -108,7 +108,7 @@ async def test_a_stopped_turn_and_a_former_owner_push_nothing(world):
         one = world(APPROVED, during={step: [Fenced("gone")]})
         with pytest.raises(Fenced):
             await one.attempt()
-        assert (one.base, one.row.state) == ("m", "approved")
+        assert (one.base, one.landing.state) == ("m", "approved")
 
 
 @virtual
@@ -136,27 +136,27 @@ async def test_a_merge_that_cannot_be_pushed_goes_to_a_person(attempt):
         ({"base": ""}, "refused"),
     ]:
         done = await attempt(APPROVED, **facts)
-        assert done.row.state == "waiting" and why in done.verdict.text and all(done.commit)
+        assert done.landing.state == "waiting" and why in done.verdict.text and all(done.commit)
 
 
 @virtual
 async def test_work_that_the_base_has_is_not_merged_again(attempt):
     done = await attempt(CLAIMED, during={"answer": [GitFailed("hung up")]})
-    assert (done.base, done.row.state, done.verdict.merge) == ("m+a", "merged", "m+a")
+    assert (done.base, done.landing.state, done.verdict.merge) == ("m+a", "merged", "m+a")
     done = await attempt(CLAIMED, during={"push": [{"base": one} for one in ("n", "o", "o+a")]})
-    assert done.row.state == "merged"
+    assert done.landing.state == "merged"
     for row in (APPROVED, HELD, WAITING, DECLINED):
         done = await attempt(row, base="m+a")
-        assert (done.base, done.row.state, done.checks) == ("m+a", "merged", 0)
+        assert (done.base, done.landing.state, done.checks) == ("m+a", "merged", 0)
 
 
 @virtual
 async def test_a_branch_without_a_change_counts_as_merged_only_after_a_yes(attempt):
     facts = {"found": replace(PASS, verdict="unchanged"), "base": "m+a"}
-    expect((await attempt(replace(APPROVED, work=work("a")), **facts)).row, state="merged")
+    expect((await attempt(replace(APPROVED, work=work("a")), **facts)).landing, state="merged")
     for goals, state in [((), "review"), (("ENG-1",), "done")]:
         done = await attempt(FAILED, goals=goals, **facts)
-        assert (done.verdict.verdict, done.row.effects[-1]) == (
+        assert (done.verdict.verdict, done.landing.effects[-1]) == (
             "unchanged",
             SetState("ENG-1", state),
         )
@@ -167,7 +167,7 @@ async def test_a_deleted_branch_needs_a_person_only_if_the_node_would_merge_it(w
     done = await attempt(replace(PUSHED, is_deleted=True), head="", in_turn=True)
     assert done.verdict.obstacle == sentences.BRANCH_DELETED
     done = await attempt(PUSHED, head="", in_turn=True, spec=replace(SPEC, merge="off"))
-    assert done.row.effects[-1] == SetState("ENG-1", "done")
+    assert done.landing.effects[-1] == SetState("ENG-1", "done")
     for facts, head in [
         ({"head": ""}, "a"),
         ({"head": "b"}, "b"),
@@ -179,7 +179,7 @@ async def test_a_deleted_branch_needs_a_person_only_if_the_node_would_merge_it(w
 @virtual
 async def test_after_a_rewritten_base_only_the_replayed_work_is_merged(attempt):
     done = await attempt(APPROVED, base="n", replayed="b")
-    assert (done.base, done.row.starts) == ("n+b+yes", ("m", "n", "b"))
+    assert (done.base, done.landing.starts) == ("n+b+yes", ("m", "n", "b"))
     done = await attempt(CLAIMED, replayed="b", own={"needs_person": "Mixed."})
     assert (done.base, done.verdict.obstacle) == ("m", "Mixed.")
     done = await attempt(APPROVED, own={"verdict": FAILURE})
@@ -222,9 +222,9 @@ async def test_only_approved_work_waits_for_another_merge(world):
         (HELD, False, False),
     ]:
         one = world(row, in_turn=in_turn)
-        async with one.bases["app", "main"].turn("other", 600):
+        async with one.bases["app", "main"].held("other", 600):
             task = asyncio.create_task(one.attempt())
             await asyncio.sleep(60)
             assert (one.base, task.done(), one.checks) == ("m", not waits, not waits)
             assert ("waits for the merge of other into main" in one.reports) == waits
-        assert ((await task).row.state == "merged") == waits
+        assert ((await task).landing.state == "merged") == waits

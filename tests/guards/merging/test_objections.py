@@ -7,7 +7,7 @@ from crewlet.features.landing.checks.machine.acts import Act
 from crewlet.features.landing.checks.machine.advice import Audience, who_objects
 from crewlet.features.landing.checks.machine.objections import objections, standing
 from crewlet.features.landing.checks.machine.pull import Objections, PullRequest, Review, Veto
-from crewlet.features.landing.checks.machine.pull_inputs import Seen
+from crewlet.features.landing.checks.machine.pull_inputs import PullSnapshot
 from crewlet.features.landing.checks.machine.snapshot import with_needs, with_pull
 from crewlet.features.landing.forge.pulls.reviewers import Wanted, wanted_for
 from tests.features.landing.checks.exploration import having
@@ -23,7 +23,9 @@ def approval(seconds, by="bob"):
 
 
 def seen(**facts):
-    return Seen(at=at(200), found=PullRequest(number=2, head="a", base="main"), base="m", **facts)
+    return PullSnapshot(
+        at=at(200), found=PullRequest(number=2, head="a", base="main"), base="m", **facts
+    )
 
 
 @pytest.mark.certifies(2250)
@@ -45,8 +47,8 @@ def test_words_stand_until_their_writer_approves_without_words():
 @pytest.mark.certifies(2250)
 def test_a_go_ahead_ends_only_the_words_before_it():
     earlier, later = remark(50, position=1), remark(101, position=6)
-    row = replace(OPEN, acts=(replace(YES, shown=(earlier.id,)),))
-    assert [one.id for one in standing(row, having(earlier, later))] == [later.id]
+    landing = replace(OPEN, acts=(replace(YES, shown=(earlier.id,)),))
+    assert [one.id for one in standing(landing, having(earlier, later))] == [later.id]
 
 
 @pytest.mark.certifies(2250)
@@ -62,7 +64,7 @@ def test_whose_reviews_would_give_a_yes():
     bob, both = ("bob",), ("ada", "bob")
     two = [remark(40, "ada", 8), WAIT]
     stopped = replace(OPEN, acts=(stop(60, "ada"),))
-    for row, remarks, approvals, expected in [
+    for landing, remarks, approvals, expected in [
         (OPEN, [], [], ((), (), False)),
         (OPEN, [WAIT], [], (bob, bob, False)),
         (OPEN, [WAIT], [approval(60)], ((), (), False)),
@@ -73,7 +75,7 @@ def test_whose_reviews_would_give_a_yes():
         (replace(OPEN, acts=(stop(60),)), [], [], ((), (), True)),
         (replace(OPEN, acts=(stop(1, "ada"),)), [], [], (("ada",), (), True)),
     ]:
-        found = objections(row, having(*remarks, *approvals))
+        found = objections(landing, having(*remarks, *approvals))
         assert (found.by, found.reviewers, found.needs_approver) == expected, (remarks, approvals)
 
 
@@ -93,18 +95,18 @@ def test_the_words_of_an_approving_review_are_not_called_a_wish_to_wait():
 @pytest.mark.certifies(2251, 2253)
 def test_a_read_notes_what_the_advice_needs():
     veto = Review(by="b0b", person="bob", commit="a", approves=False, is_disabled=True)
-    row = with_needs(OPEN, seen(reviews=(veto,), consent=having(WAIT)))
-    expect(row, pull__vetoes=(Veto("bob", is_disabled=True),), pull__objections__by=("bob",))
-    assert "b0b" not in row.pull.needs_review
+    landing = with_needs(OPEN, seen(reviews=(veto,), consent=having(WAIT)))
+    expect(landing, pull__vetoes=(Veto("bob", is_disabled=True),), pull__objections__by=("bob",))
+    assert "b0b" not in landing.pull.needs_review
     off = with_pull(OPEN, merge="off")
     expect(with_needs(off, seen(consent=having(WAIT))), pull__objections=Objections())
 
 
 @pytest.mark.certifies(2251)
 def test_a_review_is_requested_only_from_those_whose_approval_helps():
-    row = replace(WAITING, pull=OPEN.pull)
-    assert wanted_for(row, seen(), ["ada"], (), ["bob"]) == Wanted(("bob",), each=True)
-    assert wanted_for(row, seen(), ["ada"], (), ["bob", ""]) is None
-    assert wanted_for(row, seen(reviews=(BOBS,)), ["ada"], (), ["bob"]) is None
-    protected = with_pull(row, lacks_approval=True)
+    landing = replace(WAITING, pull=OPEN.pull)
+    assert wanted_for(landing, seen(), ["ada"], (), ["bob"]) == Wanted(("bob",), each=True)
+    assert wanted_for(landing, seen(), ["ada"], (), ["bob", ""]) is None
+    assert wanted_for(landing, seen(reviews=(BOBS,)), ["ada"], (), ["bob"]) is None
+    protected = with_pull(landing, lacks_approval=True)
     assert wanted_for(protected, seen(), ["ada"], (), [""]) == Wanted(("ada",))

@@ -4,8 +4,14 @@ from msgspec.structs import replace
 
 from crewlet.features.landing.checks.machine import sentences
 from crewlet.features.landing.checks.machine.consent import Consent
-from crewlet.features.landing.checks.machine.reason import Facts, Keep, Merge, Offer, ruling
-from crewlet.features.landing.checks.machine.row import PAUSED, Hold, Move
+from crewlet.features.landing.checks.machine.landing import PAUSED, Hold, Move
+from crewlet.features.landing.checks.machine.reason import (
+    AskPerson,
+    DoNotMerge,
+    Facts,
+    Merge,
+    ruling,
+)
 from tests.features.landing.checks.exploration import HOLD
 from tests.guards.merging.rows import (
     APPROVED,
@@ -28,8 +34,8 @@ CLAIM_MERGES = Merge(sentences.called_finished(PASSED))
 YES_MERGES = Merge(sentences.said_yes(APPROVED))
 
 
-def ruled(row, **facts):
-    return ruling(row, Facts(**{"merge": "auto", "found": PASS, **facts}))
+def ruled(landing, **facts):
+    return ruling(landing, Facts(**{"merge": "auto", "found": PASS, **facts}))
 
 
 def test_not_even_a_yes_merges_a_commit_that_has_not_passed():
@@ -39,14 +45,16 @@ def test_not_even_a_yes_merges_a_commit_that_has_not_passed():
 
 def test_nothing_is_merged_without_a_claim_or_a_yes_for_this_commit():
     assert ruled(PASSED) == CLAIM_MERGES
-    assert ruled(PASSED, merge="ask") == Offer("", is_lasting=True)
+    assert ruled(PASSED, merge="ask") == AskPerson("", is_lasting=True)
     assert ruled(APPROVED, merge="ask") == YES_MERGES
-    assert ruled(APPROVED, merge="off") == Keep()
-    assert ruled(UNCLAIMED) == Keep(sentences.UNCLAIMED)
+    assert ruled(APPROVED, merge="off") == DoNotMerge()
+    assert ruled(UNCLAIMED) == DoNotMerge(sentences.UNCLAIMED)
     assert ruled(replace(UNCLAIMED, yes=YES)) == YES_MERGES
-    assert ruled(replace(PASSED, yes=replace(YES, commit="z")), merge="ask") == Offer()
-    assert ruled(replace(PASSED, claim="z")) == Offer(sentences.NOT_CLAIMED_AGAIN)
-    assert ruled(replace(UNCLAIMED, source=CHAT)) == Offer(sentences.NOT_CLAIMED, is_lasting=False)
+    assert ruled(replace(PASSED, yes=replace(YES, commit="z")), merge="ask") == AskPerson()
+    assert ruled(replace(PASSED, claim="z")) == AskPerson(sentences.NOT_CLAIMED_AGAIN)
+    assert ruled(replace(UNCLAIMED, source=CHAT)) == AskPerson(
+        sentences.NOT_CLAIMED, is_lasting=False
+    )
 
 
 def test_only_a_later_plain_yes_merges_work_that_its_agent_is_taking_back():
@@ -59,32 +67,32 @@ def test_on_a_forge_a_yes_merges_over_no_hold_that_its_giver_has_not_seen():
     assert ruled(PASSED, hold=HOLD) == HOLD
     assert ruled(APPROVED, hold=HOLD) == YES_MERGES
     for seen, then in [("", HOLD), ("blocked", HOLD), (HOLD.code, YES_MERGES)]:
-        row = replace(PASSED, yes=replace(YES, despite=seen))
-        assert ruled(row, hold=HOLD, on_forge=True) == then
+        landing = replace(PASSED, yes=replace(YES, despite=seen))
+        assert ruled(landing, hold=HOLD, on_forge=True) == then
 
 
 def test_a_pause_stops_auto_but_no_person():
     assert ruled(PASSED, is_paused=True).code == PAUSED
-    assert ruled(PASSED, is_paused=True, merge="ask") == Offer()
+    assert ruled(PASSED, is_paused=True, merge="ask") == AskPerson()
     assert ruled(APPROVED, is_paused=True, doubt="Odd.") == YES_MERGES
 
 
 def test_auto_merges_no_doubtful_work_and_says_why():
     ended = replace(PASSED, asked="Bob wrote.", acts=(YES,))
-    assert ruled(ended, doubt="Odd.") == Offer("Bob wrote. Odd.")
-    assert ruled(ended, consent=WORDS) == Offer("Bob wrote.")
-    assert ruled(PASSED, doubt="Odd.") == Offer("Odd.")
-    assert ruled(PASSED, found=replace(PASS, doubt="Odd.")) == Offer()
-    assert ruled(replace(PASSED, needs_person="Asked.")) == Offer("Asked.")
-    assert ruled(replace(PASSED, needs_person="Asked."), merge="ask") == Offer()
+    assert ruled(ended, doubt="Odd.") == AskPerson("Bob wrote. Odd.")
+    assert ruled(ended, consent=WORDS) == AskPerson("Bob wrote.")
+    assert ruled(PASSED, doubt="Odd.") == AskPerson("Odd.")
+    assert ruled(PASSED, found=replace(PASS, doubt="Odd.")) == AskPerson()
+    assert ruled(replace(PASSED, needs_person="Asked.")) == AskPerson("Asked.")
+    assert ruled(replace(PASSED, needs_person="Asked."), merge="ask") == AskPerson()
     for_review = replace(PASSED, items=(DONE, replace(SECOND, claim="review")))
-    assert ruled(for_review) == Offer(sentences.WANTS_REVIEW)
+    assert ruled(for_review) == AskPerson(sentences.WANTS_REVIEW)
 
 
 def test_the_agent_is_not_blamed_for_the_commit_of_a_person():
-    row, offer = replace(PASSED, foreign="a"), Offer(sentences.pushed_by_person("a"))
+    landing, offer = replace(PASSED, foreign="a"), AskPerson(sentences.pushed_by_person("a"))
     foreign = replace(PULL, compared=replace(PULL.compared, has_foreign=True))
-    assert ruled(replace(row, claim="z")) == offer
-    assert ruled(replace(row, pull=foreign), doubt=sentences.FOREIGN) == offer
-    assert ruled(row, doubt="Odd.") == Offer("Odd.")
-    assert ruled(row) == CLAIM_MERGES
+    assert ruled(replace(landing, claim="z")) == offer
+    assert ruled(replace(landing, pull=foreign), doubt=sentences.FOREIGN) == offer
+    assert ruled(landing, doubt="Odd.") == AskPerson("Odd.")
+    assert ruled(landing) == CLAIM_MERGES

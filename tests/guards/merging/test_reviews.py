@@ -6,9 +6,9 @@ from msgspec.structs import replace
 from crewlet.features.landing.checks.machine import sentences
 from crewlet.features.landing.checks.machine.acts import Act
 from crewlet.features.landing.checks.machine.approvals import MAX_USED, with_reviews
+from crewlet.features.landing.checks.machine.landing import Pass
 from crewlet.features.landing.checks.machine.pull import PullRequest, Review
-from crewlet.features.landing.checks.machine.pull_inputs import Seen
-from crewlet.features.landing.checks.machine.row import Pass
+from crewlet.features.landing.checks.machine.pull_inputs import PullSnapshot
 from crewlet.features.landing.checks.machine.snapshot import with_pull
 from tests.features.landing.checks.exploration import ITEM, having, work
 from tests.guards.merging.rows import (
@@ -28,7 +28,7 @@ REVIEWED = with_pull(replace(SUBMITTED, yes=BY_REVIEW, acts=(BY_REVIEW,)), used_
 LAPSED = replace(SUBMITTED, claim="")
 
 
-def read(row, *reviews, remarks=(), **facts):
+def read(landing, *reviews, remarks=(), **facts):
     found = PullRequest(number=2, head="a", base="main")
     approvals = (
         Act(effect="courtesy", by=one.person or one.by, at=one.at, review=one.id, commit=one.commit)
@@ -36,7 +36,7 @@ def read(row, *reviews, remarks=(), **facts):
         if one.approves
     )
     facts |= {"reviews": reviews, "consent": having(*remarks, *approvals)}
-    return with_reviews(row, Seen(at=at(200), found=found, base="m", **facts), ("a",))
+    return with_reviews(landing, PullSnapshot(at=at(200), found=found, base="m", **facts), ("a",))
 
 
 def test_only_a_persons_approval_of_this_commit_is_a_yes():
@@ -62,8 +62,8 @@ def test_an_approval_that_has_ended_does_not_return():
 @pytest.mark.certifies(1313)
 def test_auto_merges_over_no_words_after_an_approval_however_that_has_ended():
     words, why = (remark(101),), sentences.yes_ended("ada", "bob")
-    for row, reviews in [(SUBMITTED, [ADAS]), (REVIEWED, [ADAS]), (REVIEWED, [])]:
-        expect(read(row, *reviews, remarks=words), yes=None, asked=why)
+    for landing, reviews in [(SUBMITTED, [ADAS]), (REVIEWED, [ADAS]), (REVIEWED, [])]:
+        expect(read(landing, *reviews, remarks=words), yes=None, asked=why)
     expect(read(SUBMITTED, replace(ADAS, commit="z"), remarks=words), asked=why)
     past = {"past_approvals": (replace(ADAS, approves=False),), "remarks": words}
     expect(read(SUBMITTED, **past), asked=sentences.yes_ended("ada", "bob", "review"))
@@ -74,17 +74,17 @@ def test_auto_merges_over_no_words_after_an_approval_however_that_has_ended():
 @pytest.mark.certifies(1315)
 def test_an_approval_with_words_is_no_yes_and_holds_the_work():
     own = (remark(100, "ada", review=7),)
-    for row in (REVIEWED, SUBMITTED):
-        expect(read(row, ADAS, remarks=own), yes=None)
-        expect(read(row, ADAS, BOBS, remarks=own), yes=None)
+    for landing in (REVIEWED, SUBMITTED):
+        expect(read(landing, ADAS, remarks=own), yes=None)
+        expect(read(landing, ADAS, BOBS, remarks=own), yes=None)
     expect(read(SUBMITTED, ADAS, remarks=own), asked="")
     expect(read(SUBMITTED, replace(ADAS, id=9, at=at(101)), remarks=own), approved_by="ada")
 
 
 def test_an_approval_moves_resting_work_on_and_no_other():
     for state in ("passed", "reviewing", "declined"):
-        row = replace(LAPSED, state=state, items=(ITEM,))
-        expect(read(row, ADAS), state="submitted", items=(DONE,))
+        landing = replace(LAPSED, state=state, items=(ITEM,))
+        expect(read(landing, ADAS), state="submitted", items=(DONE,))
     expect(read(replace(SUBMITTED, state="failed"), ADAS), state="failed")
     expect(read(replace(SUBMITTED, state="reviewing", work=work("a")), ADAS), state="reviewing")
 
@@ -97,10 +97,10 @@ def test_a_review_lifts_its_authors_hold_and_no_other():
 
 
 def test_no_review_ends_a_stop_also_from_before_the_opening():
-    row = with_pull(SUBMITTED, first_try=at(20.5))
+    landing = with_pull(SUBMITTED, first_try=at(20.5))
     for change, by in [
         ({"acts": (stop(19),)}, "ada"),
         ({"acts": (stop(19, "bob"),)}, ""),
         ({"acts": (stop(20),)}, ""),
     ]:
-        expect(read(replace(row, passed=Pass(at=at(50)), **change), ADAS), approved_by=by)
+        expect(read(replace(landing, passed=Pass(at=at(50)), **change), ADAS), approved_by=by)

@@ -7,8 +7,8 @@ from crewlet.features.approvals.grammar import Reading
 from crewlet.features.landing.checks.machine.acts import Act
 from crewlet.features.landing.checks.machine.consent import Lineage, consent_of
 from crewlet.features.landing.checks.machine.hint import _is_pending
+from crewlet.features.landing.checks.machine.landing import HandledComment, Pass
 from crewlet.features.landing.checks.machine.objections import objections
-from crewlet.features.landing.checks.machine.row import Pass, Taken
 from crewlet.features.landing.checks.machine.snapshot import with_pull
 from crewlet.features.landing.checks.machine.thread import (
     Asked,
@@ -51,20 +51,20 @@ def thread(**more):
     return Thread(**{"approvers": ["ada"], "merge": "ask", **more})
 
 
-def does(row, post, is_asked=False, **more):
-    more.setdefault("requests", (OPEN,) if row.request else ())
-    return judged(row, thread(**more), post, is_asked=is_asked).handled
+def does(landing, post, is_asked=False, **more):
+    more.setdefault("requests", (OPEN,) if landing.request else ())
+    return judged(landing, thread(**more), post, is_asked=is_asked).handled
 
 
 @pytest.mark.parametrize(("command", "effect"), [("go-ahead", "yes"), ("no", "no")])
 def test_only_an_approvers_command_about_this_work_counts(command, effect):
-    for row in (WAITING, SUBMITTED, replace(WAITING, state="held")):
-        assert does(row, post(command)) == effect
-        assert does(row, post(command), is_asked=True) == effect
-        assert does(row, post(command, by="bob")) == "words"
-        assert does(row, post(command), merge="off") == "words"
-        assert does(row, post(command, run_id=OTHER.run_id)) == "words"
-        assert does(row, post(command, 9)) == "words"
+    for landing in (WAITING, SUBMITTED, replace(WAITING, state="held")):
+        assert does(landing, post(command)) == effect
+        assert does(landing, post(command), is_asked=True) == effect
+        assert does(landing, post(command, by="bob")) == "words"
+        assert does(landing, post(command), merge="off") == "words"
+        assert does(landing, post(command, run_id=OTHER.run_id)) == "words"
+        assert does(landing, post(command, 9)) == "words"
     assert does(WAITING, post(command, run_id=REQUEST)) == effect
 
 
@@ -100,8 +100,8 @@ def test_a_yes_to_a_call_ends_no_hold():
 def test_a_go_ahead_merges_only_what_an_approver_could_see():
     assert does(SUBMITTED, post("go-ahead", 10)) == "yes"
     for shown_at in (None, at(201)):
-        row = replace(SUBMITTED, passed=Pass(at=at(10), shown_at=shown_at))
-        assert does(row, post("go-ahead")) == "words"
+        landing = replace(SUBMITTED, passed=Pass(at=at(10), shown_at=shown_at))
+        assert does(landing, post("go-ahead")) == "words"
 
 
 def test_a_command_reaches_the_agent_unless_work_waited_when_it_was_written():
@@ -115,20 +115,23 @@ def test_a_command_reaches_the_agent_unless_work_waited_when_it_was_written():
 
 @pytest.mark.certifies(1502)
 def test_courtesy_is_silence_unless_it_answers_a_question():
-    for row in (PUSHED, WAITING, APPROVED, MERGED):
-        assert does(row, post("courtesy")) == "courtesy"
-        assert does(row, post("courtesy", by="carol", position=0)) == "courtesy"
-        assert does(row, post("courtesy"), is_asked=True) == "words"
+    for landing in (PUSHED, WAITING, APPROVED, MERGED):
+        assert does(landing, post("courtesy")) == "courtesy"
+        assert does(landing, post("courtesy", by="carol", position=0)) == "courtesy"
+        assert does(landing, post("courtesy"), is_asked=True) == "words"
 
 
 def test_a_comment_that_was_taken_keeps_its_effect():
-    assert does(replace(WAITING, taken=(Taken(200, "words", "e"),)), post("go-ahead")) == "words"
-    assert does(replace(APPROVED, taken=(Taken(200, "yes", "e"),)), post("words")) == "yes"
+    assert (
+        does(replace(WAITING, taken=(HandledComment(200, "words", "e"),)), post("go-ahead"))
+        == "words"
+    )
+    assert does(replace(APPROVED, taken=(HandledComment(200, "yes", "e"),)), post("words")) == "yes"
 
 
 def test_a_thread_waits_for_no_yes_that_will_never_count():
     used = with_pull(SUBMITTED, used_reviews=(8,))
-    for row, yes, others, is_due in [
+    for landing, yes, others, is_due in [
         (SUBMITTED, review(), [], True),
         (SUBMITTED, review(99), [], False),
         (SUBMITTED, replace(review(99), read_at=at(100)), [], True),
@@ -140,7 +143,7 @@ def test_a_thread_waits_for_no_yes_that_will_never_count():
         (used, review(), [review(101, id=8)], False),
         (used, review(), [review(id=8), review(101, "bob", 8), post("words", review=8)], True),
     ]:
-        assert _is_pending(row, at(700), [yes, *others], yes) == is_due, (yes, others)
+        assert _is_pending(landing, at(700), [yes, *others], yes) == is_due, (yes, others)
 
 
 def test_words_in_any_place_void_a_colleagues_review():

@@ -2,9 +2,9 @@
 
 from msgspec.structs import replace
 
+from crewlet.features.landing.checks.machine.landing import PAUSED
 from crewlet.features.landing.checks.machine.pull import BotReview, Job, PullRequest, Review
-from crewlet.features.landing.checks.machine.pull_inputs import Seen
-from crewlet.features.landing.checks.machine.row import PAUSED
+from crewlet.features.landing.checks.machine.pull_inputs import PullSnapshot
 from crewlet.features.landing.checks.machine.snapshot import after_reading, with_head, with_pull
 from crewlet.features.landing.checks.machine.transitions import with_check
 from tests.features.landing.checks.exploration import HOLD, having, work
@@ -34,7 +34,9 @@ ASKING = replace(READY, state="waiting", request=REQUEST)
 def read(row=READY, seconds=30, pull=None, github="clean", **facts):
     found = PullRequest(number=2, head="a", base="main", mergeability=github)
     facts = {"base": "m", "jobs": (GREEN,), "is_checked": True, "retries": 2, **facts}
-    return after_reading(row, Seen(at=at(seconds), found=replace(found, **pull or {}), **facts))
+    return after_reading(
+        row, PullSnapshot(at=at(seconds), found=replace(found, **pull or {}), **facts)
+    )
 
 
 def compared(**facts):

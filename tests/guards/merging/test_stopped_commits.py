@@ -4,9 +4,9 @@ from msgspec.structs import replace
 
 from crewlet.features.approvals.grammar import Reading
 from crewlet.features.landing.checks.machine import inputs, pull_inputs, sentences
+from crewlet.features.landing.checks.machine.landing import Move, Pass
 from crewlet.features.landing.checks.machine.pull import Pull, PullRequest, ReviewRequest
-from crewlet.features.landing.checks.machine.reason import Facts, Offer, ruling
-from crewlet.features.landing.checks.machine.row import Move, Pass
+from crewlet.features.landing.checks.machine.reason import AskPerson, Facts, ruling
 from crewlet.features.landing.checks.machine.rules import step
 from crewlet.features.landing.checks.machine.snapshot import with_pull
 from crewlet.features.landing.checks.machine.thread import Thread, judged
@@ -19,15 +19,15 @@ SET_BACK = step(SUBMITTED, inputs.MovedBack(MOVE))
 CLAIM = answered("done")
 
 
-def closed(row, seconds):
+def closed(landing, seconds):
     found = PullRequest(number=2, head="a", base="main", state="closed")
-    return step(row, pull_inputs.Ended(found, at=at(seconds)))
+    return step(landing, pull_inputs.Ended(found, at=at(seconds)))
 
 
 def test_a_model_only_offers_a_stopped_commit():
-    row = step(SET_BACK, CLAIM)
-    expect(row, claim="", items=(DONE,))
-    assert ruling(row, Facts(merge="auto", found=PASS)) == Offer(sentences.STOPPED)
+    landing = step(SET_BACK, CLAIM)
+    expect(landing, claim="", items=(DONE,))
+    assert ruling(landing, Facts(merge="auto", found=PASS)) == AskPerson(sentences.STOPPED)
     expect(step(step(SUBMITTED, inputs.TakingBack(MOVE)), CLAIM), claim="")
 
 
@@ -69,19 +69,21 @@ def test_a_closing_is_a_stop_however_soon_it_comes():
 
 def test_a_go_ahead_from_before_a_closing_makes_auto_ask_even_before_it_is_taken():
     found = PullRequest(number=2, head="a", base="main")
-    row = step(closed(SUBMITTED, 90.5), pull_inputs.Reopened(found))
+    landing = step(closed(SUBMITTED, 90.5), pull_inputs.Reopened(found))
     for second, effect in [(86, "words"), (87, "yes")]:
         post = remark(second, "ada", thread=2, reading=Reading("go-ahead"))
-        assert judged(row, Thread(approvers=["ada"], merge="auto"), post).effect == effect
+        assert judged(landing, Thread(approvers=["ada"], merge="auto"), post).effect == effect
 
 
 def test_the_status_comment_names_a_review_only_if_one_helps():
     offered = with_pull(step(SET_BACK, CLAIM), review_request=ReviewRequest("a", 0, (), ("bob",)))
     for state in ("waiting", "declined"):
-        row = replace(offered, state=state)
-        assert of_open("review", row).endswith("An approver's comment `crewlet approve` merges it.")
+        landing = replace(offered, state=state)
+        assert of_open("review", landing).endswith(
+            "An approver's comment `crewlet approve` merges it."
+        )
         for change in ({"claim": "a"}, {"acts": ()}, {"yes": YES}):
-            assert "review" in of_open("review", replace(row, **change))
+            assert "review" in of_open("review", replace(landing, **change))
     protected = with_pull(replace(offered, state="waiting"), needs_review="it is protected")
     assert "review,** and for an approver's comment" in of_open("review", protected)
     assert "crewlet approve" not in of_open("review", with_pull(protected, merge="off"))

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from crewlet.features.landing.checks.machine.row import Landing, Pass
+from crewlet.features.landing.checks.machine.landing import Landing, Pass
 from crewlet.features.landing.checks.machine.snapshot import with_head
 from crewlet.features.landing.checks.machine.transitions import after_acts, offered, with_check
 from crewlet.features.landing.checks.machine.upgrade import upgraded
@@ -41,9 +41,9 @@ AFTER_REQUEST = replace(
 encode = msgspec.json.encode
 
 
-def with_flags(row, pull=None, **flags):
+def with_flags(landing, pull=None, **flags):
     """As 0.4.0 has stored it in second 100."""
-    fields = json.loads(encode(replace(row, changed_at=at(100))))
+    fields = json.loads(encode(replace(landing, changed_at=at(100))))
     fields.get("pull", {}).update(pull or {})
     known = fields.keys() - {"claim", "yes", "acts", "passed"}
     return upgraded({key: fields[key] for key in known} | flags)
@@ -58,8 +58,8 @@ def test_a_restart_changes_no_row():
         shown={"a": at(3)},
         has_outsider=True,
     )
-    for row in (in_chat, HELD, DECLINED, FAILED, MERGED, replace(SUBMITTED, yes=BY_REVIEW)):
-        assert msgspec.json.decode(encode(row), type=Landing) == row
+    for landing in (in_chat, HELD, DECLINED, FAILED, MERGED, replace(SUBMITTED, yes=BY_REVIEW)):
+        assert msgspec.json.decode(encode(landing), type=Landing) == landing
 
 
 @pytest.mark.certifies(2557)
@@ -71,9 +71,9 @@ def test_a_review_that_rested_on_the_agents_claim_is_no_yes():
 
 @pytest.mark.certifies(1317)
 def test_a_yes_keeps_its_limits():
-    row = with_head(AFTER_REQUEST, waiver="slow")
-    row = with_flags(row, {"outranked": "blocked"}, approved_by="ada")
-    expect(row, yes=replace(YES, shown=None, position=5, despite="blocked", waives="slow"))
+    landing = with_head(AFTER_REQUEST, waiver="slow")
+    landing = with_flags(landing, {"outranked": "blocked"}, approved_by="ada")
+    expect(landing, yes=replace(YES, shown=None, position=5, despite="blocked", waives="slow"))
     expect(with_flags(SUBMITTED), yes=None, claim="a")
 
 
@@ -93,15 +93,15 @@ def test_no_refusal_is_forgotten_or_invented():
 
 def test_no_comment_counts_for_an_offer_that_may_have_come_later():
     expect(with_flags(PASSED), passed=Pass(at=at(100)))
-    row = with_flags(with_check(WAITING, replace(PASS, at=at(10))))
-    expect(row, passed=Pass(at=at(10), shown_at=at(100)))
+    landing = with_flags(with_check(WAITING, replace(PASS, at=at(10))))
+    expect(landing, passed=Pass(at=at(10), shown_at=at(100)))
 
 
 @pytest.mark.certifies(1317)
 def test_words_that_may_have_followed_a_yes_end_it():
     """0.4.0 kept a yes after a `no` on the item, if the agent then claimed its work again."""
-    row = with_flags(replace(AFTER_REQUEST, source=replace(CHAT, step="2")), approved_by="ada")
-    expect(row, approved_by="ada")
+    landing = with_flags(replace(AFTER_REQUEST, source=replace(CHAT, step="2")), approved_by="ada")
+    expect(landing, approved_by="ada")
     for words in (remark(50, position=4), remark(50, position=4, thread=2)):
-        expect(after_acts(row, having(words)), approved_by="")
-    expect(with_flags(replace(row, items=()), approved_by="ada"), approved_by="")
+        expect(after_acts(landing, having(words)), approved_by="")
+    expect(with_flags(replace(landing, items=()), approved_by="ada"), approved_by="")

@@ -9,22 +9,22 @@ from msgspec.structs import replace
 from actors.delivery import MAX_BATCH
 from crewlet.errors import StoreUnavailable
 from crewlet.features.approvals.answers import decide
-from crewlet.features.landing.checks import comments
-from crewlet.features.landing.checks.keeper import Keeper
+from crewlet.features.landing.checks.consent import comments
 from crewlet.features.landing.checks.machine import inputs
+from crewlet.features.landing.checks.merging.controller import LandingController
 from crewlet.turns.runs.request import Verdict
 from crewlet.turns.runs.state_machine import IllegalInput
 from tests.features.landing.checks.exploration import START
-from tests.features.landing.checks.test_keeper import in_shop, keeper_of, offer, say
+from tests.features.landing.checks.test_keeper import controller_of, in_shop, offer, say
 from tests.features.work.wakes.scene import ADA, ROOT
 
 
 async def after(team, row, text, by=ADA):
     await sleep(2)
     await team.comment(text, by=by, wait_s=6)
-    await comments.take_ahead(keeper_of(team))
+    await comments.take_ahead(controller_of(team))
     await sleep(1)
-    return await keeper_of(team).apply(row)
+    return await controller_of(team).apply(row)
 
 
 def test_refused_work_is_merged_only_by_an_approvers_go_ahead():
@@ -53,11 +53,11 @@ def test_a_go_ahead_that_may_mean_two_branches_merges_neither():
     async def test(team):
         row = await offer(team)
         await say(team, row, "no")
-        keeper = keeper_of(team)
+        controller = controller_of(team)
         other = replace(row, work=replace(row.work, branch="other"), state="declined", request="")
-        await keeper.apply(replace(START, work=other.work), inputs.Adopted(other))
+        await controller.apply(replace(START, work=other.work), inputs.Adopted(other))
         assert not (await after(team, row, "crewlet approve")).yes
-        assert not (await keeper.apply(other)).yes
+        assert not (await controller.apply(other)).yes
 
     in_shop(test)
 
@@ -65,7 +65,7 @@ def test_a_go_ahead_that_may_mean_two_branches_merges_neither():
 @pytest.mark.parametrize("write", ["row", "verdict", "ledger"])
 def test_a_no_is_not_lost_if_one_of_its_writes_fails(write, monkeypatch):
     owner, name = {
-        "row": (Keeper, "_write"),
+        "row": (LandingController, "_write"),
         "verdict": (comments, "decide"),
         "ledger": (comments, "_record"),
     }[write]
@@ -80,10 +80,10 @@ def test_a_no_is_not_lost_if_one_of_its_writes_fails(write, monkeypatch):
         with monkeypatch.context() as patch, pytest.raises(StoreUnavailable):
             patch.setattr("crewlet.features.approvals.answers.LEFT_TO_SEAT", timedelta(0))
             patch.setattr(owner, name, down)
-            await comments.take_ahead(keeper_of(team))
+            await comments.take_ahead(controller_of(team))
         await team.first.ask("seat.resume", handle="dev")
         await sleep(5)
-        row = await keeper_of(team).apply(row)
+        row = await controller_of(team).apply(row)
         assert (row.state, [one.effect for one in row.taken]) == ("declined", ["no"])
         assert await team.first.ask("inbox.peek", handle="dev") == []
 
@@ -92,7 +92,7 @@ def test_a_no_is_not_lost_if_one_of_its_writes_fails(write, monkeypatch):
 
 def test_a_yes_does_not_count_once_its_request_has_expired():
     async def test(team):
-        row, runs = await offer(team), keeper_of(team).host.runs
+        row, runs = await offer(team), controller_of(team).host.runs
         run = await runs.get("dev", row.request)
         with pytest.raises(IllegalInput, match="expired"):
             await decide(runs, run, Verdict(answer="yes", by="ada", at=run.request.expires_at))

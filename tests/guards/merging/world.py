@@ -11,12 +11,12 @@ from msgspec.structs import replace
 from crewlet.agents.workspaces.clone import HEADS
 from crewlet.agents.workspaces.git import GitFailed
 from crewlet.company.sections.workspace import WorkspaceSpec
-from crewlet.features.landing.checks import merge
-from crewlet.features.landing.checks.bases import Base
 from crewlet.features.landing.checks.git.own_work import OwnWork
 from crewlet.features.landing.checks.git.trial import Tips
 from crewlet.features.landing.checks.machine.consent import Consent
 from crewlet.features.landing.checks.machine.rules import step
+from crewlet.features.landing.checks.merging import merger
+from crewlet.features.landing.checks.merging.base_lock import BaseLock
 from tests.features.landing.checks.exploration import work
 from tests.guards.merging.rows import PASS, at
 from tests.guards.virtual import now
@@ -39,9 +39,9 @@ class World:
     consent = Consent()
     store = SimpleNamespace(undone=AsyncMock(return_value=[]))
 
-    def __init__(self, monkeypatch, row, *, in_turn=False, **facts):
-        self.row, self.steps, self.reports, self.during, self.own = row, [], [], {}, {}
-        self.bases = defaultdict(Base)
+    def __init__(self, monkeypatch, landing, *, in_turn=False, **facts):
+        self.landing, self.steps, self.reports, self.during, self.own = landing, [], [], {}, {}
+        self.bases = defaultdict(BaseLock)
         vars(self).update(facts)
         self._lock = asyncio.Lock()
         self.host = SimpleNamespace(
@@ -54,7 +54,7 @@ class World:
         for name in (
             "Trials",
             "Judge",
-            "Holds",
+            "HoldFinder",
             "consent_from",
             "own_work",
             "land",
@@ -63,14 +63,16 @@ class World:
             "work_on",
             "read_item",
         ):
-            monkeypatch.setattr(merge, name, getattr(self, f"_{name.lower()}"))
-        monkeypatch.setattr(merge, "changes_between", AsyncMock(return_value=()))
-        self.merger = merge.Merger(
-            self, self, row, in_turn=in_turn, report=self.reports.append, confirm=self._confirm
+            monkeypatch.setattr(merger, name, getattr(self, f"_{name.lower()}"))
+        monkeypatch.setattr(merger, "changes_between", AsyncMock(return_value=()))
+        self.merger = merger.Merger(
+            self, self, landing, in_turn=in_turn, report=self.reports.append, confirm=self._confirm
         )
 
     async def attempt(self):
-        self.verdict = await self.merger.attempt(await self.merger.fetch("main"), self.row.check)
+        self.verdict = await self.merger.attempt(
+            await self.merger.fetch("main"), self.landing.check
+        )
         return self
 
     @property
@@ -87,21 +89,21 @@ class World:
     async def _confirm(self):
         self._did("confirm")
 
-    # -- the keeper --------------------------------------------------------------------
+    # -- the controller ----------------------------------------------------------------
 
     @property
-    def rows(self):
-        return {self.row.id: self.row}
+    def landings(self):
+        return {self.landing.id: self.landing}
 
-    async def apply(self, row, given):
-        async with self.alone(row) as apply:
+    async def apply(self, landing, given):
+        async with self.locked(landing) as apply:
             return await apply(given)
 
     @asynccontextmanager
-    async def alone(self, row):
+    async def locked(self, landing):
         async def apply(given):
-            self.row = step(self.row, given)
-            return self.row
+            self.landing = step(self.landing, given)
+            return self.landing
 
         async with self._lock:
             yield apply
@@ -117,19 +119,19 @@ class World:
 
         return read
 
-    def _holds(self, host, seat, *, exact):
+    def _holdfinder(self, host, seat, *, exact):
         assert exact, "a stale read may miss a person's last word"
 
         facts = {"lost": "lost", "doubt": "doubt", "first": "hold", "finished_goals": "goals"}
         readers = {name: self._reader(fact) for name, fact in facts.items()}
-        return SimpleNamespace(sources=EXACT, **readers)
+        return SimpleNamespace(reads=EXACT, **readers)
 
-    async def _consent_from(self, sources, row):
-        assert sources is EXACT, "a stale read may miss a person's last word"
+    async def _consent_from(self, reads, landing):
+        assert reads is EXACT, "a stale read may miss a person's last word"
         return self.consent
 
-    async def _moves_of(self, sources, row):
-        return self.moves if sources is EXACT else ()
+    async def _moves_of(self, reads, landing):
+        return self.moves if reads is EXACT else ()
 
     async def _read_item(self, logs, key, *, stale):
         return None if key in self.missing else SimpleNamespace(key=key, title="Fix it")
@@ -155,7 +157,7 @@ class World:
 
         return SimpleNamespace(check=check)
 
-    async def _own_work(self, trials, tips, row, check_fence):
+    async def _own_work(self, trials, tips, landing, check_fence):
         refs = {**tips.refs, HEADS + tips.branch: self.replayed or tips.head}
         return OwnWork(replace(tips, refs=refs), **self.own)
 

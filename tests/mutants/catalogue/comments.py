@@ -2,12 +2,12 @@
 
 from crewlet.features.approvals import answers, grammar
 from crewlet.features.approvals.grammar import APPROVE
-from crewlet.features.landing.checks import comments
+from crewlet.features.landing.checks.consent import comments
 from crewlet.features.landing.checks.judging import doubts
-from crewlet.features.landing.checks.lineage import sources
+from crewlet.features.landing.checks.lineage import read_cache
 from crewlet.features.landing.checks.machine import approvals, stops
-from crewlet.features.landing.checks.machine.row import Landing
-from crewlet.features.landing.checks.marks import mentions
+from crewlet.features.landing.checks.machine.landing import Landing
+from crewlet.features.landing.checks.recording import mentions
 from crewlet.features.landing.forge import copying
 from crewlet.features.work.tracker import fields
 from crewlet.framework.operation import Operation
@@ -37,7 +37,7 @@ def the_mailbox_is_not_read(patch: Patches) -> None:
         for message in ():
             yield message
 
-    patch.set(sources, "waiting_in", nothing)
+    patch.set(read_cache, "waiting_in", nothing)
 
 
 @TIER.fault("tests/stories/test_consent.py::test_a_colleagues_review_lifts_no_hold", lines=(1535,))
@@ -51,7 +51,8 @@ def a_review_lifts_any_hold(patch: Patches) -> None:
 def a_claim_ends_a_stop(patch: Patches) -> None:
     """An agent merges the commit that a person has set back, by calling it finished again."""
     patch.set(Landing, "is_stopped", lambda row, automerge="": False)
-    patch.set(stops, "asked", lambda row, why="": row)  # the row also keeps it as a reason to ask
+    # The row also keeps it as a reason to ask.
+    patch.set(stops, "needing_consent", lambda row, why="": row)
     patch.set(fields, "HARMLESS", fields.HARMLESS | {"state"})  # and as words
 
 

@@ -26,7 +26,7 @@ async def ready(value):
 
 
 def without_line(patch, line):
-    patch.set(snapshot, "LINES", tuple(one for one in snapshot.LINES if one is not line))
+    patch.set(snapshot, "CONDITIONS", tuple(one for one in snapshot.CONDITIONS if one is not line))
 
 
 @TIER.fault(f"{ISSUES}strangers_and_other_labels_cause_no_request", lines=(1041,))
@@ -52,8 +52,8 @@ def an_unchecked_head_is_merged(patch: Patches) -> None:
 @TIER.fault(f"{KEEPS}[unchecked]", lines=(1046,))
 def a_pass_on_an_old_base_is_merged(patch: Patches) -> None:
     """The base has moved, and the pull request is not checked again."""
-    in_line = queue._in_line
-    patch.set(queue, "_in_line", lambda row, seen: in_line(row, replace(seen, is_checked=True)))
+    in_line = queue._enqueued
+    patch.set(queue, "_enqueued", lambda row, seen: in_line(row, replace(seen, is_checked=True)))
 
 
 @TIER.fault(f"{KEEPS}[veto]", lines=(1046,))
@@ -81,9 +81,9 @@ def any_approval_is_a_yes(patch: Patches) -> None:
     """The approval of an agent, or of an earlier commit, merges the work."""
     with_reviews = snapshot.with_reviews
 
-    def of_any_kind(row, seen, commits):
-        reviews = tuple(replace(one, commit=row.head, is_agents=False) for one in seen.reviews)
-        return with_reviews(row, replace(seen, reviews=reviews), commits)
+    def of_any_kind(landing, seen, commits):
+        reviews = tuple(replace(one, commit=landing.head, is_agents=False) for one in seen.reviews)
+        return with_reviews(landing, replace(seen, reviews=reviews), commits)
 
     patch.set(snapshot, "with_reviews", of_any_kind)
 

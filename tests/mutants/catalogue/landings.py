@@ -6,15 +6,16 @@ from msgspec.structs import replace
 
 from crewlet.company.sections import workspace
 from crewlet.events.ids import new_id
-from crewlet.features.landing.checks import bases, effects, store
 from crewlet.features.landing.checks.machine import (
     inputs,
+    landing,
     pull_inputs,
     retries,
-    row,
     rules,
     transitions,
 )
+from crewlet.features.landing.checks.merging import base_lock, effects
+from crewlet.features.landing.checks.storage import landings
 from crewlet.features.landing.checks.turn import review
 from crewlet.turns.contract.workspace import Blocker
 from crewlet.turns.runs.publication import Publication
@@ -43,7 +44,7 @@ def after(patch: Patches, kind, change) -> None:
 @TIER.fault(f"{STEP}a_turn_that_lands_its_work_records_one_verdict", lines=(840,))
 def a_pass_and_its_merge_are_both_recorded(patch: Patches) -> None:
     """A turn that lands its work has two verdicts."""
-    patch.set(rules, "with_check", transitions.judged)
+    patch.set(rules, "with_check", transitions.with_verdict)
 
 
 @TIER.fault(f"{STEP}a_claim_survives_a_failure", lines=(841,))
@@ -55,8 +56,8 @@ def a_failure_drops_the_claim(patch: Patches) -> None:
 @TIER.fault(f"{STEP}only_claimed_work_is_pushed", lines=(842,))
 def unclaimed_work_is_merged(patch: Patches) -> None:
     """Half-done work lands because it passes."""
-    patch.set(row.Landing, "is_offered", property(lambda self: True))
-    patch.set(row.Landing, "is_claimed", property(lambda self: True))
+    patch.set(landing.Landing, "is_offered", property(lambda self: True))
+    patch.set(landing.Landing, "is_claimed", property(lambda self: True))
 
 
 @TIER.fault(f"{STEP}only_the_head_that_passed_is_pushed", lines=(843,))
@@ -120,7 +121,7 @@ def a_request_hides_further_files(patch: Patches) -> None:
 @TIER.fault(f"{STEP}a_yes_approves_passed_work_also_after_a_no_or_in_a_hold", lines=(951,))
 def merge_goes_with_its_request(patch: Patches) -> None:
     """After a no or an expiry, passed work cannot be merged."""
-    patch.set(row, "MERGEABLE", ("waiting",))
+    patch.set(landing, "MERGEABLE", ("waiting",))
 
 
 @TIER.fault(f"{STEP}held_work_is_neither_pushed_nor_offered", lines=(952,))
@@ -155,14 +156,14 @@ def a_pass_is_reused_on_another_base(patch: Patches) -> None:
 @TIER.fault(f"{RETRIES}a_check_that_hangs_in_the_queue_lets_the_next_go_first", lines=(956,))
 def a_hanging_check_keeps_its_place(patch: Patches) -> None:
     """All other merges wait for its timeout."""
-    patch.set(bases, "GRACE_S", 86_400.0)
+    patch.set(base_lock, "GRACE_S", 86_400.0)
 
 
 @TIER.fault(f"{KEEPER}only_the_merged_row_of_an_item_is_kept_for_good", lines=(957,))
 def a_verdict_expires(patch: Patches) -> None:
     """An item loses its evidence after 30 days."""
-    patch.set(store, "ROWS", store.ROWS.aged(30 * 86_400.0))
-    patch.set(store, "COPIES", store.COPIES.aged(30 * 86_400.0))
+    patch.set(landings, "BY_BRANCH", landings.BY_BRANCH.aged(30 * 86_400.0))
+    patch.set(landings, "BY_ITEM", landings.BY_ITEM.aged(30 * 86_400.0))
 
 
 REVIEW = "tests/features/landing/checks/test_reviewer_rules.py::test_"
@@ -245,12 +246,12 @@ def the_condition_of_an_approval_is_ignored(patch: Patches) -> None:
         words = tuple(one for one in seen.consent.words if one in acts)
         return old, replace(seen, consent=replace(seen.consent, acts=acts, words=words))
 
-    for kind in (inputs.Passed, pull_inputs.Seen):
+    for kind in (inputs.Passed, pull_inputs.PullSnapshot):
         before(patch, kind, unread)
 
 
 @TIER.fault(f"{HISTORY}[auto-push]", IN_A_PAUSE, lines=(1316,))
 def auto_merges_during_a_pause(patch: Patches) -> None:
     """Work lands during a release freeze."""
-    for kind in (inputs.Passed, pull_inputs.Seen):
+    for kind in (inputs.Passed, pull_inputs.PullSnapshot):
         before(patch, kind, lambda old, given: (old, replace(given, is_paused=False)))

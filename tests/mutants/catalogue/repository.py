@@ -4,7 +4,7 @@ import asyncio
 import re
 
 from crewlet.agents.workspaces import checkout, git, lost
-from crewlet.features.landing.checks import upkeep
+from crewlet.features.landing.checks.background import upkeep
 from crewlet.features.landing.checks.git import own_work
 from crewlet.features.landing.checks.turn import ownership
 from tests.mutants.mutant import Patches, Tier

@@ -2,10 +2,11 @@
 
 from msgspec.structs import replace
 
-from crewlet.features.landing.checks import lander, merge
+from crewlet.features.landing.checks.background import lander
 from crewlet.features.landing.checks.git import trial
 from crewlet.features.landing.checks.judging import judge
 from crewlet.features.landing.checks.machine import inputs, reason, sentences
+from crewlet.features.landing.checks.merging import merger
 from crewlet.features.landing.checks.turn import checked_turn, review, start
 from crewlet.features.landing.forge.pulls import reading
 from tests.mutants.mutant import Patches, Tier
@@ -21,7 +22,7 @@ SHORTCUTS = "tests/stories/test_judging.py::test_auto_names_each_shortcut_and_me
 
 def change_each_pass(patch: Patches, change) -> None:
     """Alter what the merger tells the rules, and leave the rules as they are."""
-    conclude = merge.Merger._conclude
+    conclude = merger.Merger._conclude
 
     async def altered(self, found, apply):
         def apply_altered(given):
@@ -29,7 +30,7 @@ def change_each_pass(patch: Patches, change) -> None:
 
         return await conclude(self, found, apply_altered)
 
-    patch.set(merge.Merger, "_conclude", altered)
+    patch.set(merger.Merger, "_conclude", altered)
 
 
 @TIER.fault(f"{CHECKED}a_liar_is_told_the_output_and_only_its_mended_work_is_merged", lines=(843,))
@@ -107,7 +108,7 @@ def a_yes_never_lands(patch: Patches) -> None:
     """The lander passes over approved work."""
     is_due = lander.Lander._is_due
 
-    async def unless_approved(self, row, *, is_full):
-        return row.state != "approved" and await is_due(self, row, is_full=is_full)
+    async def unless_approved(self, landing, *, is_full):
+        return landing.state != "approved" and await is_due(self, landing, is_full=is_full)
 
     patch.set(lander.Lander, "_is_due", unless_approved)

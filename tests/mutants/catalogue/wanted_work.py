@@ -3,8 +3,7 @@
 import asyncio
 
 from crewlet.agents.workspaces.branches import merged
-from crewlet.features.landing.checks import repositories
-from crewlet.features.landing.checks.git import own_work
+from crewlet.features.landing.checks.git import own_work, repositories
 from crewlet.features.landing.checks.judging import undoing
 from crewlet.features.landing.checks.machine import pull_rules, sentences, stops
 from crewlet.features.landing.checks.turn import claims
@@ -27,7 +26,7 @@ def a_deleted_branch_is_merged(patch: Patches) -> None:
 @TIER.fault(f"{STORIES}::test_another_spelling_of_the_repository_changes_nothing", lines=(1343,))
 def another_spelling_is_another_repository(patch: Patches) -> None:
     """`./app` in place of `app` withdraws the waiting merges."""
-    patch.set(repositories, "place_of", lambda host, repo: repo)
+    patch.set(repositories, "canonical_url", lambda host, repo: repo)
 
 
 @TIER.fault(

@@ -7,8 +7,8 @@ import pytest
 
 from crewlet.events.ids import named_id
 from crewlet.features.delegation.a2a.store import ChannelStore
-from crewlet.features.landing.checks.machine.row import Landing, Source, Work
-from crewlet.features.landing.checks.people.holds import Holds
+from crewlet.features.landing.checks.machine.landing import Landing, LastTurn, Work
+from crewlet.features.landing.checks.people.holds import HoldFinder
 from crewlet.turns.context import log_of_event
 from crewlet.turns.inquiries.rules import reply_id, request_id
 from tests.node.tasks import fleet as fleets
@@ -40,8 +40,8 @@ def handlers(monkeypatch):
 
 async def doubt(fleet, conversation):
     work = Work(seat="ops", branch="b")
-    row = Landing(repo="shop", work=work, source=Source(conversation=conversation))
-    return await Holds(fleet.far.parts._host(), "ops", exact=True).doubt(row)
+    row = Landing(repo="shop", work=work, source=LastTurn(conversation=conversation))
+    return await HoldFinder(fleet.far.parts._host(), "ops", exact=True).doubt(row)
 
 
 async def doubts(fleet):

@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from crewlet.features.landing.checks.machine import sentences
-from crewlet.features.landing.checks.machine.row import Landing, Work
-from crewlet.features.landing.checks.people.holds import Holds
+from crewlet.features.landing.checks.machine.landing import Landing, Work
+from crewlet.features.landing.checks.people.holds import HoldFinder
 from tests.node.tasks.fleet import play
 
 
@@ -20,7 +20,7 @@ def test_auto_asks_about_the_work_of_a_task_that_was_cancelled_weeks_ago():
         await fleet.restart(after_s=20 * 86_400)
         assert (await fleet.far.status("dev", "a")).state == "unknown"
         row = Landing(repo="shop", work=Work(seat="dev", branch="b"), tasks=("a",))
-        holds = Holds(fleet.far.parts._host(), "dev", exact=True)
+        holds = HoldFinder(fleet.far.parts._host(), "dev", exact=True)
         assert await holds.doubt(row) == sentences.TASK_STOPPED
 
     play(test, ids=("n1",))

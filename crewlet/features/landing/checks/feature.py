@@ -21,18 +21,18 @@ from crewlet.agents.workspaces.tree import Damaged
 from crewlet.company import Company
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.errors import CrewletError, SeatBlocked, StoreUnavailable
-from crewlet.features.landing.checks.closed import freeing_checkouts
+from crewlet.features.landing.checks.background.closed import freeing_checkouts
+from crewlet.features.landing.checks.background.upkeep import upkeep
 from crewlet.features.landing.checks.erasure import LandingEraser
 from crewlet.features.landing.checks.git.trial import named, workspaces_of
-from crewlet.features.landing.checks.keeper import Keeper, Keepers
 from crewlet.features.landing.checks.machine import sentences
-from crewlet.features.landing.checks.machine.row import ENDED, Landing
-from crewlet.features.landing.checks.marks.recorder import consent_at_start
+from crewlet.features.landing.checks.machine.landing import ENDED, Landing
+from crewlet.features.landing.checks.merging.controller import LandingController, LandingControllers
 from crewlet.features.landing.checks.people.requests import merge_of
-from crewlet.features.landing.checks.store import LandingStore
+from crewlet.features.landing.checks.recording.recorder import consent_at_start
+from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.landing.checks.turn.claims import Claims, can_mend, has_checkout
 from crewlet.features.landing.checks.turn.finish import Finishing, asked_on_item, helped_item
-from crewlet.features.landing.checks.upkeep import upkeep
 from crewlet.features.landing.checks.verbs import VERBS
 from crewlet.features.work.tracker.answers import ItemComments
 from crewlet.features.work.tracker.lookup import item_of
@@ -74,19 +74,19 @@ def _what_merges(
     `own` has the landings of the turn's conversation, `key` is the turn's item or '', and `merge`
     is the merge mode. `has_hint` says that `Checks._hint_for` already has a sentence for it.
     """
-    unmerged = [row for row in own if row.has_work]
+    unmerged = [landing for landing in own if landing.has_work]
     if merge == "off":
         return []
-    if key and any(not row.is_offered for row in unmerged):
+    if key and any(not landing.is_offered for landing in unmerged):
         return [sentences.not_offered(key)]
     if has_hint:
         return []
-    asking = [row for row in unmerged if row.state in ("waiting", "declined")]
-    if any(row.needs_yes(automerge) for row in asking):
+    asking = [landing for landing in unmerged if landing.state in ("waiting", "declined")]
+    if any(landing.needs_yes(automerge) for landing in asking):
         return [sentences.NEEDS_A_YES]
     if not key:
         return []
-    may_have_words = merge == "auto" and any(row.passed for row in unmerged)
+    may_have_words = merge == "auto" and any(landing.passed for landing in unmerged)
     return [sentences.MAY_MERGE if may_have_words else sentences.STATES[merge]]
 
 
@@ -110,10 +110,10 @@ async def setup(host: Host) -> Parts:
         hooks=own.only_for(has_workspace) + on_items.only_for(_has_any_workspace) + on_help,
         companions=(Companion("lander", checks.land, checks.needs_lander),),
         reasons=(checks.reasons,),
-        erasers=(LandingEraser(host, checks.keepers),),
+        erasers=(LandingEraser(host, checks.controllers),),
         retire=(LandingStore(host.store).unlist_all,),
         open_ids=(LandingStore(host.store).unmerged_tasks,),
-        provides=(Claims(host), checks.keepers),
+        provides=(Claims(host), checks.controllers),
     )
 
 
@@ -126,7 +126,7 @@ class Checks:
 
     def __init__(self, host: Host) -> None:
         self._host = host
-        self.keepers = Keepers(host)
+        self.controllers = LandingControllers(host)
 
     def needs_lander(self, handle: str) -> bool:
         """Whether the seat has a repository, or still has a request to merge."""
@@ -134,17 +134,17 @@ class Checks:
         return bool(spec and spec.repo) or any(map(merge_of, self._host.runs.of(handle)))
 
     async def land(self, handle: str, lease: SeatLease) -> None:
-        from crewlet.features.landing.checks.lander import Lander
+        from crewlet.features.landing.checks.background.lander import Lander
 
-        await Lander(self.keepers.of(handle, lease.fence), lease).run()
+        await Lander(self.controllers.of(handle, lease.fence), lease).run()
 
     async def take_answer(self, run: Run) -> None:
-        """Apply a person's answer to a merge request at once, if the seat's keeper is here."""
-        if merge_of(run) and (keeper := self.keepers.latest(run.handle)):
-            from crewlet.features.landing.checks import answers
+        """Apply a person's answer to a merge request at once, if the seat's controller is here."""
+        if merge_of(run) and (controller := self.controllers.latest(run.handle)):
+            from crewlet.features.landing.checks.consent import answers
 
             with suppress(BrokerError, CrewletError, TimeoutError):  # the lander tries again
-                await answers.take(keeper, run)
+                await answers.take(controller, run)
 
     async def take_mail(self, work: PendingTurn) -> Defer | None:
         """Before a turn, apply the answers to merge requests that are in the seat's mail."""
@@ -153,10 +153,10 @@ class Checks:
         # whatever its mail says, because only that turn can end the program.
         if handle not in self._host.company().workspaces or work.adopted_turn:
             return None
-        from crewlet.features.landing.checks import answers
+        from crewlet.features.landing.checks.consent import answers
 
         try:
-            await answers.take_from_mail(self.keepers.of(handle, work.partition.fence), work)
+            await answers.take_from_mail(self.controllers.of(handle, work.partition.fence), work)
         except CrewletError as error:
             return Defer(f"the answer to a merge could not be recorded: {error}", AGAIN_S)
         return None
@@ -167,21 +167,21 @@ class Checks:
             return None
         if not any(spec.check for spec in self._host.company().workspaces.values()):
             return None
-        from crewlet.features.landing.checks import comments
+        from crewlet.features.landing.checks.consent import comments
 
         try:
             await comments.take_from_mail(
-                self.keepers.of(work.seat.handle, work.partition.fence), work
+                self.controllers.of(work.seat.handle, work.partition.fence), work
             )
         except CrewletError as error:
             return Defer(f"a person's comment could not be recorded: {error}", AGAIN_S)
         return None
 
     async def hear_person(self, delivery: Delivery) -> None:
-        """Pass a person's change in the tracker to goals.py, if any workspace has a check."""
+        """Reply to a person's change in the tracker, if any workspace has a check."""
         has_checks = any(spec.check for spec in self._host.company().workspaces.values())
         if has_checks and delivery.role == OPERATOR and delivery.changes:
-            from crewlet.features.landing.checks import goals
+            from crewlet.features.landing.checks.consent import goals
 
             await goals.answer(self._host, delivery)
 
@@ -189,15 +189,17 @@ class Checks:
         """Return the text that the node appends to the seat's reply on an item, or ''."""
         if handle not in self._host.company().workspaces:
             return ""
-        from crewlet.features.landing.checks import hints
+        from crewlet.features.landing.checks.consent import hints
 
         return await hints.end_of_reply(self._host, handle, item)
 
     async def has_other_claim(self, handle: str, item: Detail) -> bool:
         """Whether another seat has called the item finished, with work that is not yet merged."""
-        rows = await LandingStore(self._host.store).of_item(item.id)
-        others = (row for row in rows if row.seat != handle and row.state not in ENDED)
-        return any(item.key in row.claims for row in others)
+        landings = await LandingStore(self._host.store).of_item(item.id)
+        others = (
+            landing for landing in landings if landing.seat != handle and landing.state not in ENDED
+        )
+        return any(item.key in landing.claims for landing in others)
 
     async def skip_reviews(self, work: PendingTurn) -> Defer | None:
         """Before a reviewer's turn, skip the mail that needs no review."""
@@ -217,12 +219,12 @@ class Checks:
 
     def reasons(self, handle: str) -> list[tuple[str, str]]:
         """Return a sentence for each of the seat's branches that waits outside a turn."""
-        if (keeper := self.keepers.latest(handle)) is None:
+        if (controller := self.controllers.latest(handle)) is None:
             return []
         return [
-            ("landing", sentences.progress(row, keeper.doing.get(row.id, "")))
-            for row in keeper.rows.values()
-            if (row.waits_for or row.state == "waiting") and not row.in_turn
+            ("landing", sentences.progress(landing, controller.doing.get(landing.id, "")))
+            for landing in controller.landings.values()
+            if (landing.waits_for or landing.state == "waiting") and not landing.in_turn
         ]
 
     async def text(self, turn: Turn) -> Told:
@@ -233,9 +235,11 @@ class Checks:
             return await reviewer.told(self._host, turn)
         if (spec := self._spec_of(turn)) is None or not spec.check or state_of(turn).tool_limit:
             return Told()
-        rows = self._keeper_of(turn).rows.values()
-        own = [row for row in rows if row.source.conversation == conversation_of(turn)]
-        claim_again = [sentences.claim_again(row) for row in own if row.claims]
+        landings = self._controller_of(turn).landings.values()
+        own = [
+            landing for landing in landings if landing.source.conversation == conversation_of(turn)
+        ]
+        claim_again = [sentences.claim_again(landing) for landing in own if landing.claims]
         hint = await self._hint_for(turn)
         consent = consent_at_start(self._host, turn)
         merging = _what_merges(
@@ -245,7 +249,9 @@ class Checks:
             merging.append(sentences.reviewed_first(spec.reviewer))
         if await Finishing(self._host).tools(turn):  # it has a tool to call its work finished
             merging.append(sentences.WITHOUT_ITEM)
-            claim_again += [sentences.FINISH_AGAIN for row in own if row.hold and not row.claims]
+            claim_again += [
+                sentences.FINISH_AGAIN for landing in own if landing.hold and not landing.claims
+            ]
         elif spec.merges and asked_on_item(turn):
             merging.append(sentences.AS_HELP)
         elif spec.forge and not (spec.merges and item_of(turn)):
@@ -263,14 +269,18 @@ class Checks:
 
         A *hint* tells people what would merge the work. The node appends it to the agent's reply.
         """
-        rows = [row for row in self._keeper_of(turn).rows.values() if item_of(turn) in row.keys]
-        if not rows or rows[0].passed is None:
+        landings = [
+            landing
+            for landing in self._controller_of(turn).landings.values()
+            if item_of(turn) in landing.keys
+        ]
+        if not landings or landings[0].passed is None:
             return []
-        from crewlet.features.landing.checks.hints import hints_on
+        from crewlet.features.landing.checks.consent.hints import hints_on
         from crewlet.features.landing.checks.machine.hint import for_reply
 
         with suppress(CrewletError):  # the reply gets the hint even if the agent is not told
-            found, _ = await hints_on(self._host, rows[0], item_of(turn))
+            found, _ = await hints_on(self._host, landings[0], item_of(turn))
             hint = for_reply(found)
             return [sentences.told_by_node(hint.text)] if hint else []
         return []
@@ -298,8 +308,8 @@ class Checks:
             is_reviewer = turn.seat.handle in self._host.company().reviewers
             if is_reviewer and await reviewer.prepare(self._host, turn):
                 return await call(turn)
-            await find_branches(self._keeper_of(turn), turn, spec)
-            return await CheckedTurn(self._keeper_of(turn), call, spec).run(turn)
+            await find_branches(self._controller_of(turn), turn, spec)
+            return await CheckedTurn(self._controller_of(turn), call, spec).run(turn)
         except (SeatBlocked, GitFailed, Damaged) as error:
             return ended_with(error)  # git's failure on one branch must not hold the whole seat
         except (OSError, StoreUnavailable, LogRefusal, Rejected) as error:
@@ -320,7 +330,7 @@ class Checks:
         if task or turn.delegation_chain:
             from crewlet.features.landing.checks.turn.help import find_help_branch
 
-            await find_help_branch(self._keeper_of(turn), workspaces, turn, spec)
+            await find_help_branch(self._controller_of(turn), workspaces, turn, spec)
 
     def enter(self, turn: Turn) -> AbstractAsyncContextManager[None] | None:
         """Return a context that reads the checkout's branch after the handler has run, or None.
@@ -348,13 +358,15 @@ class Checks:
             return None
         from crewlet.features.landing.checks.turn.start import starting
 
-        return starting(self._keeper_of(turn), turn, spec)
+        return starting(self._controller_of(turn), turn, spec)
 
     async def _owner_of(self, turn: Turn, repo: str, branch: str) -> str:
         """Return the seat that owns a branch which was made for an item, or ''."""
-        keeper = self._keeper_of(turn)
-        row = await keeper.store.get((await keeper.blank_row(repo, branch, item_of(turn))).id)
-        return row.seat if row is not None and row.made_for else ""
+        controller = self._controller_of(turn)
+        landing = await controller.store.get(
+            (await controller.blank_landing(repo, branch, item_of(turn))).id
+        )
+        return landing.seat if landing is not None and landing.made_for else ""
 
     def _spec_of(self, turn: Turn) -> WorkspaceSpec | None:
         """Return the turn's workspace settings if this feature follows its work, or else None.
@@ -370,5 +382,5 @@ class Checks:
             return None
         return spec if has_checkout(self._host.company(), turn.seat.handle) else None
 
-    def _keeper_of(self, turn: Turn) -> Keeper:
-        return self.keepers.of(turn.seat.handle, fence_of(turn))
+    def _controller_of(self, turn: Turn) -> LandingController:
+        return self.controllers.of(turn.seat.handle, fence_of(turn))

@@ -1,6 +1,6 @@
-"""Reads an item's `=work` row, in which 0.3.1 has recorded the work on it.
+"""Reads an item's `=work` landing, in which 0.3.1 has recorded the work on it.
 
-Releases 0.4.0 to 0.9.1 copied their landings there, each with a `state`. The row lasts 30 days.
+Releases 0.4.0 to 0.9.1 copied their landings there, each with a `state`. The landing lasts 30 days.
 """
 
 from typing import Final

@@ -13,14 +13,14 @@ from crewlet.agents.workspaces.git import GitFailed
 from crewlet.errors import SeatBlocked
 from crewlet.features.approvals.feature import verdict_of_approver
 from crewlet.features.approvals.wording import effect
-from crewlet.features.landing.checks.consent.service import Lineages, places_of
+from crewlet.features.landing.checks.consent.service import ConsentService, conversations_of
 from crewlet.features.landing.checks.git.diff import Diff, PartsDiff, diff_of
-from crewlet.features.landing.checks.keeper import Keepers
 from crewlet.features.landing.checks.machine import sentences
 from crewlet.features.landing.checks.machine.evidence import Review, Work
 from crewlet.features.landing.checks.machine.inputs import Decided, Stale
+from crewlet.features.landing.checks.merging.controller import LandingControllers
 from crewlet.features.landing.checks.people.views import as_reported, help_on, view_of, work_of
-from crewlet.features.landing.checks.store import LandingStore
+from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.work.tracker.lookup import read_item
 from crewlet.framework.domains.verbs import refused
 from crewlet.framework.feature import Host
@@ -123,9 +123,9 @@ async def decide(host: Host, args: Decision, caller: Caller) -> Rows:
 
     agent_of(host.company(), args.handle)
     verdict = verdict_of_approver(host, args.handle, args.text, caller)
-    lineages = host.find(Lineages)
-    assert lineages is not None
-    giver = await lineages.giver(caller, handle=args.handle) if args.automerge else None
+    consents = host.find(ConsentService)
+    assert consents is not None
+    giver = await consents.giver(caller, handle=args.handle) if args.automerge else None
     found = await _work_on(host, args.of)
     work = next((one for one in found if (one.seat, one.head) == (args.handle, args.commit)), None)
     # Besides work that is ready, a person may stop work that has not been merged yet, and decide
@@ -135,30 +135,32 @@ async def decide(host: Host, args: Decision, caller: Caller) -> Rows:
     if work is None or not (work.mergeable or work.approved or is_stop or is_on_forge):
         what = f"{args.commit[:7]!r} of {args.of[:SHOWN]!r}"
         raise Refused("not_so", f"{what} is not ready to be merged; see `crewlet work show`")
-    keepers = host.find(Keepers)
-    if keepers is None or (keeper := keepers.latest(args.handle)) is None:
+    controllers = host.find(LandingControllers)
+    if controllers is None or (controller := controllers.latest(args.handle)) is None:
         raise Refused("not_so", f"{args.handle} is just starting; try again")
     repo = host.company().workspaces[args.handle].repo
     try:
-        row = await upgrade.row_of_branch(keeper, work.branch, args.of.upper(), repo)
+        landing = await upgrade.row_of_branch(controller, work.branch, args.of.upper(), repo)
         if verdict.answer == "yes":
             run_id = args.of if args.of.startswith("approval-") else ""
-            row = await expect_shown(keeper, row, run_id=run_id, by=verdict.by, shown=args.shown)
+            landing = await expect_shown(
+                controller, landing, run_id=run_id, by=verdict.by, shown=args.shown
+            )
             verdict = replace(verdict, at=host.clock.now())
         else:
-            await lineages.refuse(row.seat, places_of(row), verdict.by, verdict.at)
-        if verdict.answer == "yes" and row.is_set_aside:
-            row = await restore(keeper, row, args.of.upper(), args.commit)
-        await keeper.apply(row, Decided(args.commit, row.base, verdict))
-        for place in places_of(row) if giver else ():
+            await consents.refuse(landing.seat, conversations_of(landing), verdict.by, verdict.at)
+        if verdict.answer == "yes" and landing.is_set_aside:
+            landing = await restore(controller, landing, args.of.upper(), args.commit)
+        await controller.apply(landing, Decided(args.commit, landing.base, verdict))
+        for conversation in conversations_of(landing) if giver else ():
             assert giver is not None
-            await lineages.automerge_in(row.seat, place, giver)
+            await consents.automerge_in(landing.seat, conversation, giver)
     except LogRefusal as error:
         raise refused(error) from None
     except Stale as error:
         raise Refused("not_so", str(error)) from None
     note = effect(Request(kind="approval", tool=MERGE), verdict)
-    if verdict.answer != "yes" and (warning := sentences.still_queued(row)):
+    if verdict.answer != "yes" and (warning := sentences.still_queued(landing)):
         note = f"refused. {warning}"
     note += "; automerge is set" if giver else ""
     yield Done(target=args.handle, node=host.node_id, changed=True, note=note)
@@ -234,8 +236,12 @@ async def _work_on(host: Host, key: str, *, asked: bool = False) -> list[Work]:
     purged item.
     """
     if key.startswith("approval-"):
-        rows = await LandingStore(host.store).open()
-        return [view_of(host, row) for row in rows if key in (row.request, *row.outdated)]
+        landings = await LandingStore(host.store).open()
+        return [
+            view_of(host, landing)
+            for landing in landings
+            if key in (landing.request, *landing.outdated)
+        ]
     try:
         item = await read_item(host.state_logs, key, stale=True)
     except LogRefusal as error:

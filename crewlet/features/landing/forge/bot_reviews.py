@@ -9,8 +9,8 @@ from typing import Final
 from msgspec.structs import replace
 
 from crewlet.common.redaction import redacted
+from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.machine.pull import BotReview
-from crewlet.features.landing.checks.machine.row import Landing
 from crewlet.features.landing.checks.machine.snapshot import pull_of
 from crewlet.features.landing.forge.description import Subject
 from crewlet.features.landing.forge.issues import line_of
@@ -35,13 +35,13 @@ def is_bot(login: str) -> bool:
 
 
 async def read(
-    forge: Forge, people: People, row: Landing, listed: Sequence[Payload]
+    forge: Forge, people: People, landing: Landing, listed: Sequence[Payload]
 ) -> tuple[BotReview, ...]:
     """Return the bots' standing requests for changes, and their new comments on lines of code.
 
     `listed` has all reviews of the pull request, as the forge lists them.
     """
-    pull = pull_of(row)
+    pull = pull_of(landing)
     of_bots = [one for one in listed if _is_bots(one) and not people.seat(_author(one))]
     objections = {one.id for one in forge.verdicts_in(of_bots) if not one.approves}
     # `pull.heard` has the reviews that the agent was already sent. Once it has had comments on

@@ -19,12 +19,12 @@ from crewlet.features.approvals.names import own_names
 from crewlet.features.landing.checks.machine.acts import Act, Effect, second_of
 from crewlet.features.landing.checks.machine.thread import was_shown
 from crewlet.features.landing.checks.people.requests import merge_of
-from crewlet.features.landing.checks.store import LandingStore
+from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.landing.forge import issues
 from crewlet.features.landing.forge.ages import Timing
 from crewlet.features.landing.forge.board import Board
 from crewlet.features.landing.forge.forges import Forges
-from crewlet.features.landing.forge.links import Copy, Link, WrittenYes
+from crewlet.features.landing.forge.links import Copy, ForgeLink, WrittenYes
 from crewlet.features.landing.forge.markup import within
 from crewlet.features.landing.forge.ordering import most_ahead
 from crewlet.features.landing.forge.people import People
@@ -157,7 +157,7 @@ class Copying:
         id, wording = next(iter(wordings_of([self._one]).items()))
         yes = WrittenYes(sender_of(self._one), is_automerge, self._copy.number, id, wording.digest)
 
-        def watching(link: Link) -> Link:
+        def watching(link: ForgeLink) -> ForgeLink:
             latest = {(one.login, one.is_automerge): one for one in (*link.yeses, yes)}
             return replace(link, yeses=tuple(latest.values()))
 
@@ -204,7 +204,7 @@ class Copying:
         number = self._copy.number
         last = max((start_of(one.position) for one in self._item.history), default=0)
 
-        def announced(link: Link) -> Link:
+        def announced(link: ForgeLink) -> ForgeLink:
             return replace(
                 link,
                 replies_to=number,
@@ -244,8 +244,12 @@ class Copying:
 
     async def _was_shown(self) -> bool:
         """Whether the waiting commit was already visible when the post was written."""
-        rows = await LandingStore(self._host.store).of_item(self._item.id)
-        return any(was_shown(row, self._written_at) for row in rows if row.state == "waiting")
+        landings = await LandingStore(self._host.store).of_item(self._item.id)
+        return any(
+            was_shown(landing, self._written_at)
+            for landing in landings
+            if landing.state == "waiting"
+        )
 
     async def _reply(self, kind: str, text: str) -> None:
         """Answer the post in its thread, once for each `kind`."""
@@ -253,7 +257,7 @@ class Copying:
         await unless_refused(self._forge.comment_once(self._copy.number, text, marker))
 
 
-def _with_copy(link: Link, copy: Copy) -> Link:
+def _with_copy(link: ForgeLink, copy: Copy) -> ForgeLink:
     """Add the finished copy to the link, once, and clear what `_announce` has stored."""
     link = replace(link, copying=None)
     if not copy.position or any(one.position == copy.position for one in link.copies):
@@ -261,7 +265,7 @@ def _with_copy(link: Link, copy: Copy) -> Link:
     return replace(link, copies=(*link.copies, copy)[-MAX_COUNTED:])
 
 
-def _with_uncopied(link: Link, post: Act) -> Link:
+def _with_uncopied(link: ForgeLink, post: Act) -> ForgeLink:
     """Add the post to the link. Objections have their own limit, so no courtesy pushes one out."""
     if any(replace(one, read_at=post.read_at) == post for one in link.uncopied):
         return link

@@ -6,10 +6,10 @@ from typing import Final
 
 from msgspec import Struct
 
-from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.machine.snapshot import pull_of
 from crewlet.features.landing.forge.inert import as_markdown
-from crewlet.features.landing.forge.links import Link
+from crewlet.features.landing.forge.links import ForgeLink
 from crewlet.features.landing.forge.markup import as_title, closing_nothing, printable, within
 from crewlet.features.work.tracker.fields import MAX_TITLE
 from crewlet.features.work.tracker.results import Detail
@@ -30,13 +30,13 @@ class Subject(Struct, frozen=True):
     """One item of a pull request, with its link to the forge."""
 
     item: Detail
-    link: Link
+    link: ForgeLink
 
 
-def marker_of(row: Landing) -> str:
+def marker_of(landing: Landing) -> str:
     """Return the hidden comment that identifies this pull request among the branch's."""
-    first = pull_of(row).first_try
-    return f"{START}{row.id}-{int(first.timestamp()) if first else 0} -->"
+    first = pull_of(landing).first_try
+    return f"{START}{landing.id}-{int(first.timestamp()) if first else 0} -->"
 
 
 def title_of(subjects: Sequence[Subject]) -> str:
@@ -45,27 +45,37 @@ def title_of(subjects: Sequence[Subject]) -> str:
     return next(filter(None, titles), "")[:MAX_TITLE]
 
 
-def commit_title(row: Landing) -> str:
-    """Return the subject of the work's first commit, or '' if the row does not have that."""
-    commits = row.work.commits
-    if not commits or row.work.commit_count > len(commits):
+def commit_title(landing: Landing) -> str:
+    """Return the subject of the work's first commit, or '' if the landing does not have that."""
+    commits = landing.work.commits
+    if not commits or landing.work.commit_count > len(commits):
         return ""
     return as_title(commits[0].subject)[:MAX_TITLE].strip()
 
 
-def body_of(row: Landing, subjects: Sequence[Subject], body: str = "") -> str:
+def body_of(landing: Landing, subjects: Sequence[Subject], body: str = "") -> str:
     """Return the pull request's description, below the `body` that a person may have written.
 
     The node's own lines come after the agent's text, so that the agent cannot add to them.
     """
     closes = [f"Closes #{one.link.issue}" for one in subjects if one.link.issue]
-    source = f"The agent `{row.seat}` wrote this for {', '.join(row.keys)}."
-    verdict = verdict_of(row.check.text) if row.check else ""
-    words = as_markdown(row.description or row.answer)
-    if (undo := row.undo) and row.is_nodes_revert:
-        source = f"The node wrote this for {', '.join(row.keys)}."
+    source = f"The agent `{landing.seat}` wrote this for {', '.join(landing.keys)}."
+    verdict = verdict_of(landing.check.text) if landing.check else ""
+    words = as_markdown(landing.description or landing.answer)
+    if (undo := landing.undo) and landing.is_nodes_revert:
+        source = f"The node wrote this for {', '.join(landing.keys)}."
         words = as_markdown(f"{undo.by} wants the work of {undo.key} undone.\n\n{undo.reason}")
-    parts = [body, marker_of(row), words, "---", marker_of(row), *closes, source, verdict, END]
+    parts = [
+        body,
+        marker_of(landing),
+        words,
+        "---",
+        marker_of(landing),
+        *closes,
+        source,
+        verdict,
+        END,
+    ]
     return "\n\n".join(filter(None, parts))
 
 
@@ -74,7 +84,9 @@ def verdict_of(text: str) -> str:
     return as_markdown(f"> **crewlet:** {' '.join(text.split())}")
 
 
-def message_of(row: Landing, title: str, messages: Sequence[str], issues: Collection[int]) -> str:
+def message_of(
+    landing: Landing, title: str, messages: Sequence[str], issues: Collection[int]
+) -> str:
     """Return the body of the merge's commit message, from the branch's commit `messages`.
 
     Their trailers are gathered at the end, because git reads trailers only in the last paragraph.
@@ -89,6 +101,6 @@ def message_of(row: Landing, title: str, messages: Sequence[str], issues: Collec
         paragraphs += rest if as_title(subject) == title else [f"* {subject}", *rest]
     text = within("\n\n".join(paragraphs), MESSAGE_BYTES)
     theirs = within("\n".join(dict.fromkeys(trailers)), MESSAGE_BYTES)
-    approval = row.approved_by and f"Approved-by: {row.approved_by}"
-    last = "\n".join(filter(None, [theirs, f"Branch: {row.branch}", approval]))
+    approval = landing.approved_by and f"Approved-by: {landing.approved_by}"
+    last = "\n".join(filter(None, [theirs, f"Branch: {landing.branch}", approval]))
     return closing_nothing(f"{text}\n\n{last}", but=issues).strip()

@@ -17,8 +17,13 @@ from crewlet.company import Company
 from crewlet.company.sections.forge import FORGES
 from crewlet.errors import CrewletError
 from crewlet.events import Event, types
-from crewlet.features.landing.checks.keeper import Keepers
-from crewlet.features.landing.forge.forges import Forges, address_for, reason_of, seats_by_place
+from crewlet.features.landing.checks.merging.controller import LandingControllers
+from crewlet.features.landing.forge.forges import (
+    Forges,
+    address_for,
+    reason_of,
+    seats_by_repository,
+)
 from crewlet.features.landing.forge.threads import LinkedThreads
 from crewlet.features.landing.forge.vendors import times
 from crewlet.features.monitoring.alarms.feature import NodeAlarms
@@ -42,7 +47,9 @@ async def setup(host: Host) -> Parts:
     alarm = host.use(NodeAlarms).lasting("forge_failing", "issues are not followed", fix)
     guard = TurnHooks(guards=(partial(_guard, forges),)).only_for(_is_on_forge)
     return Parts(
-        singletons=(Singleton("forge", partial(_poll_often, forges, alarm), when=seats_by_place),),
+        singletons=(
+            Singleton("forge", partial(_poll_often, forges, alarm), when=seats_by_repository),
+        ),
         companions=(Companion("follower", partial(_follow, forges), partial(_has_forge, host)),),
         provides=(LinkedThreads(forges),),
         follow=(forges.follow,),
@@ -61,11 +68,11 @@ def _has_forge(host: Host, handle: str) -> bool:
 
 async def _follow(forges: Forges, handle: str, lease: SeatLease) -> None:
     """Follow the pull requests of a seat while this node holds the seat."""
-    from crewlet.features.landing.forge.pulls.follower import Follower
+    from crewlet.features.landing.forge.pulls.watcher import PullWatcher
 
-    keepers = forges.host.find(Keepers)
-    assert keepers is not None
-    await Follower(forges, keepers.of(handle, lease.fence), lease).run()
+    controllers = forges.host.find(LandingControllers)
+    assert controllers is not None
+    await PullWatcher(forges, controllers.of(handle, lease.fence), lease).run()
 
 
 async def _poll_often(forges: Forges, alarm: Lasting, lease: SeatLease) -> None:
@@ -78,7 +85,7 @@ async def _poll_often(forges: Forges, alarm: Lasting, lease: SeatLease) -> None:
     try:
         while True:
             news = forges.news  # a counter; if it rises, `pause` below ends early
-            seats = [first for first, *_ in seats_by_place(forges.host.company()).values()]
+            seats = [first for first, *_ in seats_by_repository(forges.host.company()).values()]
             if reasons := [why for seat in seats if (why := await _poll(forges, seat, lease))]:
                 alarm.failed(reasons[0])
             else:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from crewlet.company import Company
 from crewlet.company.sections.forge import Address, address_of, api_url_for
 from crewlet.company.sections.workspace import WorkspaceSpec
-from crewlet.features.landing.forge.links import Links, place_of
+from crewlet.features.landing.forge.links import Links, repository_key
 from crewlet.features.landing.forge.vendors import times
 from crewlet.features.outbound.failure import PostFailed
 from crewlet.features.outbound.poster import Poster
@@ -35,12 +35,12 @@ def address_in(company: Company, spec: WorkspaceSpec) -> Address:
     return address_of(spec.forge, spec.repo, api_url)
 
 
-def seats_by_place(company: Company) -> dict[str, list[str]]:
-    """Return the handles of the seats with a forge, by their repository's key (`place_of`)."""
+def seats_by_repository(company: Company) -> dict[str, list[str]]:
+    """Return the handles of the seats with a forge, by `repository_key`."""
     found = defaultdict(list)
     for handle in company.workspaces:
         if address := address_for(company, handle):
-            found[place_of(address)].append(handle)
+            found[repository_key(address)].append(handle)
     return found
 
 
@@ -65,7 +65,7 @@ class Forges:
 
     async def follow(self, company: Company) -> None:
         """Take over a new revision of the company, and forget the cached responses."""
-        self.is_used = bool(seats_by_place(company))
+        self.is_used = bool(seats_by_repository(company))
         self._memories.clear()
         self.news += 1
 
@@ -81,7 +81,7 @@ class Forges:
             raise PostFailed("setup", f"{handle} has no `workspace.forge` with a `token`")
         poster = self.host.use(Poster)
         token = await poster.reveal(secret)
-        memory = self._memories.setdefault((place_of(address), secret.reveal()), Memory())
+        memory = self._memories.setdefault((repository_key(address), secret.reveal()), Memory())
         async with connect(address, token, self.host.clock, memory, poster.transport) as forge:
             yield forge
 

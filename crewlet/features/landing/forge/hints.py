@@ -11,15 +11,15 @@ from typing import Final
 from msgspec.structs import replace
 
 from crewlet.agents.conversation.log_store import digest_of
-from crewlet.features.landing.checks.hints import awaits_reply, hints_on
+from crewlet.features.landing.checks.consent.hints import awaits_reply, hints_on
 from crewlet.features.landing.checks.machine.hint import Hint, for_reply
-from crewlet.features.landing.checks.machine.row import Item, Landing
+from crewlet.features.landing.checks.machine.landing import Item, Landing
 from crewlet.features.landing.checks.machine.snapshot import pull_of
 from crewlet.features.landing.checks.machine.thread import is_waiting
-from crewlet.features.landing.checks.people.holds import Record
-from crewlet.features.landing.checks.store import LandingStore
+from crewlet.features.landing.checks.people.holds import ItemRecord
+from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.landing.forge.forges import Forges
-from crewlet.features.landing.forge.links import place_of
+from crewlet.features.landing.forge.links import repository_key
 from crewlet.features.landing.forge.people import logins_of
 from crewlet.features.landing.forge.vendors.client import Forge, unless_refused
 from crewlet.features.landing.polling.failures import NO_POSTS, ThreadFailures
@@ -43,35 +43,37 @@ class Hints:
 
     async def post(self, failures: ThreadFailures) -> None:
         """Post the hints that are due, and that no reply of the agent has carried."""
-        for row in await LandingStore(self._host.store).open():
-            for item in row.items if is_waiting(row) else ():
+        for landing in await LandingStore(self._host.store).open():
+            for item in landing.items if is_waiting(landing) else ():
                 with suppress(Rejected):  # the item was purged
-                    await self._post_for(row, item, failures)
+                    await self._post_for(landing, item, failures)
 
-    async def _post_for(self, row: Landing, item: Item, failures: ThreadFailures) -> None:
+    async def _post_for(self, landing: Landing, item: Item, failures: ThreadFailures) -> None:
         link = await self._links.of_item(item.id)
         # A hint is posted on the forge only if a person has written there, or objects.
-        has_readers = link.copies or link.uncopied or pull_of(row).objections.by
-        if link.place != place_of(self._forge.address) or not has_readers:
+        has_readers = link.copies or link.uncopied or pull_of(landing).objections.by
+        if link.repository != repository_key(self._forge.address) or not has_readers:
             return
-        found, record = await self._hints_on(row, item.key)
+        found, record = await self._hints_on(landing, item.key)
         for hint in found:
             number = hint.post.thread  # of the issue or pull request, or 0 for the item itself
             if not number or (marker := _marker(hint, number)) in link.told:
                 continue
             posted = start_of(await self._links.posted(self._forge.address))
-            if await awaits_reply(self._host, row, hint, record, posted):
+            if await awaits_reply(self._host, landing, hint, record, posted):
                 continue
             async with failures.apart(number, NO_POSTS):
                 await unless_refused(self._forge.comment_once(number, hint.text, marker))
                 await self.note(item.id, hint, number)
 
-    async def for_reply(self, key: str, rows: Sequence[Landing]) -> Hint | None:
+    async def for_reply(self, key: str, landings: Sequence[Landing]) -> Hint | None:
         """Return the hint to put at the end of the agent's reply on the item `key`, if any."""
-        row = next((row for row in rows if is_waiting(row) and not row.is_aside), None)
-        if row is None:
+        landing = next(
+            (landing for landing in landings if is_waiting(landing) and not landing.is_aside), None
+        )
+        if landing is None:
             return None
-        found, _ = await self._hints_on(row, key)
+        found, _ = await self._hints_on(landing, key)
         return for_reply(found)
 
     async def note(self, item_id: str, hint: Hint, number: int) -> None:
@@ -81,11 +83,11 @@ class Hints:
             item_id, lambda link: replace(link, told=(*link.told, marker)[-MAX_TOLD:])
         )
 
-    async def _hints_on(self, row: Landing, key: str) -> tuple[list[Hint], Record]:
+    async def _hints_on(self, landing: Landing, key: str) -> tuple[list[Hint], ItemRecord]:
         company = self._host.company()
-        approvers = self._host.disabled.without(company.approvers_of(row.seat))
+        approvers = self._host.disabled.without(company.approvers_of(landing.seat))
         logins = logins_of(company, self._forge.address.vendor)
-        return await hints_on(self._host, row, key, approvers, logins)
+        return await hints_on(self._host, landing, key, approvers, logins)
 
 
 def _marker(hint: Hint, number: int) -> str:

@@ -120,11 +120,11 @@ def quote_of(post: Payload, words: str) -> str:
 
 def words_of(post: Payload) -> str:
     """Return the text of a comment, or of a review and the comments on `lines` that it has."""
-    text = "\n\n".join(filter(None, map(_with_place, (post, *post.get("lines", ())))))
+    text = "\n\n".join(filter(None, map(_with_location, (post, *post.get("lines", ())))))
     return within(redacted_for_storage(text), COMMENT_BYTES).strip()
 
 
-def _with_place(post: Payload) -> str:
+def _with_location(post: Payload) -> str:
     """Return a post's text, after its verdict or after the file and line that it is about."""
     text = fields.text(post, "body")
     if post.get("state") == "approved":

@@ -4,15 +4,15 @@ An item's `references` show the same to people. The node does not rely on those,
 can edit them.
 
 A *thread* is an issue or a pull request, and a *post* is a comment or a review in one. A *place* is
-a repository, named by `place_of`. A *writer* is a person who may push there, or has a role. The
-node copies the posts of writers to the item, and posts the agent's comments to the thread.
+a repository, named by `repository_key`. A *writer* is a person who may push there, or has a role.
+The node copies the posts of writers to the item, and posts the agent's comments to the thread.
 """
 
 from collections.abc import Callable
 from datetime import datetime
 from typing import Final
 
-from msgspec import Struct
+from msgspec import Struct, field
 from msgspec.structs import replace
 
 from crewlet.agents.conversation.log_store import digest_of
@@ -20,7 +20,7 @@ from crewlet.broker.coordination.store import OWNERSHIP, Bucket, Store
 from crewlet.broker.coordination.table import StoreTable
 from crewlet.company.sections.forge import Address
 from crewlet.features.landing.checks.machine.acts import Act
-from crewlet.features.landing.forge.posts import Wording, Wordings, merged
+from crewlet.features.landing.forge.posts import PostDigests, Wording, merged
 from crewlet.features.landing.polling.cursors import Cursor
 from crewlet.features.work.tracker import results
 
@@ -66,13 +66,13 @@ class Quoted(Struct, frozen=True):
     """
 
     after: str
-    threads: dict[int, Wordings]
+    threads: dict[int, PostDigests]
 
 
-class Link(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """One item's `issue` and `pull`, by number, in the repository `place`."""
+class ForgeLink(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """One item's `issue` and `pull`, by number, in the repository `repository`."""
 
-    place: str = ""
+    repository: str = field(default="", name="place")
     issue: int = 0
     pull: int = 0
     replies_to: int = 0
@@ -123,29 +123,33 @@ class Shown(Struct, frozen=True, array_like=True):
 
 _ENDED: Final = "its item has ended"
 
-ITEMS: Final = StoreTable(LINKS, "item.{item}", Link, until=_ENDED, erasure="published")
+ITEMS: Final = StoreTable(LINKS, "item.{item}", ForgeLink, until=_ENDED, erasure="published")
 
-THREADS: Final = StoreTable(LINKS, "thread.{place}.{number}", str, until=_ENDED, erasure="no_text")
+THREADS: Final = StoreTable(
+    LINKS, "thread.{repository}.{number}", str, until=_ENDED, erasure="no_text"
+)
 """The key of the item of an issue or a pull request."""
 
-WORDINGS: Final = StoreTable(
-    LINKS, "wordings.{place}.{number}", Wordings, until=_ENDED, erasure="no_text"
+POST_DIGESTS: Final = StoreTable(
+    LINKS, "wordings.{repository}.{number}", PostDigests, until=_ENDED, erasure="no_text"
 )
 
-WITHHELD: Final = StoreTable(_FOR_A_YEAR, "withheld.{place}.{number}", str, erasure="no_text")
+WITHHELD: Final = StoreTable(_FOR_A_YEAR, "withheld.{repository}.{number}", str, erasure="no_text")
 """Issues that were handed to an agent but got no item. They expire, as no item can end them."""
 
-CURSORS: Final = StoreTable(LINKS, "cursor.{place}", Cursor, until="for good", erasure="no_text")
-POSTED: Final = StoreTable(LINKS, "posted.{place}", str, until="for good", erasure="no_text")
+CURSORS: Final = StoreTable(
+    LINKS, "cursor.{repository}", Cursor, until="for good", erasure="no_text"
+)
+POSTED: Final = StoreTable(LINKS, "posted.{repository}", str, until="for good", erasure="no_text")
 UNPOSTED: Final = StoreTable(
-    LINKS, "unposted.{place}", list[results.Entry], until="for good", erasure="published"
+    LINKS, "unposted.{repository}", list[results.Entry], until="for good", erasure="published"
 )
 SHOWN: Final = StoreTable(
-    LINKS, "shown.{place}", dict[str, Shown], until="for good", erasure="no_text"
+    LINKS, "shown.{repository}", dict[str, Shown], until="for good", erasure="no_text"
 )
 
 
-def place_of(address: Address) -> str:
+def repository_key(address: Address) -> str:
     """Return the digest that names a repository in these tables."""
     return digest_of(f"{address.api} {address.name}".casefold().encode())
 
@@ -156,11 +160,11 @@ class Links:
     def __init__(self, store: Store) -> None:
         self._store = store
 
-    async def of_item(self, item_id: str) -> Link:
-        return await ITEMS.get(self._store, item_id) or Link()
+    async def of_item(self, item_id: str) -> ForgeLink:
+        return await ITEMS.get(self._store, item_id) or ForgeLink()
 
-    async def change(self, item_id: str, change: Callable[[Link], Link]) -> None:
-        await ITEMS.change(self._store, item_id, change, Link())
+    async def change(self, item_id: str, change: Callable[[ForgeLink], ForgeLink]) -> None:
+        await ITEMS.change(self._store, item_id, change, ForgeLink())
 
     async def key_of(self, address: Address, number: int) -> str:
         """Return the key of the item of an issue or a pull request, or ''."""
@@ -168,19 +172,19 @@ class Links:
 
     async def keys(self, address: Address) -> dict[int, str]:
         """Return the key of each issue and pull request that has an item, by its number."""
-        rows = await THREADS.rows(self._store, f"{place_of(address)}.")
+        rows = await THREADS.rows(self._store, f"{repository_key(address)}.")
         return {int(row.key.partition(".")[2]): row.value for row in rows}
 
     async def attach(self, address: Address, number: int, key: str) -> None:
         await THREADS.put(self._store, _thread(address, number), key)
 
-    async def wordings(self, address: Address, number: int) -> Wordings | None:
+    async def wordings(self, address: Address, number: int) -> PostDigests | None:
         """Return the posts of a thread that its item has got, or None if there is no such row."""
-        return await WORDINGS.get(self._store, _thread(address, number))
+        return await POST_DIGESTS.get(self._store, _thread(address, number))
 
-    async def add_wordings(self, address: Address, number: int, added: Wordings) -> None:
+    async def add_wordings(self, address: Address, number: int, added: PostDigests) -> None:
         key = _thread(address, number)
-        await WORDINGS.change(self._store, key, lambda old: merged(old or {}, added), None)
+        await POST_DIGESTS.change(self._store, key, lambda old: merged(old or {}, added), None)
 
     async def settle_quoted(self, address: Address, item_id: str, quoted: Quoted) -> None:
         """Note that the item has got these posts."""
@@ -199,26 +203,26 @@ class Links:
 
     async def posted(self, address: Address) -> str:
         """Return the position of the tracker up to which agents' comments are posted."""
-        return await POSTED.get(self._store, place_of(address)) or ""
+        return await POSTED.get(self._store, repository_key(address)) or ""
 
     async def set_posted(self, address: Address, position: str) -> None:
-        await POSTED.put(self._store, place_of(address), position)
+        await POSTED.put(self._store, repository_key(address), position)
 
     async def unposted(self, address: Address) -> list[results.Entry]:
         """Return the agents' comments from before `posted` that could not be posted yet."""
-        return await UNPOSTED.get(self._store, place_of(address)) or []
+        return await UNPOSTED.get(self._store, repository_key(address)) or []
 
     async def set_unposted(self, address: Address, comments: list[results.Entry]) -> None:
-        await UNPOSTED.put(self._store, place_of(address), comments)
+        await UNPOSTED.put(self._store, repository_key(address), comments)
 
     async def shown(self, address: Address) -> dict[str, Shown]:
         """Return the status comments that may still change, by the id of their item."""
-        return await SHOWN.get(self._store, place_of(address)) or {}
+        return await SHOWN.get(self._store, repository_key(address)) or {}
 
     async def set_shown(self, address: Address, shown: dict[str, Shown]) -> None:
-        await SHOWN.put(self._store, place_of(address), shown)
+        await SHOWN.put(self._store, repository_key(address), shown)
 
-    async def of_all_items(self) -> dict[str, Link]:
+    async def of_all_items(self) -> dict[str, ForgeLink]:
         """Return every link, by the id of its item."""
         return {row.key: row.value for row in await ITEMS.rows(self._store)}
 
@@ -226,17 +230,17 @@ class Links:
         """Return the key of each thread's item, by the thread's place and number."""
         found = {}
         for row in await THREADS.rows(self._store):
-            place, number = row.key.split(".")
-            found[place, int(number)] = row.value
+            repository, number = row.key.split(".")
+            found[repository, int(number)] = row.value
         return found
 
     async def erase_item(self, item_id: str) -> None:
         await ITEMS.discard(self._store, item_id)
 
-    async def erase_thread(self, place: str, number: int) -> None:
-        await WORDINGS.discard(self._store, f"{place}.{number}")
-        await THREADS.discard(self._store, f"{place}.{number}")
+    async def erase_thread(self, repository: str, number: int) -> None:
+        await POST_DIGESTS.discard(self._store, f"{repository}.{number}")
+        await THREADS.discard(self._store, f"{repository}.{number}")
 
 
 def _thread(address: Address, number: int) -> str:
-    return f"{place_of(address)}.{number}"
+    return f"{repository_key(address)}.{number}"

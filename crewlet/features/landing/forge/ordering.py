@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from crewlet.features.approvals.grammar import has_words
 from crewlet.features.landing.checks.machine.acts import Act, in_order
 from crewlet.features.landing.checks.machine.pull import Review
-from crewlet.features.landing.checks.machine.pull_inputs import Seen
+from crewlet.features.landing.checks.machine.pull_inputs import PullSnapshot
 from crewlet.features.landing.forge.description import Subject
 from crewlet.features.landing.forge.links import Links
 
@@ -32,8 +32,8 @@ async def ahead_of(skew: timedelta, subjects: Sequence[Subject], links: Links) -
 
 
 def with_reviews(
-    seen: Seen, approvals: Sequence[Review], names: Collection[str], ahead: timedelta
-) -> Seen:
+    seen: PullSnapshot, approvals: Sequence[Review], names: Collection[str], ahead: timedelta
+) -> PullSnapshot:
     """Put the reviews on the node's clock, and add the current `approvals` to people's acts.
 
     An approval with a text that the item has no copy of is words too. That happens before the

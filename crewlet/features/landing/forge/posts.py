@@ -18,7 +18,7 @@ from crewlet.sources import fields
 from crewlet.sources.fields import Payload
 
 MAX_POSTS: Final = 3000
-"""The most posts of one thread, with those on lines. Their wordings share one stored row."""
+"""The most posts of one thread, with those on lines. Their wordings share one stored landing."""
 
 
 class Wording(Struct, frozen=True, array_like=True):
@@ -26,7 +26,7 @@ class Wording(Struct, frozen=True, array_like=True):
     changed_at: float
 
 
-Wordings = dict[str, Wording]
+PostDigests = dict[str, Wording]
 """By the id of a post."""
 
 _UNREAD_EDIT: Final = Wording("", 0.0)
@@ -37,7 +37,7 @@ class Unread(Struct, frozen=True):
     """A post or an edit that the item lacks, and the `wordings` to store once it is copied."""
 
     post: Delivery
-    wordings: Wordings
+    wordings: PostDigests
 
 
 class _Text(Struct, frozen=True):
@@ -74,7 +74,7 @@ class _Text(Struct, frozen=True):
         return Delivery(id, at, self.delivery.event, self.delivery.payload | edit)
 
 
-def unread(posts: Iterable[Delivery], known: Wordings, now: float) -> list[Unread]:
+def unread(posts: Iterable[Delivery], known: PostDigests, now: float) -> list[Unread]:
     """Return the posts and edits that `known` lacks, oldest first. `now` is the forge's time."""
     found = []
     for post in posts:
@@ -91,11 +91,11 @@ def unread(posts: Iterable[Delivery], known: Wordings, now: float) -> list[Unrea
     return sorted(found, key=lambda one: one.post.at)
 
 
-def wordings_of(posts: Iterable[Delivery]) -> Wordings:
+def wordings_of(posts: Iterable[Delivery]) -> PostDigests:
     return {text.id: text.wording for post in posts for text in _texts(post)}
 
 
-def merged(known: Wordings, added: Wordings) -> Wordings:
+def merged(known: PostDigests, added: PostDigests) -> PostDigests:
     """Add wordings to the known ones. An older one, as from a slower reader, replaces none.
 
     Those of deleted posts stay, up to a limit.

@@ -7,13 +7,13 @@ import structlog
 from msgspec.structs import replace
 
 from crewlet.features.landing.checks.machine.hint import without_hint
-from crewlet.features.landing.checks.machine.row import Landing
-from crewlet.features.landing.checks.store import LandingStore
+from crewlet.features.landing.checks.machine.landing import Landing
+from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.landing.forge.description import verdict_of
 from crewlet.features.landing.forge.forges import Forges
 from crewlet.features.landing.forge.hints import Hints
 from crewlet.features.landing.forge.inert import as_markdown
-from crewlet.features.landing.forge.links import Link, Shown, place_of
+from crewlet.features.landing.forge.links import ForgeLink, Shown, repository_key
 from crewlet.features.landing.forge.markup import within
 from crewlet.features.landing.forge.vendors.client import Forge
 from crewlet.features.landing.polling.failures import NO_POSTS, ThreadFailures
@@ -37,7 +37,7 @@ _LOOK_BACK: Final = 10
 """How many of an item's comments are read, up to the one that is posted."""
 
 REPLYING: Final = "automerge"
-"""In place of a turn's id, this marks the replies of checks/consent/comments.py."""
+"""In place of a turn's id, this marks the replies of checks/consent/automerge_comment.py."""
 
 MAX_UNPOSTED: Final = 1000
 """The most comments that may wait for threads that fail. With more, all posting stops."""
@@ -89,7 +89,7 @@ async def _post_undo(forges: Forges, forge: Forge, change: Entry, failures: Thre
     if (item := await read_item(forges.host.state_logs, change.key)) is None:
         return True
     link = await forges.links.of_item(item.id)
-    if link.place != place_of(forge.address) or not (number := link.issue or link.pull):
+    if link.repository != repository_key(forge.address) or not (number := link.issue or link.pull):
         return True
     shown = await forges.links.shown(forge.address)
     await forges.links.set_shown(forge.address, shown | {item.id: Shown(item.key)})
@@ -112,7 +112,7 @@ async def _post(
         return True
     item = shown.value
     link = await forges.links.of_item(item.id)
-    if link.place != place_of(forge.address):
+    if link.repository != repository_key(forge.address):
         return True
     if _is_reply(change):
         number = await _answered_in(forges, change, link, known)
@@ -121,21 +121,21 @@ async def _post(
     if change.by != item.assignee:
         return True
     comment = replace(item.comments[-1], text=without_hint(item.comments[-1].text))
-    rows = await LandingStore(forges.host.store).of_item(item.id)
-    verdict, words = _verdict_and_words(comment, rows)
+    landings = await LandingStore(forges.host.store).of_item(item.id)
+    verdict, words = _verdict_and_words(comment, landings)
     # Until a person writes on the forge, only answers with a check's result are posted there.
     is_private = not (link.replies_to or verdict)
-    if is_private or any(_is_description(comment, row) for row in rows):
+    if is_private or any(_is_description(comment, landing) for landing in landings):
         return True
     is_reached = comment.ask and comment.ask not in forges.host.disabled.known
     asked = forges.host.company().seat(comment.ask) if is_reached else None
     login = asked.account(f"{forge.address.vendor}_login") if asked and not asked.is_agent else ""
     text = _text_of(comment, words, verdict, login)
     hints = Hints(forges, forge)
-    hint = None if comment.ask else await hints.for_reply(item.key, rows)
+    hint = None if comment.ask else await hints.for_reply(item.key, landings)
     if hint is not None:
         text += f"\n\n---\n\n{hint.text}"
-    number = _thread_for(change, item, link, rows)
+    number = _thread_for(change, item, link, landings)
     is_posted = await _posted(forge, failures, number, text, item)
     if is_posted and hint is not None:
         await hints.note(item.id, hint, number)
@@ -164,7 +164,7 @@ def _is_reply(change: Entry) -> bool:
     return change.by == NODE and change.turn == REPLYING
 
 
-async def _answered_in(forges: Forges, reply: Entry, link: Link, known: Freshness) -> int:
+async def _answered_in(forges: Forges, reply: Entry, link: ForgeLink, known: Freshness) -> int:
     """Return the thread of the comment that the node replies to, or 0 if it is from no forge."""
     end = start_of(reply.position)
     earlier = (one for one in link.copies if one.position < end)
@@ -176,7 +176,7 @@ async def _answered_in(forges: Forges, reply: Entry, link: Link, known: Freshnes
     return 0 if any(one.field == "comment" and not one.turn for one in between) else copy.number
 
 
-def _thread_for(change: Entry, item: Detail, link: Link, rows: Sequence[Landing]) -> int:
+def _thread_for(change: Entry, item: Detail, link: ForgeLink, landings: Sequence[Landing]) -> int:
     """Return the number of the issue or pull request that gets the comment.
 
     An answer to a person goes where they wrote. All else goes to the pull request if that is open
@@ -185,7 +185,7 @@ def _thread_for(change: Entry, item: Detail, link: Link, rows: Sequence[Landing]
     earlier = [one for one in item.comments if one.turn != change.turn and one.by != NODE]
     if link.replies_to and earlier and not earlier[-1].turn:
         return link.replies_to
-    is_open = any(row.pull is not None and row.pull.state == "open" for row in rows)
+    is_open = any(landing.pull is not None and landing.pull.state == "open" for landing in landings)
     if is_open or item.state not in OPEN_STATES:
         return link.pull or link.issue
     return link.issue or link.pull
@@ -203,21 +203,27 @@ def _text_of(comment: CommentView, words: str, verdict: str, asked: str) -> str:
     return "\n\n".join(filter(None, parts))
 
 
-def _is_description(comment: CommentView, row: Landing) -> bool:
+def _is_description(comment: CommentView, landing: Landing) -> bool:
     """Whether the pull request's description already has this answer, uncut."""
-    is_of_turn = row.described_in == comment.turn and not comment.ask
-    return is_of_turn and comment.text.strip().endswith(row.description.strip())
+    is_of_turn = landing.described_in == comment.turn and not comment.ask
+    return is_of_turn and comment.text.strip().endswith(landing.description.strip())
 
 
-def _verdict_and_words(comment: CommentView, rows: Sequence[Landing]) -> tuple[str, str]:
+def _verdict_and_words(comment: CommentView, landings: Sequence[Landing]) -> tuple[str, str]:
     """Split a comment into the check's verdict, if any, and the agent's own words.
 
     On the item, the node's lines stand above the answer. They must not be posted as the agent's.
     """
-    for row in rows:
-        if row.check is not None and row.answer and row.source.origin.turn_id == comment.turn:
+    for landing in landings:
+        if (
+            landing.check is not None
+            and landing.answer
+            and landing.source.origin.turn_id == comment.turn
+        ):
             # The node's lines end with a backtick and an empty line, just before the answer.
-            _, start, rest = comment.text.partition(f"`\n\n{row.answer[:_ANSWERS_START]}")
+            _, start, rest = comment.text.partition(f"`\n\n{landing.answer[:_ANSWERS_START]}")
             if start:
-                return row.source.verdict or row.check.text, (start + rest).removeprefix("`\n\n")
+                return landing.source.verdict or landing.check.text, (start + rest).removeprefix(
+                    "`\n\n"
+                )
     return "", comment.text

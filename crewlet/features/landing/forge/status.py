@@ -1,14 +1,14 @@
 """Keeps one status comment current for each item: on its issue, or else on its pull request."""
 
-from crewlet.features.landing.checks.hints import has_several
+from crewlet.features.landing.checks.consent.hints import has_several
 from crewlet.features.landing.checks.machine.advice import Audience
-from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.machine.thread import is_waiting
-from crewlet.features.landing.checks.store import LandingStore
+from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.landing.forge import status_text
 from crewlet.features.landing.forge.board import Board
-from crewlet.features.landing.forge.forges import Forges, seats_by_place
-from crewlet.features.landing.forge.links import Shown, place_of
+from crewlet.features.landing.forge.forges import Forges, seats_by_repository
+from crewlet.features.landing.forge.links import Shown, repository_key
 from crewlet.features.landing.forge.people import logins_of
 from crewlet.features.landing.forge.vendors.client import Forge, unless_refused
 from crewlet.features.landing.polling.failures import NO_POSTS, ThreadFailures
@@ -29,7 +29,7 @@ class Statuses:
         self._links = forges.links
         self._forge = forge
         self._failures = failures
-        self._place = place_of(forge.address)
+        self._repository = repository_key(forge.address)
         self._shown: dict[str, Shown] = {}
 
     async def update(self) -> None:
@@ -43,57 +43,57 @@ class Statuses:
             return
         facts = await survey.facts_about(self._host, items)
         for one in items:
-            row = await self._row(one.id)
-            audience = await self._audience(one, row)
-            state = status_text.of_open(rules.wait_of(one, facts).code, row, audience)
-            await self._show(one.id, one.item.key, state, row)
+            landing = await self._landing(one.id)
+            audience = await self._audience(one, landing)
+            state = status_text.of_open(rules.wait_of(one, facts).code, landing, audience)
+            await self._show(one.id, one.item.key, state, landing)
 
-    async def _audience(self, one: OpenItem, row: Landing | None) -> Audience:
+    async def _audience(self, one: OpenItem, landing: Landing | None) -> Audience:
         """Return the people whom the status tells how to approve, if the work waits for them."""
-        if row is None or not is_waiting(row) or row.is_under_way:
+        if landing is None or not is_waiting(landing) or landing.is_under_way:
             return Audience(())  # it gets no advice
         company = self._host.company()
         return Audience(
-            self._host.disabled.without(company.approvers_of(row.seat)),
+            self._host.disabled.without(company.approvers_of(landing.seat)),
             logins_of(company, self._forge.address.vendor),
-            await has_several(self._host, row, one.id, one.item.key),
+            await has_several(self._host, landing, one.id, one.item.key),
         )
 
     async def _is_here(self, one: OpenItem) -> bool:
         """Whether this is an open item whose status belongs in this repository."""
-        seats = seats_by_place(self._host.company())[self._place]
+        seats = seats_by_repository(self._host.company())[self._repository]
         is_followed = one.id in self._shown or one.item.assignee in seats
         if not is_followed or one.item.state not in OPEN_STATES:
             return False
-        return (await self._links.of_item(one.id)).place == self._place
+        return (await self._links.of_item(one.id)).repository == self._repository
 
     async def _end(self, id: str) -> None:
         """Show the last status of a closed item, and stop following it."""
         key = self._shown[id].key
         item = await Board(self._host).item(key)
-        row = await self._row(id)
+        landing = await self._landing(id)
         state = item.state if item else "dropped"
         if state in OPEN_STATES:
             return
-        text = status_text.of_closed(state, row, is_undone=bool(item and item.undone))
-        is_shown = await self._show(id, key, text, row)
+        text = status_text.of_closed(state, landing, is_undone=bool(item and item.undone))
+        is_shown = await self._show(id, key, text, landing)
         # While its pull request is open, the item may still turn out to be merged.
-        if is_shown and (row is None or not row.has_pull):
+        if is_shown and (landing is None or not landing.has_pull):
             del self._shown[id]
             await self._save()
 
-    async def _row(self, id: str) -> Landing | None:
+    async def _landing(self, id: str) -> Landing | None:
         """Return the landing of the item's own branch, if it has one."""
-        rows = await LandingStore(self._host.store).of_item(id)
-        return next((row for row in rows if not row.is_aside), None)
+        landings = await LandingStore(self._host.store).of_item(id)
+        return next((landing for landing in landings if not landing.is_aside), None)
 
-    async def _show(self, id: str, key: str, state: str, row: Landing | None) -> bool:
+    async def _show(self, id: str, key: str, state: str, landing: Landing | None) -> bool:
         """Make the item's status comment say `state`. Return False if that must be tried again."""
         link = await self._links.of_item(id)
-        if link.issue and row is not None and row.pull is not None and row.pull.number:
-            state += f" Pull request: #{row.pull.number}"
+        if link.issue and landing is not None and landing.pull is not None and landing.pull.number:
+            state += f" Pull request: #{landing.pull.number}"
         new = Shown(key, link.issue or link.pull, state)
-        if link.place != self._place or self._shown.get(id) == new:
+        if link.repository != self._repository or self._shown.get(id) == new:
             return True
         # Store the text as unknown first. After a crash, the comment may have either text.
         self._shown[id] = Shown(key)

@@ -8,8 +8,13 @@ from typing import Final
 from msgspec.structs import replace
 
 from crewlet.common.wording import counted
-from crewlet.features.landing.checks.machine.advice import Audience, Way, way_to_merge, who_objects
-from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.machine.advice import (
+    Audience,
+    RequiredSteps,
+    steps_to_merge,
+    who_objects,
+)
+from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.machine.snapshot import head_of, pull_of
 
 _OPERATOR: Final = "**Waiting for the person who runs crewlet.** `crewlet report` says why."
@@ -36,46 +41,46 @@ _WAITS: Final = {
 """The status for each code of what an open item waits for (see stalls/rules.py)."""
 
 
-def of_closed(state: str, row: Landing | None, *, is_undone: bool = False) -> str:
+def of_closed(state: str, landing: Landing | None, *, is_undone: bool = False) -> str:
     """Return the status of an item that is done or dropped."""
     if is_undone:
         return "**Undone.** Its work was merged, and taken out again."
     if state != "done":
         return "**Dropped.** No agent works on this any more."
-    return "**Merged.**" if row is not None and row.state == "merged" else "**Done.**"
+    return "**Merged.**" if landing is not None and landing.state == "merged" else "**Done.**"
 
 
-def of_open(wait: str, row: Landing | None, audience: Audience = _ANY_READER) -> str:
+def of_open(wait: str, landing: Landing | None, audience: Audience = _ANY_READER) -> str:
     """Return the status of an open item.
 
-    `wait` is the code of what it waits for, and `row` the state of its branch, if it has one.
+    `wait` is the code of what it waits for, and `landing` the state of its branch, if it has one.
     """
-    if row is None or wait == "working":
+    if landing is None or wait == "working":
         return _WAITS.get(wait, _OPERATOR)
-    if row.state == "reviewing":
+    if landing.state == "reviewing":
         return _WORKING
-    if row.state == "declined":
-        way = _way(row, audience)
+    if landing.state == "declined":
+        way = _way(landing, audience)
         how = f"An {_yes(way)}" if way.needs_approver else "An approving review"
-        return f"**Not merged:** it has no yes.{_objects(row, audience)} {how} merges it."
-    if row.state == "failed" and row.mender == "person" and wait == "question":
+        return f"**Not merged:** it has no yes.{_objects(landing, audience)} {how} merges it."
+    if landing.state == "failed" and landing.mender == "person" and wait == "question":
         return "**Waiting for a person:** the work does not pass. A comment reaches the agent."
-    if row.has_pull and (wait in ("forge", "review") or row.state == "waiting"):
-        return _of_pull(row, audience)
+    if landing.has_pull and (wait in ("forge", "review") or landing.state == "waiting"):
+        return _of_pull(landing, audience)
     return _WAITS.get(wait, _OPERATOR)
 
 
-def _of_pull(row: Landing, audience: Audience) -> str:
+def _of_pull(landing: Landing, audience: Audience) -> str:
     """Return the status of work on an open pull request: who or what must act next."""
-    pull = pull_of(row)
-    head = head_of(row)
-    if row.is_under_way:
-        is_next = head.green_since and (head.place or head.queued_since)
+    pull = pull_of(landing)
+    head = head_of(landing)
+    if landing.is_under_way:
+        is_next = head.green_since and (head.queue_entry or head.queued_since)
         return "**Waiting for its turn to merge.**" if is_next else "**Waiting for CI.**"
-    if row.state == "waiting" and head.waiver:
+    if landing.state == "waiting" and head.waiver:
         return "**Waiting for a person:** CI has not passed, and the agent cannot mend that."
-    way = _way(row, audience)
-    objects = _objects(row, audience)
+    way = _way(landing, audience)
+    objects = _objects(landing, audience)
     and_a_yes = f" and for an {_yes(way)}" if way.needs_approver else ""
     if way.needs_dismissal:
         return f"**Waiting for a person** to dismiss a request for changes{and_a_yes}.{objects}"
@@ -83,44 +88,44 @@ def _of_pull(row: Landing, audience: Audience) -> str:
         return f"**Waiting for a review** by {audience.listed(way.reviewers)}{and_a_yes}.{objects}"
     if and_a_yes and way.needs_review:
         return f"**Waiting for an approving review,**{and_a_yes}.{objects}"
-    if and_a_yes and row.state == "waiting":
+    if and_a_yes and landing.state == "waiting":
         return f"**Waiting for a yes.**{objects} An {_yes(way)} merges it."
-    if row.reviewers:
-        names = ", ".join(f"`{one}`" for one in row.reviewers)
+    if landing.reviewers:
+        names = ", ".join(f"`{one}`" for one in landing.reviewers)
         return f"**Waiting for a review** by {names}.{objects}"
-    if row.state == "waiting":
+    if landing.state == "waiting":
         return f"**Waiting for a yes:** an approving review, or an {_yes(way)}."
-    if row.reviewers is not None:
+    if landing.reviewers is not None:
         return "**Waiting for an approving review.**"
     return "**Waiting for a person to merge it.**" if pull.merge == "off" else _OPERATOR
 
 
-def _way(row: Landing, audience: Audience) -> Way:
+def _way(landing: Landing, audience: Audience) -> RequiredSteps:
     """Work out which reviews, comments or commands would merge the work (advice.py)."""
-    pull = pull_of(row)
+    pull = pull_of(landing)
     objections = pull.objections
-    if row.refused_at is not None and not row.is_claimed:  # the last read may be older
+    if landing.refused_at is not None and not landing.is_claimed:  # the last read may be older
         objections = replace(objections, needs_approver=True)
-    logins = () if row.state == "declined" else row.reviewers or ()
+    logins = () if landing.state == "declined" else landing.reviewers or ()
     asked = [one for one in objections.reviewers if audience.name_of(one) in logins]
-    has_yes = bool(row.approved_by) or pull.merge == "off"
-    return way_to_merge(row, objections, audience, has_yes=has_yes, reviewers=asked)
+    has_yes = bool(landing.approved_by) or pull.merge == "off"
+    return steps_to_merge(landing, objections, audience, has_yes=has_yes, reviewers=asked)
 
 
-def _yes(way: Way) -> str:
+def _yes(way: RequiredSteps) -> str:
     """Name the comment or command that approves. The caller puts "an" before it."""
     if way.comment:
         return f"approver's comment `{way.comment}`"
     return f"approver's command `{way.command}`"
 
 
-def _objects(row: Landing, audience: Audience) -> str:
+def _objects(landing: Landing, audience: Audience) -> str:
     """Return a sentence on whose comments hold the work up, or ''.
 
     It is left out if all of them have requested changes, which the forge shows by itself.
     """
-    pull = pull_of(row)
-    if row.approved_by or set(pull.objections.by) <= {one.by for one in pull.vetoes}:
+    pull = pull_of(landing)
+    if landing.approved_by or set(pull.objections.by) <= {one.by for one in pull.vetoes}:
         return ""
     return f" {who_objects(pull.objections, audience)}."
 

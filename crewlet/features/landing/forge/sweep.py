@@ -36,10 +36,10 @@ async def sweep(forges: Forges) -> None:
     # Several items can share a pull request, whose row names only one of them.
     open_ids = {one.id for one in (await survey.open_items(host)).items}
     for id, link in by_item.items():
-        own = {(link.place, number) for number in (link.issue, link.pull)} & threads.keys()
+        own = {(link.repository, number) for number in (link.issue, link.pull)} & threads.keys()
         if id in open_ids:
             ended -= own
         elif own and own <= ended:
             await links.erase_item(id)
-    for place, number in ended:
-        await links.erase_thread(place, number)
+    for repository, number in ended:
+        await links.erase_thread(repository, number)

@@ -11,10 +11,10 @@ from msgspec.structs import replace
 from crewlet.features.landing.checks.lineage.elsewhere import ForgeThreads
 from crewlet.features.landing.checks.machine.acts import Act
 from crewlet.features.landing.checks.machine.inputs import Stale
-from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.forge.forges import Forges, address_for, reason_of
 from crewlet.features.landing.forge.issues import COMMENT_BYTES
-from crewlet.features.landing.forge.links import Link
+from crewlet.features.landing.forge.links import ForgeLink
 from crewlet.features.outbound.failure import PostFailed
 from crewlet.features.work.tracker.lookup import read_item
 from crewlet.features.work.tracker.requesters import Requesters
@@ -25,20 +25,20 @@ class LinkedThreads(ForgeThreads, Requesters):
         self._forges = forges
         self._host = forges.host
         self._links = forges.links
-        self._loaded: dict[str, Link] | None = None
+        self._loaded: dict[str, ForgeLink] | None = None
 
     async def complete(self, item_id: str, acts: Sequence[Act]) -> tuple[list[Act], str]:
         if self._loaded is None:
             link = await self._links.of_item(item_id)
         else:
-            link = self._loaded.get(item_id) or Link()
+            link = self._loaded.get(item_id) or ForgeLink()
         return [*(_as_written(one, link) for one in acts), *link.uncopied], link.login
 
-    async def read_again(self, row: Landing) -> str:
+    async def read_again(self, landing: Landing) -> str:
         from crewlet.features.landing.forge.intake.lineage import read_again
 
         try:
-            await read_again(self._forges, row)
+            await read_again(self._forges, landing)
         except (PostFailed, Stale) as error:
             return reason_of(error)
         return ""
@@ -60,7 +60,7 @@ class LinkedThreads(ForgeThreads, Requesters):
         return "" if seat is None or seat.is_agent else seat.handle
 
 
-def _as_written(post: Act, link: Link) -> Act:
+def _as_written(post: Act, link: ForgeLink) -> Act:
     """If the post is a copy from the forge, give it the time and place of its original.
 
     `link.copying` covers a copy that is on the item already, but whose position is not stored yet.

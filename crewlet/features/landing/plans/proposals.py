@@ -51,13 +51,13 @@ async def take(host: Host, ending: Ending) -> None:
                 raise StoreUnavailable(f"the broker did not confirm the plan of {plan.key}")
 
 
-async def _has_asked(host: Host, goal: Detail, seat: str, turn_id: str, place: str) -> bool:
+async def _has_asked(host: Host, goal: Detail, seat: str, turn_id: str, conversation: str) -> bool:
     """Whether the seat waits for the answer to a question, which will start a further turn."""
     own = (one for one in goal.comments if (one.by, one.turn) == (seat, turn_id))
     if any(one.ask and not one.answered_in for one in own):
         return True
     channels = (one.channel for one in await ChannelStore(host.store).all())
-    return any((x.asker, x.asked_in) == (seat, place) for x in channels if x.state == "open")
+    return any((x.asker, x.asked_in) == (seat, conversation) for x in channels if x.state == "open")
 
 
 def _said(goal: Detail, seat: str, turn_id: str, answer: str) -> str:

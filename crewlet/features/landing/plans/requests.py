@@ -18,7 +18,7 @@ from crewlet.errors import CrewletError, StoreUnavailable
 from crewlet.events.bodies import WorkItem
 from crewlet.events.ids import new_id
 from crewlet.features.approvals.wording import canonical, fitted
-from crewlet.features.landing.checks.marks.messages import person_named
+from crewlet.features.landing.checks.recording.messages import person_named
 from crewlet.features.landing.plans import rules
 from crewlet.features.work.tracker import plans
 from crewlet.features.work.tracker.arguments import Arguments

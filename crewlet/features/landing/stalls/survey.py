@@ -20,9 +20,9 @@ from crewlet.broker.letter_reads import letter_heads
 from crewlet.company import Company
 from crewlet.errors import CrewletError
 from crewlet.features.delegation.a2a.store import ChannelStore
-from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.machine.thread import is_waiting, was_shown
-from crewlet.features.landing.checks.store import LandingStore
+from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.landing.stalls.rules import Facts, Wait
 from crewlet.features.landing.stalls.seats import states_of
 from crewlet.features.work.tracker.arguments import Arguments
@@ -78,11 +78,15 @@ async def facts_about(host: Host, items: Sequence[OpenItem]) -> Facts:
     runs = await host.runs.all() if items else ()
     runs = [run for run in runs if company.seat(run.handle)]  # a removed seat moves no item
     pending = await _pending(host, runs) if items else {}
-    rows = await LandingStore(host.store).open() if items and company.workspaces else []
-    landings = [row for row in rows if row.seat in company.workspaces and not row.in_turn]
+    landings = await LandingStore(host.store).open() if items and company.workspaces else []
+    landings = [
+        landing
+        for landing in landings
+        if landing.seat in company.workspaces and not landing.in_turn
+    ]
     now = host.clock.now()
     current_keys = {key: one.item.key for one in items for key in one.former_keys}
-    landings = [_with_keys(row, current_keys) for row in landings]
+    landings = [_with_keys(landing, current_keys) for landing in landings]
     return Facts(
         company=company,
         now=now,
@@ -90,60 +94,69 @@ async def facts_about(host: Host, items: Sequence[OpenItem]) -> Facts:
         seats=await states_of(host, (handle for handle in agents if handle in wanted)),
         with_mail=with_mail,
         pending=_of_landings(landings, with_mail) | pending,
-        merging={key: row.seat for row in landings if _needs_no_review(row) for key in row.keys},
+        merging={
+            key: landing.seat
+            for landing in landings
+            if _needs_no_review(landing)
+            for key in landing.keys
+        },
         mergeable=_mergeable(landings, company, now),
         disabled=host.disabled.known,
     )
 
 
-def _with_keys(row: Landing, current: Mapping[str, str]) -> Landing:
-    """Give the row its items' current keys, which change with a move to another project."""
-    items = tuple(replace(one, key=current.get(one.key, one.key)) for one in row.items)
-    return replace(row, items=items)
+def _with_keys(landing: Landing, current: Mapping[str, str]) -> Landing:
+    """Give the landing its items' current keys, which change with a move to another project."""
+    items = tuple(replace(one, key=current.get(one.key, one.key)) for one in landing.items)
+    return replace(landing, items=items)
 
 
-def _needs_no_review(row: Landing) -> bool:
+def _needs_no_review(landing: Landing) -> bool:
     """Whether the item's merge is requested, under way or done.
 
-    The row is asked, because it changes before the request and the item's state do.
+    The landing is asked, because it changes before the request and the item's state do.
     """
-    return row.is_under_way or row.state in ("waiting", "merged")
+    return landing.is_under_way or landing.state in ("waiting", "merged")
 
 
 def _mergeable(
-    rows: Sequence[Landing], company: Company, now: datetime
+    landings: Sequence[Landing], company: Company, now: datetime
 ) -> dict[tuple[str, str], str]:
     """Return the commit that `crewlet approve` on an item would merge, by item and seat.
 
     An item with two waiting branches has none, because the comment could mean either.
     """
-    waiting = [(key, row) for row in rows if is_waiting(row) for key in row.keys]
+    waiting = [
+        (key, landing) for landing in landings if is_waiting(landing) for key in landing.keys
+    ]
     branches = Counter(key for key, _ in waiting)
     return {
-        (key, row.seat): row.head
-        for key, row in waiting
-        if branches[key] == 1 and was_shown(row, now) and company.workspaces[row.seat].merges
-        if row.is_mergeable or row.state == "approved"
+        (key, landing.seat): landing.head
+        for key, landing in waiting
+        if branches[key] == 1
+        and was_shown(landing, now)
+        and company.workspaces[landing.seat].merges
+        if landing.is_mergeable or landing.state == "approved"
     }
 
 
-def _of_landings(rows: Sequence[Landing], with_mail: Set[str]) -> dict[str, Wait]:
+def _of_landings(landings: Sequence[Landing], with_mail: Set[str]) -> dict[str, Wait]:
     """Return what each item's branch waits for, by the item's conversation.
 
     Waiting for the agent to read news counts only if the agent has mail. Without it, nothing would
     wake the agent, so the item must be chased.
     """
     found: dict[str, Wait] = {}
-    for row in rows:
-        code = row.hold.code if row.hold else "queued"
-        if row.waits_for and (code != "unread" or row.seat in with_mail):
-            subject = (row.has_pull and row.pull and row.pull.url) or "its work"
-            wait = Wait(code, f"{subject} waits for {row.waits_for}")
-        elif row.has_pull and row.state == "pushed" and row.seat in with_mail:
+    for landing in landings:
+        code = landing.hold.code if landing.hold else "queued"
+        if landing.waits_for and (code != "unread" or landing.seat in with_mail):
+            subject = (landing.has_pull and landing.pull and landing.pull.url) or "its work"
+            wait = Wait(code, f"{subject} waits for {landing.waits_for}")
+        elif landing.has_pull and landing.state == "pushed" and landing.seat in with_mail:
             wait = Wait("check", "its new commit waits for its check")
         else:
             continue
-        found |= {f"{TRACKER}:{key}": wait for key in row.keys}
+        found |= {f"{TRACKER}:{key}": wait for key in landing.keys}
     return found
 
 

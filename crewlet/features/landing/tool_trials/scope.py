@@ -54,8 +54,8 @@ def _latest_checkout(job: Job) -> Path | None:
 @asynccontextmanager
 async def _opened(job: Job, latest: Path | None) -> AsyncIterator[Scope]:
     async with AsyncExitStack() as stack:
-        place = nullcontext(latest) if latest else _temporary_checkout(job)
-        checkout = await stack.enter_async_context(place)
+        context = nullcontext(latest) if latest else _temporary_checkout(job)
+        checkout = await stack.enter_async_context(context)
         clone = (await workspaces_of(job).repository(job.spec)).clone.path
         yield await stack.enter_async_context(sandbox_of_a_server(job, checkout, [clone]))
 

@@ -16,9 +16,9 @@ from crewlet.agents.workspaces.git import GitFailed
 from crewlet.common.chores import Chore
 from crewlet.errors import SeatBlocked, StoreUnavailable
 from crewlet.features.approvals.feature import verdict_of_approver
-from crewlet.features.landing.checks.keeper import Keeper, Keepers
 from crewlet.features.landing.checks.machine.inputs import Stale
 from crewlet.features.landing.checks.machine.verdict import one_line
+from crewlet.features.landing.checks.merging.controller import LandingController, LandingControllers
 from crewlet.features.landing.undo.results import UndoBegun, UndoPreview
 from crewlet.features.work.tracker.fields import MAX_REASON
 from crewlet.framework.domains.verbs import refused
@@ -94,13 +94,13 @@ async def undo(host: Host, args: UndoCommand, caller: Caller) -> Rows:
     by = _approver(host, args.handle, caller)
     with _refusing():
         wanted = await wanted_for(host, args.key)
-        for seat in {one.row.seat for one in wanted.merges} & host.company().workspaces.keys():
+        for seat in {one.landing.seat for one in wanted.merges} & host.company().workspaces.keys():
             _approver(host, seat, caller)
         if wanted.merges and (wanted.seat != args.handle or args.shown not in ("", wanted.listing)):
             raise Refused("not_so", f"this is not what the undo of {wanted.key} is now; look again")
-        if (keeper := _keepers(host).latest(args.handle)) is None:
+        if (controller := _controllers(host).latest(args.handle)) is None:
             raise Refused("not_so", f"{args.handle} is just starting; try again")
-        begun = await begin(keeper, wanted, by, one_line(args.reason, MAX_REASON))
+        begun = await begin(controller, wanted, by, one_line(args.reason, MAX_REASON))
     yield begun
 
 
@@ -125,10 +125,10 @@ def _refusing() -> Iterator[None]:
         raise Refused("not_so", f"the revert cannot be made: {error}") from None
 
 
-def _keepers(host: Host) -> Keepers:
-    keepers = host.find(Keepers)
-    assert keepers is not None
-    return keepers
+def _controllers(host: Host) -> LandingControllers:
+    controllers = host.find(LandingControllers)
+    assert controllers is not None
+    return controllers
 
 
 def _merges(host: Host, handle: str) -> bool:
@@ -138,17 +138,17 @@ def _merges(host: Host, handle: str) -> bool:
 async def _watch(host: Host, handle: str, lease: SeatLease) -> None:
     from crewlet.features.landing.undo.watch import RevertWatch
 
-    look = partial(_look, _keepers(host).of(handle, lease.fence), RevertWatch(host, handle))
+    look = partial(_look, _controllers(host).of(handle, lease.fence), RevertWatch(host, handle))
     await host.chores.run(Chore(f"reverts {handle}", look, LOOK_S, first_s=FIRST_S))
 
 
-async def _look(keeper: Keeper, watch: RevertWatch) -> None:
+async def _look(controller: LandingController, watch: RevertWatch) -> None:
     """File the item of each revert that a crash has left without one, and search the base."""
     from crewlet.features.landing.undo.starting import with_item
 
     with suppress(Fenced):  # the task is about to be stopped
-        for row in list(keeper.rows.values()):
-            await with_item(keeper, row)
+        for landing in list(controller.landings.values()):
+            await with_item(controller, landing)
     try:
         await watch.look()
     except GitFailed as error:

@@ -6,11 +6,11 @@ from typing import Final
 from msgspec.structs import replace
 
 from crewlet.agents.workspaces.repository import SUBJECT_CHARS, Commit
+from crewlet.features.landing.checks.git.repositories import is_same_repo
 from crewlet.features.landing.checks.git.reverting import paths_of
 from crewlet.features.landing.checks.judging.undoing import only_paths
 from crewlet.features.landing.checks.machine.verdict import one_line
-from crewlet.features.landing.checks.merges import Merge
-from crewlet.features.landing.checks.repositories import is_same_repo
+from crewlet.features.landing.checks.merging.history import Merge
 from crewlet.features.landing.undo.results import LaterChange, MergeToUndo, OpenWork, UndoPreview
 from crewlet.features.landing.undo.revert import Revert, Wanted, revert_of
 from crewlet.features.work.tracker.lookup import read_item
@@ -87,13 +87,17 @@ async def _open_work(host: Host, wanted: Wanted, files: set[str]) -> list[OpenWo
     for one in (item for item in wanted.work.items if item.is_open):
         why = "is open" if one.key == wanted.key else f"is a part of {wanted.key}"
         found[one.key] = OpenWork(one.key, one.title, why)
-    repo = wanted.merges[0].row.repo
-    for row in wanted.open_rows:
-        if row.undo is not None or not row.has_work or not is_same_repo(host, row.repo, repo):
+    repo = wanted.merges[0].landing.repo
+    for landing in wanted.open_landings:
+        if (
+            landing.undo is not None
+            or not landing.has_work
+            or not is_same_repo(host, landing.repo, repo)
+        ):
             continue
-        shared = [one.path for one in row.work.files if one.path in files]
-        for key in (row.keys or [row.branch]) if shared else ():
-            item = await read_item(host.state_logs, key, stale=True) if row.keys else None
+        shared = [one.path for one in landing.work.files if one.path in files]
+        for key in (landing.keys or [landing.branch]) if shared else ():
+            item = await read_item(host.state_logs, key, stale=True) if landing.keys else None
             earlier = f"{found[key].why}, and " if key in found else ""
             why = f"{earlier}changes {listed(shared)}"
             found[key] = OpenWork(key, item.title if item else "", why)

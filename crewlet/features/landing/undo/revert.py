@@ -10,19 +10,19 @@ from crewlet.agents.conversation.log_store import digest_of
 from crewlet.agents.workspaces.clone import HEADS
 from crewlet.agents.workspaces.repository import Repository
 from crewlet.common.wording import argument
+from crewlet.features.landing.checks.git.repositories import canonical_url, is_same_repo
 from crewlet.features.landing.checks.git.reverting import Applied, applied, tree_of
-from crewlet.features.landing.checks.lineage.sources import Sources
-from crewlet.features.landing.checks.machine.row import Item, Landing
+from crewlet.features.landing.checks.lineage.read_cache import ReadCache
+from crewlet.features.landing.checks.machine.landing import Item, Landing
 from crewlet.features.landing.checks.machine.undo import Span, Target
-from crewlet.features.landing.checks.merges import (
+from crewlet.features.landing.checks.merging.history import (
     Merge,
     change_of,
     merges_of,
     newest_first,
     targets_of,
 )
-from crewlet.features.landing.checks.repositories import is_same_repo, place_of
-from crewlet.features.landing.checks.store import LandingStore
+from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.work.tracker.queries import OneItem
 from crewlet.features.work.tracker.reads.undoing import MAX_PARTS, UNDOABLE, Undoable
 from crewlet.framework.feature import Host
@@ -40,14 +40,14 @@ class Wanted(Struct, frozen=True):
     - `merges` are those that are not undone yet. There are none after an undo.
     - `seat` lands the revert.
     - `under_way` is the landing of an undo of these merges that has not ended, if any.
-    - `open_rows` are all open landings.
+    - `open_landings` are all open landings.
     """
 
     work: Undoable
     merges: Sequence[Merge]
     seat: str
     under_way: Landing | None
-    open_rows: Sequence[Landing]
+    open_landings: Sequence[Landing]
 
     @property
     def key(self) -> str:
@@ -78,9 +78,9 @@ class Revert(Struct, frozen=True):
 async def wanted_for(host: Host, key: str) -> Wanted:
     """Read what an undo of the item takes out. Raises Refused, LogRefusal and StoreUnavailable."""
     # The landings come first: one stays open until its items say that they are undone.
-    open_rows = await LandingStore(host.store).open()
+    open_landings = await LandingStore(host.store).open()
     try:
-        work = await Sources(host, exact=True).read(UNDOABLE, OneItem(key=key))
+        work = await ReadCache(host, exact=True).read(UNDOABLE, OneItem(key=key))
     except Rejected, ValueError:
         raise Refused("not_found", f"there is no item {key[:SHOWN]!r}") from None
     key = work.items[0].key
@@ -95,50 +95,52 @@ async def wanted_for(host: Host, key: str) -> Wanted:
         )
         raise Refused("not_so", f"{key} has no merged work{stop}")
     _expect_one_base(host, key, merges)
-    under_way = _under_way(host, merges, open_rows)
+    under_way = _under_way(host, merges, open_landings)
     seat = under_way.seat if under_way else _seat_for(host, merges or found)
-    return Wanted(work, merges, seat, under_way, open_rows)
+    return Wanted(work, merges, seat, under_way, open_landings)
 
 
 def _expect_one_base(host: Host, key: str, merges: Sequence[Merge]) -> None:
-    bases = {(place_of(host, one.row.repo), one.row.base): one for one in merges}
+    bases = {(canonical_url(host, one.landing.repo), one.landing.base): one for one in merges}
     if len(bases) > 1:
         parts = listed([one.items[0].key for one in bases.values()])
         why = f"the work of {key} was merged into several repositories or branches"
         raise Refused("not_so", f"{why}; undo its parts one by one, such as {parts}")
 
 
-def _under_way(host: Host, merges: Sequence[Merge], rows: Sequence[Landing]) -> Landing | None:
+def _under_way(host: Host, merges: Sequence[Merge], landings: Sequence[Landing]) -> Landing | None:
     """Return the open revert of these merges. Raises Refused if one has only some of them."""
     commits = {one.commit for one in merges}
-    for row in (one for one in rows if is_undoing(host, one)):
-        assert row.undo is not None
-        if row.undo.merges == commits:
-            return row
-        if row.undo.merges & commits:
-            name = ", ".join(row.keys) or row.branch
-            raise Refused("not_so", f"{name} is undoing {row.undo.key}; wait for it, or drop it")
+    for landing in (one for one in landings if is_undoing(host, one)):
+        assert landing.undo is not None
+        if landing.undo.merges == commits:
+            return landing
+        if landing.undo.merges & commits:
+            name = ", ".join(landing.keys) or landing.branch
+            raise Refused(
+                "not_so", f"{name} is undoing {landing.undo.key}; wait for it, or drop it"
+            )
     return None
 
 
-def is_undoing(host: Host, row: Landing) -> bool:
+def is_undoing(host: Host, landing: Landing) -> bool:
     """Whether this open landing is a revert that may still land, or is just being recorded."""
-    is_wanted = row.undo is not None and not row.merges and row.state != "withdrawn"
-    return is_wanted and row.seat in host.company().workspaces
+    is_wanted = landing.undo is not None and not landing.merges and landing.state != "withdrawn"
+    return is_wanted and landing.seat in host.company().workspaces
 
 
 def _seat_for(host: Host, merges: Sequence[Merge]) -> str:
     """Return the seat of the last merge if it still merges there, or else another that does."""
-    row = max((one.row for one in merges), key=lambda one: one.changed_at)
+    landing = max((one.landing for one in merges), key=lambda one: one.changed_at)
     seats = [
         seat
         for seat, spec in host.company().workspaces.items()
-        if spec.merges and spec.check and is_same_repo(host, spec.repo, row.repo)
+        if spec.merges and spec.check and is_same_repo(host, spec.repo, landing.repo)
     ]
     if not seats:
-        why = f"no seat merges into the repository of {row.branch} now"
+        why = f"no seat merges into the repository of {landing.branch} now"
         raise Refused("not_so", f"{why}; give one its `repo`, `check` and `merge`, or use git")
-    return row.seat if row.seat in seats else seats[0]
+    return landing.seat if landing.seat in seats else seats[0]
 
 
 async def revert_of(host: Host, wanted: Wanted) -> Revert:
@@ -146,7 +148,7 @@ async def revert_of(host: Host, wanted: Wanted) -> Revert:
     if (workspaces := host.workspaces()) is None:
         raise Refused("not_so", "this node has no data folder for a clone of the repository")
     repository = await workspaces.repository(host.company().workspaces[wanted.seat])
-    base_name = wanted.merges[0].row.base
+    base_name = wanted.merges[0].landing.base
     if not (base := (await repository.fetch(base_name)).get(HEADS + base_name)):
         raise Refused("not_so", f"{wanted.key} was merged into {base_name}, which is gone")
     merges = await newest_first(repository, base, wanted.merges)

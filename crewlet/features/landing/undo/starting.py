@@ -1,6 +1,6 @@
 """Begins an undo: pushes the revert, stores its landing, and files the item that it lands under.
 
-Functions raise Refused, and the errors of `Keeper`, `Repository` and the tracker.
+Functions raise Refused, and the errors of `LandingController`, `Repository` and the tracker.
 """
 
 from itertools import count
@@ -9,16 +9,16 @@ from actors.admin import Refused
 from crewlet.agents.workspaces.clone import HEADS
 from crewlet.agents.workspaces.service import origin_of
 from crewlet.common.wording import argument
+from crewlet.features.landing.checks.background.lander import job_for
 from crewlet.features.landing.checks.git.reverting import commit_as
 from crewlet.features.landing.checks.git.work import work_on
-from crewlet.features.landing.checks.keeper import Keeper, is_in_turn
-from crewlet.features.landing.checks.lander import job_for
 from crewlet.features.landing.checks.machine import inputs
-from crewlet.features.landing.checks.machine.row import Item, Landing, new_landing
+from crewlet.features.landing.checks.machine.landing import Item, Landing, new_landing
 from crewlet.features.landing.checks.machine.undo import Undo
 from crewlet.features.landing.checks.machine.undo_rules import may_start_again
-from crewlet.features.landing.checks.marks.messages import person_named
+from crewlet.features.landing.checks.merging.controller import LandingController, is_in_turn
 from crewlet.features.landing.checks.people.undone import note_undo, note_undone
+from crewlet.features.landing.checks.recording.messages import person_named
 from crewlet.features.landing.forge.board import Board
 from crewlet.features.landing.forge.markup import closing_nothing
 from crewlet.features.landing.undo.preview import MAX_LISTED
@@ -30,28 +30,28 @@ from crewlet.storage.statelog.envelope import SYSTEM, Author
 from crewlet.turns.contract.branch import Branch, listed, shown
 
 
-async def begin(keeper: Keeper, wanted: Wanted, by: str, reason: str) -> UndoBegun:
+async def begin(controller: LandingController, wanted: Wanted, by: str, reason: str) -> UndoBegun:
     """Begin the undo in the name of the approver `by`. A repeat begins no second one.
 
     A revert that has stopped is made again on the current base, unless others have worked on it.
     """
-    host, key = keeper.host, wanted.key
+    host, key = controller.host, wanted.key
 
     def answer(note: str, *, changed: bool, item: str = "") -> UndoBegun:
         return UndoBegun(target=key, node=host.node_id, changed=changed, note=note, item=item)
 
     if not wanted.merges:
         return answer(f"{key} is undone already", changed=False)
-    blank = wanted.under_way or await _new_row(keeper, wanted)
-    async with keeper.alone(blank) as apply:
-        row = before = await apply(None)
-        if not row.head or (may_start_again(row) and not is_in_turn(keeper, row)):
+    blank = wanted.under_way or await _new_landing(controller, wanted)
+    async with controller.locked(blank) as apply:
+        landing = before = await apply(None)
+        if not landing.head or (may_start_again(landing) and not is_in_turn(controller, landing)):
             revert = await revert_of(host, wanted)
-            reason = reason or (row.undo.reason if row.undo else "")
+            reason = reason or (landing.undo.reason if landing.undo else "")
             name = person_named(host.company(), by)
-            if revert.is_empty and not row.head:
+            if revert.is_empty and not landing.head:
                 await note_undo(host, revert.targets, name, reason, revert.base)
-                await note_undone(host, row.repo, revert.targets, revert.base)
+                await note_undone(host, landing.repo, revert.targets, revert.base)
                 return answer(f"{revert.base_name} no longer had this work", changed=True)
             undo = Undo(
                 key=key,
@@ -61,46 +61,46 @@ async def begin(keeper: Keeper, wanted: Wanted, by: str, reason: str) -> UndoBeg
                 targets=revert.targets,
                 conflicts=tuple(map(shown, revert.result.conflicts[:MAX_LISTED])),
             )
-            if pushed := await _pushed(keeper, row, revert, undo, wanted):
-                row = await apply(pushed)
-    changed = row != before
-    item = (await with_item(keeper, row)).keys[0]
+            if pushed := await _pushed(controller, landing, revert, undo, wanted):
+                landing = await apply(pushed)
+    changed = landing != before
+    item = (await with_item(controller, landing)).keys[0]
     note = f"{item} has the revert" if changed else f"{item} is undoing it already"
     return answer(note, changed=changed, item=item)
 
 
-async def _new_row(keeper: Keeper, wanted: Wanted) -> Landing:
-    """Return the row for the revert's branch. Its name is the same when a command is repeated."""
-    repo = keeper.host.company().workspaces[keeper.seat].repo
-    stem = f"crewlet/{keeper.seat}/undo-{wanted.key.lower()}-{wanted.listing[:7]}"
+async def _new_landing(controller: LandingController, wanted: Wanted) -> Landing:
+    """Return the landing for the revert. A repeated command gets the same branch."""
+    repo = controller.host.company().workspaces[controller.seat].repo
+    stem = f"crewlet/{controller.seat}/undo-{wanted.key.lower()}-{wanted.listing[:7]}"
     for number in count(1):
-        blank = new_landing(repo, keeper.seat, stem if number == 1 else f"{stem}-{number}")
-        row = await keeper.store.get(blank.id)
+        blank = new_landing(repo, controller.seat, stem if number == 1 else f"{stem}-{number}")
+        landing = await controller.store.get(blank.id)
         # Another command has just stored that one, if it was not among the open ones a moment ago.
-        if row is None or (
-            row.is_open and row not in wanted.open_rows and row.state != "withdrawn"
+        if landing is None or (
+            landing.is_open and landing not in wanted.open_landings and landing.state != "withdrawn"
         ):
             return blank
     raise AssertionError
 
 
 async def _pushed(
-    keeper: Keeper, row: Landing, revert: Revert, undo: Undo, wanted: Wanted
+    controller: LandingController, landing: Landing, revert: Revert, undo: Undo, wanted: Wanted
 ) -> inputs.Reverted | None:
-    """Push the revert to the row's branch. Return None if a person has pushed there since."""
+    """Push the revert to the landing's branch. Return None if a person has pushed there since."""
     repository = revert.repository
-    # Without a row, the branch exists only if a crash has followed its push.
-    tip = (await repository.fetch(row.branch)).get(HEADS + row.branch, "")
-    if row.head and tip not in ("", row.head):
+    # Without a landing, the branch exists only if a crash has followed its push.
+    tip = (await repository.fetch(landing.branch)).get(HEADS + landing.branch, "")
+    if landing.head and tip not in ("", landing.head):
         return None
-    author = origin_of(job_for(keeper, row).seat, repository.url, row.branch)
+    author = origin_of(job_for(controller, landing).seat, repository.url, landing.branch)
     message = _message(undo, wanted.work.items[0].title, revert)
     head = await commit_as(repository, author, revert.result.tree, [revert.base], message)
-    await keeper.check_fence()
-    await repository.push(row.branch, tip, head)
+    await controller.check_fence()
+    await repository.push(landing.branch, tip, head)
     files = await repository.clone.changes(revert.base, head)
-    branch = Branch(name=row.branch, head=head, base=revert.base, files=files)
-    work = await work_on(branch, keeper.seat, repository)
+    branch = Branch(name=landing.branch, head=head, base=revert.base, files=files)
+    work = await work_on(branch, controller.seat, repository)
     return inputs.Reverted(undo, work, revert.base_name, revert.base)
 
 
@@ -111,40 +111,40 @@ def _message(undo: Undo, title: str, revert: Revert) -> str:
     return closing_nothing("\n\n".join(filter(None, parts)))
 
 
-async def with_item(keeper: Keeper, row: Landing) -> Landing:
-    """File the revert's item, unless it has one, and return the row with it.
+async def with_item(controller: LandingController, landing: Landing) -> Landing:
+    """File the revert's item, unless it has one, and return the landing with it.
 
     The item's author is the node in the seat's name, so that it wakes no agent.
     """
-    if row.undo is None or row.items:
-        return row
-    undo, board = row.undo, Board(keeper.host)
+    if landing.undo is None or landing.items:
+        return landing
+    undo, board = landing.undo, Board(controller.host)
     new = CreateItem(
         title=f"Undo {undo.key}",
-        body=_body(undo, row),
-        project=keeper.host.company().project_of(row.seat) or undo.key.rpartition("-")[0],
-        assignee=row.seat,
+        body=_body(undo, landing),
+        project=controller.host.company().project_of(landing.seat) or undo.key.rpartition("-")[0],
+        assignee=landing.seat,
         state="doing",
-        references=(row.branch,),
+        references=(landing.branch,),
     )
-    by = Author(name=NODE, role=SYSTEM, seat=row.seat)
-    item = await board.with_reference(row.branch) or await board.file(
-        new, by, board.op_id(undo.at, row.id)
+    by = Author(name=NODE, role=SYSTEM, seat=landing.seat)
+    item = await board.with_reference(landing.branch) or await board.file(
+        new, by, board.op_id(undo.at, landing.id)
     )
     if item is None:
         again = f"`crewlet undo {argument(undo.key)}`"
-        await keeper.apply(row, inputs.Withdrawn())
+        await controller.apply(landing, inputs.Withdrawn())
         raise Refused("not_so", f"the item of this undo was purged; run {again} again")
-    return await keeper.apply(row, inputs.UndoFiled(Item(item.key, item.id)))
+    return await controller.apply(landing, inputs.UndoFiled(Item(item.key, item.id)))
 
 
-def _body(undo: Undo, row: Landing) -> str:
+def _body(undo: Undo, landing: Landing) -> str:
     """Return the item's description. It is also the task of an agent that takes the revert over."""
     merges = listed(sorted(commit[:12] for commit in undo.merges), MAX_LISTED)
     parts = (
-        f"{undo.by} wants the work of {undo.key} taken out of {row.base} again: {merges}.",
+        f"{undo.by} wants the work of {undo.key} taken out of {landing.base} again: {merges}.",
         undo.reason and f"> {undo.reason}",
-        f"The branch {row.branch} has the revert, and the node lands it by itself. If it has a "
+        f"The branch {landing.branch} has the revert, and the node lands it by itself. If it has a "
         "conflict or fails its check, resolve that there, and remove the markers of each conflict. "
         "Keep that work out, and keep all that was merged later.",
     )

@@ -17,15 +17,15 @@ from crewlet.agents.workspaces.repository import Repository
 from crewlet.broker.coordination.store import LANDINGS
 from crewlet.broker.coordination.table import StoreTable
 from crewlet.company.sections.workspace import WorkspaceSpec
+from crewlet.features.landing.checks.git.repositories import canonical_url, is_same_repo
 from crewlet.features.landing.checks.git.reverting import Applied, applied, parents_of, tree_of
 from crewlet.features.landing.checks.judging.undoing import only_paths
 from crewlet.features.landing.checks.machine.undo import Span
 from crewlet.features.landing.checks.machine.verdict import one_line
-from crewlet.features.landing.checks.marks.messages import person_named
-from crewlet.features.landing.checks.merges import Merge, change_of, last_merge, targets_of
+from crewlet.features.landing.checks.merging.history import Merge, change_of, last_merge, targets_of
 from crewlet.features.landing.checks.people.undone import note_undo, note_undone
-from crewlet.features.landing.checks.repositories import is_same_repo, place_of
-from crewlet.features.landing.checks.store import MERGED, LandingStore
+from crewlet.features.landing.checks.recording.messages import person_named
+from crewlet.features.landing.checks.storage.landings import MERGED, LandingStore
 from crewlet.features.landing.undo.revert import is_undoing
 from crewlet.features.work.tracker.fields import MAX_REASON
 from crewlet.features.work.tracker.lookup import read_item
@@ -89,7 +89,7 @@ class RevertWatch:
         repository = await workspaces.repository(spec)
         name = spec.base or await repository.default_branch()
         tip = (await repository.fetch(name)).get(HEADS + name, "")
-        key = digest_of(f"{place_of(host, spec.repo)}\0{name}".encode(errors="replace"))
+        key = digest_of(f"{canonical_url(host, spec.repo)}\0{name}".encode(errors="replace"))
         if not tip or self._seen == (key, tip):
             return
         if (seen := await SEEN.get(host.store, key)) != tip:
@@ -147,13 +147,15 @@ class _Search(Struct, frozen=True):
         host, store = self.host, LandingStore(self.host.store)
         # The landings come first: one stays open until its items say that they are undone.
         reverts = [x for x in await store.open() if is_undoing(host, x) and x.state != "failed"]
-        busy = {commit for row in reverts if row.undo for commit in row.undo.merges}
+        busy = {commit for landing in reverts if landing.undo for commit in landing.undo.merges}
         now = host.clock.now()
         since = min(now, *(one.at for one in suspects.values())) - SKEW
-        rows = await store.merged_since(since, now)
+        landings = await store.merged_since(since, now)
         found = []
-        for merge in (last_merge(row) for row in reversed(rows) if row.base == self.base_name):
-            is_here = merge.commit in suspects and is_same_repo(host, merge.row.repo, self.repo)
+        for merge in (
+            last_merge(landing) for landing in reversed(landings) if landing.base == self.base_name
+        ):
+            is_here = merge.commit in suspects and is_same_repo(host, merge.landing.repo, self.repo)
             if is_here and merge.commit not in busy and await self._is_unnoted(merge):
                 found.append(merge)
         return found
@@ -185,7 +187,7 @@ class _Search(Struct, frozen=True):
         by = person_named(self.host.company(), one_line(revert.author, NAME_CHARS) or "git")
         reason = one_line(_REVERTS.sub("", revert.message), MAX_REASON)
         await note_undo(self.host, targets, by, reason, commit)
-        await note_undone(self.host, merge.row.repo, targets, commit)
+        await note_undone(self.host, merge.landing.repo, targets, commit)
 
 
 def _suspects(

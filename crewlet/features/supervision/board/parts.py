@@ -10,7 +10,7 @@ from contextlib import suppress
 from typing import Final
 
 from crewlet.errors import CrewletError
-from crewlet.features.landing.checks.store import LandingStore
+from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.landing.stalls.seats import states_of
 from crewlet.features.supervision.board import wording
 from crewlet.features.supervision.board.board import Board

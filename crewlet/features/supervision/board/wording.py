@@ -11,8 +11,8 @@ from msgspec.structs import replace
 
 from crewlet.agents.prompt import fenced
 from crewlet.common.wording import with_work
-from crewlet.features.landing.checks.machine.hint import MARK, without_hint
-from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.machine.hint import TAG_PREFIX, without_hint
+from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.supervision.board.rules import Rules, sentence_of
 from crewlet.features.work.tracker.items import OPEN_STATES
 from crewlet.features.work.tracker.results import CommentView, Detail
@@ -107,7 +107,7 @@ def result_of(part: Detail, landings: Sequence[Landing] = ()) -> str:
     that turn's answer was not posted, it is taken from the part's *landing*, the record of its
     branch on the way to a merge, together with the check's result.
     """
-    own_landing = next((row for row in landings if row.seat == part.assignee), None)
+    own_landing = next((landing for landing in landings if landing.seat == part.assignee), None)
     unposted_landing = (
         own_landing if own_landing is not None and not own_landing.source.posts else None
     )
@@ -201,7 +201,7 @@ def _is_about_older_commit(comment: CommentView, row: Landing) -> bool:
 
 def _is_hint(comment: CommentView) -> bool:
     """Whether the comment is the node's hint on why the part was not merged yet."""
-    return comment.turn.startswith(MARK)
+    return comment.turn.startswith(TAG_PREFIX)
 
 
 def parts_of(item: Detail) -> str:

@@ -10,8 +10,8 @@ from itertools import batched
 from typing import Final
 
 from crewlet.broker.coordination.store import Entry
-from crewlet.features.landing.checks.marks.store import ON_ITEMS
-from crewlet.features.landing.checks.store import ROWS, LandingStore
+from crewlet.features.landing.checks.storage.acts import ON_ITEMS
+from crewlet.features.landing.checks.storage.landings import BY_BRANCH, LandingStore
 from crewlet.features.supervision.merge_states.reading import Reading, Watched, read_states
 from crewlet.features.work.tracker.reads.affected import AFFECTED, Since
 from crewlet.features.work.tracker.reads.trail import OPEN_ITEMS, listed_by
@@ -110,22 +110,22 @@ class StateCache:
         changed = {*affected.ids, *self._changed}
         self._position, self._settings, self._changed = affected.position, settings, set()
         for key, reading in list(self._readings.items()) if is_all or changed else ():
-            if is_all or not changed.isdisjoint(reading.sources):
+            if is_all or not changed.isdisjoint(reading.reads):
                 self._drop(key)
 
     async def _watch(self) -> None:
         """Begin to hear of changed marks and branches, on whichever node they are written."""
         for bucket, prefix, hear in (
             (ON_ITEMS.bucket, "", self._hear_marks),
-            (ROWS.bucket, ROWS.stored_key(), self._hear_branch),
+            (BY_BRANCH.bucket, BY_BRANCH.stored_key(), self._hear_branch),
         ):
             if bucket.name not in self._buckets:
                 watch = await self._host.store.watch(bucket, prefix, hear)
                 self._host.closers.push_async_callback(watch.close)
                 self._buckets.add(bucket.name)
         if self._heard is not None:
-            rows = await LandingStore(self._host.store).open()
-            self.watched.branches |= {one.id: one for one in rows if one.id not in self._heard}
+            landings = await LandingStore(self._host.store).open()
+            self.watched.branches |= {one.id: one for one in landings if one.id not in self._heard}
             self._heard = None
 
     def _hear_marks(self, entry: Entry) -> None:
@@ -135,12 +135,12 @@ class StateCache:
 
     def _hear_branch(self, entry: Entry) -> None:
         # A watch begins with all stored rows. Most have ended, so those are not decoded.
-        if ROWS.bucket.name not in self._buckets or not (id := ROWS.key_in(entry.key)):
+        if BY_BRANCH.bucket.name not in self._buckets or not (id := BY_BRANCH.key_in(entry.key)):
             return
         if self._heard is not None:
             self._heard.add(id)
         old = self.watched.branches.pop(id, None)
-        new = None if entry.gone else ROWS.if_readable(self._host.store, entry)
+        new = None if entry.gone else BY_BRANCH.if_readable(self._host.store, entry)
         if new and new.value.is_open:
             self.watched.branches[id] = new.value
         for item in (*(old.items if old else ()), *(new.value.items if new else ())):

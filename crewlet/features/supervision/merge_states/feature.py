@@ -12,9 +12,9 @@ from crewlet.broker.queue.decode import CHAT, conversation_identity
 from crewlet.common.chores import Chore
 from crewlet.events import Event, types
 from crewlet.features.approvals.grammar import AUTOMERGE
-from crewlet.features.landing.checks.marks import mentions
-from crewlet.features.landing.checks.marks.recorder import Recorder
-from crewlet.features.landing.checks.marks.store import IN_CONVERSATIONS, conversation_key
+from crewlet.features.landing.checks.recording import mentions
+from crewlet.features.landing.checks.recording.recorder import Recorder
+from crewlet.features.landing.checks.storage.acts import IN_CONVERSATIONS, conversation_key
 from crewlet.features.work.wakes.singleton import WakeSingleton
 from crewlet.framework.feature import Host, Parts
 from crewlet.framework.merge_states import Effect, MergeState, MergeStates
@@ -84,7 +84,7 @@ class NodeStates(MergeStates):
 
     def _has_work(self, handle: str, conversation: str) -> bool:
         """Whether work may descend from the conversation."""
-        return bool(conversation) and self._recorder.has_marks(handle, conversation)
+        return bool(conversation) and self._recorder.has_act_log(handle, conversation)
 
     def hear_message(self, topic: str, event: Event) -> None:
         """Note a message to a seat, which counts while it waits, and reply to one from a chat."""

@@ -9,19 +9,19 @@ from collections.abc import Sequence
 from crewlet.features.landing.checks.machine import sentences
 from crewlet.features.landing.checks.machine.acts import Act
 from crewlet.features.landing.checks.machine.consent import Consent
-from crewlet.features.landing.checks.machine.row import Landing
-from crewlet.features.landing.checks.marks.mentions import MENTION
+from crewlet.features.landing.checks.machine.landing import Landing
+from crewlet.features.landing.checks.recording.mentions import MENTION
 from crewlet.features.work.tracker.records import UNDO
 from crewlet.framework.merge_states import MergeState
 
 
-def outlook(row: Landing, consent: Consent, merge: str) -> MergeState:
-    """Return the state of the branch `row`. `merge` is `ask` or `auto`, the seat's setting.
+def outlook(landing: Landing, consent: Consent, merge: str) -> MergeState:
+    """Return the state of the branch `landing`. `merge` is `ask` or `auto`, the seat's setting.
 
     A blocker that an agent may finish holds nothing here: the work merges after it, unattended.
     """
-    if row.yes is not None and row.approved_by and not consent.ending(row.yes):
-        return MergeState("merges", "approved", f"{sentences.said_yes(row)}.")
+    if landing.yes is not None and landing.approved_by and not consent.ending(landing.yes):
+        return MergeState("merges", "approved", f"{sentences.said_yes(landing)}.")
     if consent.lineage.waits_for_plan:
         return MergeState("held", "waits for its plan", "It waits for a yes to its plan.")
     if holds := [one for one in consent.words if one.effect in ("no", "brake")]:
@@ -29,9 +29,9 @@ def outlook(row: Landing, consent: Consent, merge: str) -> MergeState:
     for blocker in (one for one in consent.lineage.blockers if one.needs_person):
         detail = f"{blocker.of} waits for {blocker.key}, which needs a person."
         return MergeState("held", f"waits for {blocker.key}", detail)
-    if row.stopped_by and not row.is_freed(consent.automerge):
+    if landing.stopped_by and not landing.is_freed(consent.automerge):
         return MergeState("held", "set back", sentences.STOPPED)
-    for cause, detail in _why_it_asks(row, consent, merge).items():
+    for cause, detail in _why_it_asks(landing, consent, merge).items():
         if detail:
             return MergeState("asks", cause, detail)
     if by := consent.automerge:
@@ -51,23 +51,23 @@ def _last_of(words: Sequence[Act]) -> str:
     return f"{last.by} {done.get(last.effect, wrote)}"
 
 
-def _why_it_asks(row: Landing, consent: Consent, merge: str) -> dict[str, str]:
+def _why_it_asks(landing: Landing, consent: Consent, merge: str) -> dict[str, str]:
     """Map each cause, the weightiest first, to its sentence, or to '' if it does not apply."""
-    is_checked = row.check is not None and row.check.verdict == "passed"
+    is_checked = landing.check is not None and landing.check.verdict == "passed"
     return {
         _last_of(consent.words): sentences.words_stand(consent.words),
         "see the item": consent.lineage.doubt if consent.lineage.blockers else consent.doubt,
-        "a finding": row.check.doubt if row.check and is_checked else "",
-        "needs a person": row.needs_person,
-        "an outsider": sentences.OUTSIDER if row.has_outsider else "",
+        "a finding": landing.check.doubt if landing.check and is_checked else "",
+        "needs a person": landing.needs_person,
+        "an outsider": sentences.OUTSIDER if landing.has_outsider else "",
         "its agent wants a review": sentences.WANTS_REVIEW
-        if "review" in row.claims.values()
+        if "review" in landing.claims.values()
         else "",
         "the refused change": sentences.SAME_COMMIT
-        if row.is_refused and row.state != "pushed"
+        if landing.is_refused and landing.state != "pushed"
         else "",
         "no automerge": sentences.unused(consent.unused) or sentences.ALWAYS_ASKS
         if consent.mode(merge) != "auto"
         else "",
-        "asked before": row.asked if row.needs_yes(consent.automerge) else "",
+        "asked before": landing.asked if landing.needs_yes(consent.automerge) else "",
     }

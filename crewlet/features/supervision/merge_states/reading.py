@@ -10,13 +10,13 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from crewlet.broker.coordination.table import StoreTable
-from crewlet.features.landing.checks.consent.outlook import row_for
+from crewlet.features.landing.checks.consent.outlook import landing_for
+from crewlet.features.landing.checks.lineage.read_cache import ReadCache
 from crewlet.features.landing.checks.lineage.reader import LineageReader
-from crewlet.features.landing.checks.lineage.sources import Sources
 from crewlet.features.landing.checks.machine.acts import Act
 from crewlet.features.landing.checks.machine.consent import consent_of
-from crewlet.features.landing.checks.machine.row import Landing
-from crewlet.features.landing.checks.store import LandingStore
+from crewlet.features.landing.checks.machine.landing import Landing
+from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.supervision.merge_states.outlook import outlook
 from crewlet.features.work.tracker.reads.trail import TRAILS, Names, Traced
 from crewlet.framework.feature import Host
@@ -31,12 +31,12 @@ class Reading(Struct, frozen=True):
     """What was read of one item. `state` is None if it is closed, or no seat could merge its work.
 
     - `acts` are people's acts in its lineage, without their texts.
-    - `sources` has the ids of the items, and the keys of the stored rows, that it depends on.
+    - `reads` has the ids of the items, and the keys of the stored rows, that it depends on.
     """
 
     state: MergeState | None
     acts: tuple[Act, ...] = ()
-    sources: frozenset[str] = frozenset()
+    reads: frozenset[str] = frozenset()
 
 
 class Watched(Struct):
@@ -49,7 +49,7 @@ class Watched(Struct):
     branches: dict[str, Landing] = field(default_factory=dict)
 
 
-class _NotedSources(Sources):
+class _NotedSources(ReadCache):
     """Adds to `noted` each item and row that is asked for, also a row that does not exist."""
 
     def __init__(self, host: Host, watched: Watched | None) -> None:
@@ -85,34 +85,34 @@ async def read_states(
 
     The acts that match `without` are left out, which gives the state before them.
     """
-    sources, store = _NotedSources(host, watched), LandingStore(host.store)
-    await (sources.preload(keys) if len(keys) > FEW else sources.load_trails(keys))
-    open_rows: dict[str, list[Landing]] = defaultdict(list)
-    for row in watched.branches.values() if watched else ():
-        for one in row.items:
-            open_rows[one.id].append(row)
+    reads, store = _NotedSources(host, watched), LandingStore(host.store)
+    await (reads.preload(keys) if len(keys) > FEW else reads.load_trails(keys))
+    open_landings: dict[str, list[Landing]] = defaultdict(list)
+    for landing in watched.branches.values() if watched else ():
+        for one in landing.items:
+            open_landings[one.id].append(landing)
     for number, key in enumerate(keys, 1):
         with suppress(Rejected):  # it was purged
-            sources.noted = set()
-            item = (await sources.trail(key))[0]
-            rows = open_rows[item.id] if watched else await store.of_item(item.id)
-            keep(key, await _reading(sources, item, row_for(host, item, rows), without))
+            reads.noted = set()
+            item = (await reads.trail(key))[0]
+            landings = open_landings[item.id] if watched else await store.of_item(item.id)
+            keep(key, await _reading(reads, item, landing_for(host, item, landings), without))
         if number % FEW == 0:
             await asyncio.sleep(0)  # preloaded reads never wait, and would hold up the node
 
 
 async def _reading(
-    sources: _NotedSources, item: Traced, row: Landing, without: Callable[[Act], bool] | None
+    reads: _NotedSources, item: Traced, landing: Landing, without: Callable[[Act], bool] | None
 ) -> Reading:
-    if not (item.is_open and row.seat):
-        return Reading(None, sources=frozenset(sources.noted))
-    lineage = await LineageReader(sources, row).read()
+    if not (item.is_open and landing.seat):
+        return Reading(None, reads=frozenset(reads.noted))
+    lineage = await LineageReader(reads, landing).read()
     if without is not None:
         lineage = replace(lineage, acts=tuple(one for one in lineage.acts if not without(one)))
     consent = consent_of(lineage)
-    found = outlook(row, consent, sources.host.company().workspaces[row.seat].merge)
+    found = outlook(landing, consent, reads.host.company().workspaces[landing.seat].merge)
     return Reading(
         replace(found, automerge=consent.automerge),
         tuple(replace(one, text="", reading=None) for one in lineage.acts),
-        frozenset(sources.noted),
+        frozenset(reads.noted),
     )

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from crewlet.common.wording import counted
 from crewlet.events.bodies import WorkChecked
-from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.supervision.report.results import Finished, Merge
 from crewlet.features.work.tracker.items import OPEN_STATES
 from crewlet.features.work.tracker.reads.progress import Closed, Part
@@ -52,8 +52,10 @@ class Checked(Struct, frozen=True):
     is_conflict: bool = False
 
 
-def last_checks(events: Sequence[WorkChecked], rows: Mapping[str, Landing]) -> dict[str, Checked]:
-    """Return each item's last check by its key, from the events and the landings' `rows`.
+def last_checks(
+    events: Sequence[WorkChecked], landings: Mapping[str, Landing]
+) -> dict[str, Checked]:
+    """Return each item's last check by its key, from the events and the landings' `landings`.
 
     A *landing* is the stored state of a branch on its way to a merge. Both sources are needed: an
     event is stored a moment after its row, and older work has no row.
@@ -70,20 +72,20 @@ def last_checks(events: Sequence[WorkChecked], rows: Mapping[str, Landing]) -> d
     # An old merge may have an event while its row still shows an earlier result. The event then
     # wins.
     merged = {event.head for event in events if event.verdict == "merged"}
-    for key, row in rows.items():
-        if (found := row.check) and (found.verdict == "merged" or found.head not in merged):
-            failures = max(by_turn[key].total(), row.work.sent_back)
+    for key, landing in landings.items():
+        if (found := landing.check) and (found.verdict == "merged" or found.head not in merged):
+            failures = max(by_turn[key].total(), landing.work.sent_back)
             commit = found.merge or found.head
-            url = row.pull.url if row.pull else ""
+            url = landing.pull.url if landing.pull else ""
             last[key] = Checked(
                 found.reported,
                 commit,
                 failures,
-                row.send_backs,
+                landing.send_backs,
                 found.skipped,
                 url,
-                row.rejections,
-                row.reason,
+                landing.rejections,
+                landing.reason,
                 found.reason == "conflict",
             )
     return last

@@ -19,8 +19,8 @@ from crewlet.company import Company
 from crewlet.company.sections.budget import MICRO
 from crewlet.events import Event, decode, types
 from crewlet.events.bodies import BackupRequested, WorkChecked
-from crewlet.features.landing.checks.machine.row import Landing
-from crewlet.features.landing.checks.store import LandingStore
+from crewlet.features.landing.checks.machine.landing import Landing
+from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.landing.stalls import rules, survey
 from crewlet.features.landing.stalls.seats import ITSELF
 from crewlet.features.maintenance.retention.keepers import NodeRetention
@@ -220,9 +220,13 @@ class Reader:
         """
         if not any(removed.has_left(self._host.company(), one.item.assignee) for one in items):
             return set()
-        rows = await LandingStore(self._host.store).open()
-        begun = (row for row in rows if row.requests or row.has_pull or row.is_under_way)
-        return {key for row in begun for key in row.keys}
+        landings = await LandingStore(self._host.store).open()
+        begun = (
+            landing
+            for landing in landings
+            if landing.requests or landing.has_pull or landing.is_under_way
+        )
+        return {key for landing in begun for key in landing.keys}
 
     def _mark_moving(self, items: Sequence[OpenItem]) -> None:
         """Set `moves` on the stuck rows that will go on without a person.
@@ -293,8 +297,8 @@ class Reader:
         # An item may be accepted days after its check.
         first = min(item.opened for item in items)
         events = await self._part("checks", self._events("checks", WorkChecked.TYPE, first))
-        rows = await self._part("checks", self._landings({one.key: one.id for one in items}))
-        checks = last_checks([event.read(WorkChecked) for event in events or ()], rows or {})
+        landings = await self._part("checks", self._landings({one.key: one.id for one in items}))
+        checks = last_checks([event.read(WorkChecked) for event in events or ()], landings or {})
         is_known = "checks" not in self.report.coverage.missing
         company = self._host.company()
         self.report.done = [
@@ -313,19 +317,19 @@ class Reader:
         store = LandingStore(self._host.store)
         found = {}
         for key, id in ids.items():
-            if rows := [row for row in await store.of_item(id) if row.check]:
-                found[key] = rows[0]
+            if landings := [landing for landing in await store.of_item(id) if landing.check]:
+                found[key] = landings[0]
         return found
 
     async def _merges(self) -> None:
         report = self.report
-        rows = await LandingStore(self._host.store).merged_since(report.since, report.until)
-        undone = await self._undone_merges() if rows else {}
+        landings = await LandingStore(self._host.store).merged_since(report.since, report.until)
+        undone = await self._undone_merges() if landings else {}
         report.merges = [
-            merge_of(row, undone.get(row.merge.commit if row.merge else "", ""))
-            for row in rows[-MAX_CLOSED:]
+            merge_of(landing, undone.get(landing.merge.commit if landing.merge else "", ""))
+            for landing in landings[-MAX_CLOSED:]
         ]
-        report.coverage.omitted += len(rows) - len(report.merges)
+        report.coverage.omitted += len(landings) - len(report.merges)
 
     async def _undone_merges(self) -> dict[str, str]:
         """Say of each merge that was undone in the period by whom and why, by its commit."""

@@ -72,7 +72,7 @@ def outcome(case, before):
     if play.is_merged:
         return "longer"
     # Later acts have undone the work, as by a commit that fails.
-    return "STUCK" if play.row.state in ("waiting", "submitted") else "longer, then undone"
+    return "STUCK" if play.landing.state in ("waiting", "submitted") else "longer, then undone"
 
 
 def main(checkout, seeds="2000"):

@@ -17,8 +17,8 @@ import pytest
 from crewlet import Suspend
 from crewlet.cli.app import app
 from crewlet.cli.common.runner import run_in
-from crewlet.features.landing.checks import lander
-from crewlet.features.landing.checks.store import LandingStore
+from crewlet.features.landing.checks.background import lander
+from crewlet.features.landing.checks.storage.landings import LandingStore
 from tests.agents.programs.company import STAND_IN
 from tests.agents.workspaces.conftest import sh
 from tests.doubles import Answer

@@ -16,24 +16,24 @@ from crewlet.features.landing.checks.machine import inputs, pull_inputs, rules
 from crewlet.features.landing.checks.machine.acts import Act
 from crewlet.features.landing.checks.machine.consent import Lineage, consent_of
 from crewlet.features.landing.checks.machine.evidence import Work
-from crewlet.features.landing.checks.machine.pull import Comparison, Job, PullRequest
-from crewlet.features.landing.checks.machine.row import (
+from crewlet.features.landing.checks.machine.landing import (
     NEVER,
     Hold,
     Item,
     Landing,
+    LastTurn,
     Move,
-    Source,
     State,
     new_landing,
 )
+from crewlet.features.landing.checks.machine.pull import Comparison, Job, PullRequest
 from crewlet.features.landing.checks.machine.verdict import Finding
 from crewlet.turns.contract.branch import FileChange
 from crewlet.turns.runs.request import Verdict
 from crewlet.turns.runs.state_machine import Origin
 
 ITEM = Item("ENG-1", "id-1")
-SOURCE = Source(
+SOURCE = LastTurn(
     origin=Origin(turn_id="t", work_item=WorkItem(backend="tracker", id=ITEM.key)),
     conversation="tracker:ENG-1",
 )
@@ -88,10 +88,10 @@ def answered(claim=None, base="main", **more):
     return inputs.Answered(source=SOURCE, base=base, items=items, claim=claiming, **more)
 
 
-def decided(row, answer, text="", **other):
+def decided(landing, answer, text="", **other):
     verdict = Verdict(answer=answer, at=NEVER, by="ada", text=text)
-    run_id = row.request if row.state == "waiting" else ""
-    return replace(inputs.Decided(row.head, row.base, verdict, run_id), **other)
+    run_id = landing.request if landing.state == "waiting" else ""
+    return replace(inputs.Decided(landing.head, landing.base, verdict, run_id), **other)
 
 
 def having(*acts):
@@ -100,49 +100,49 @@ def having(*acts):
     return consent_of(Lineage(acts=own, roots=("",)))
 
 
-def inputs_for(row):
+def inputs_for(landing):
     """Yield each input with its name in the table."""
     yield "a new commit", inputs.Pushed(work("new"), (ITEM,))
-    if not row.head:
+    if not landing.head:
         return
     yield "another's commit", inputs.Pushed(work("new"), in_turn=False)
-    yield "a replay", inputs.Replayed(row.head, work("new"), ())
+    yield "a replay", inputs.Replayed(landing.head, work("new"), ())
     yield "words are read", inputs.Read(ITEM.key, 0, had_words=True)
     yield "an answer", answered()
     for claim in ("done", "review", ""):
         yield "an answer", answered(claim)
     yield "another base", answered("done", base="other")
-    yield from _checks(row)
-    yield from _reviews(row)
-    yield "a later comment", inputs.Noted(having(Act(effect="words", by="ada", at=NEVER)))
+    yield from _checks(landing)
+    yield from _reviews(landing)
+    yield "a later comment", inputs.ActsRead(having(Act(effect="words", by="ada", at=NEVER)))
     yield "the item is moved back", inputs.MovedBack(Move(ITEM.key, "ada", NEVER))
     yield "a hold", inputs.Held(HOLD)
-    if row.state == "held":
+    if landing.state == "held":
         yield "no turn takes up a reply", inputs.Stranded(())
-    yield "yes", decided(row, "yes")
-    yield "an outdated yes", decided(row, "yes", head="other")
-    yield "an outdated yes", decided(row, "yes", base="other")
-    yield "no, or expiry", decided(row, "no")
-    yield "a reason", decided(row, "no", "Add VAT")
+    yield "yes", decided(landing, "yes")
+    yield "an outdated yes", decided(landing, "yes", head="other")
+    yield "an outdated yes", decided(landing, "yes", base="other")
+    yield "no, or expiry", decided(landing, "no")
+    yield "a reason", decided(landing, "no", "Add VAT")
     yield "the item is closed or taken away", inputs.Withdrawn((ITEM.key,))
-    yield "a yes to work that was set aside", inputs.Restored(row.head)
+    yield "a yes to work that was set aside", inputs.Restored(landing.head)
     yield "a new assignee", inputs.Moved("other")
-    yield "the repository refuses", inputs.Refused(row.head, "Refused.")
-    if row.state in ("held", "waiting", "declined", "approved"):
-        yield "the base has it", inputs.Merged(finding("merged", row.head), row.in_turn)
+    yield "the repository refuses", inputs.Refused(landing.head, "Refused.")
+    if landing.state in ("held", "waiting", "declined", "approved"):
+        yield "the base has it", inputs.Merged(finding("merged", landing.head), landing.in_turn)
 
 
-def _reviews(row):
+def _reviews(landing):
     """test_reviewer_rules.py follows a verdict through the other states."""
-    if row.state in ("pushed", "held", "failed") and row.claims and not row.approved_by:
-        passed = inputs.Passed(finding("passed", row.head), "auto", True, reviewer="critic")
+    if landing.state in ("pushed", "held", "failed") and landing.claims and not landing.approved_by:
+        passed = inputs.Passed(finding("passed", landing.head), "auto", True, reviewer="critic")
         yield "a pass with a `reviewer`", passed
-    if row.open_review:
-        yield "the reviewer's no", inputs.Reviewed(replace(row.opinion, verdict="no"), rounds=1)
+    if landing.open_review:
+        yield "the reviewer's no", inputs.Reviewed(replace(landing.opinion, verdict="no"), rounds=1)
 
 
-def _checks(row):
-    passed = finding("passed", row.head)
+def _checks(landing):
+    passed = finding("passed", landing.head)
     for in_turn in (True, False):
         for merge in ("off", "ask", "auto"):
             yield f"a pass, `{merge}`", inputs.Passed(passed, merge, in_turn)
@@ -151,9 +151,11 @@ def _checks(row):
         yield "a pass with a doubt", inputs.Passed(replace(passed, doubt="Odd."), "auto", in_turn)
         yield "an outdated pass", inputs.Passed(finding("passed", "other"), "auto", in_turn)
         for mender in ("agent", "node", "person"):
-            failed = finding("failed", row.head, reason="check" if mender == "agent" else "base")
+            failed = finding(
+                "failed", landing.head, reason="check" if mender == "agent" else "base"
+            )
             yield f"a failure, for the {mender}", inputs.Failed(failed, mender, in_turn)
-    yield "no change", inputs.Unchanged(finding("unchanged", row.head), "auto")
+    yield "no change", inputs.Unchanged(finding("unchanged", landing.head), "auto")
 
 
 class Past(NamedTuple):
@@ -193,14 +195,18 @@ def _after(past, name, given, new):
     )
 
 
-def _plain(row):
+def _plain(landing):
     """Rules only compare names and texts, so one of each stands for all."""
-    check = row.check and finding(row.check.verdict, "head" if row.check.head == row.head else "")
+    check = landing.check and finding(
+        landing.check.verdict, "head" if landing.check.head == landing.head else ""
+    )
     return replace(
-        row,
-        work=Work(seat="dev", branch=row.branch, head="head", files=row.work.files, check=check),
-        claim="head" if row.is_claimed else "",
-        yes=row.yes and replace(row.yes, commit="head", despite=""),
+        landing,
+        work=Work(
+            seat="dev", branch=landing.branch, head="head", files=landing.work.files, check=check
+        ),
+        claim="head" if landing.is_claimed else "",
+        yes=landing.yes and replace(landing.yes, commit="head", despite=""),
         acts=(),  # these count only with a pull request, objections or `automerge`
         refused=(),
         words=None,
@@ -209,16 +215,16 @@ def _plain(row):
         base="main",
         starts=(),
         merges=(),
-        source=replace(row.source, verdict=""),
-        hold=row.hold and HOLD,
-        needs_person=row.needs_person and "Odd.",
-        asked="" if row.needs_person else row.asked and "Asked.",
-        request=row.request and "request",
-        answered="request" if row.request and row.answered == row.request else "",
-        requests=int(bool(row.needs_person or row.asked)),
-        mender=row.mender if row.state == "failed" else "agent",
+        source=replace(landing.source, verdict=""),
+        hold=landing.hold and HOLD,
+        needs_person=landing.needs_person and "Odd.",
+        asked="" if landing.needs_person else landing.asked and "Asked.",
+        request=landing.request and "request",
+        answered="request" if landing.request and landing.answered == landing.request else "",
+        requests=int(bool(landing.needs_person or landing.asked)),
+        mender=landing.mender if landing.state == "failed" else "agent",
         send_backs=0,
-        opinion=row.open_review,
+        opinion=landing.open_review,
         rejections=0,
         rechecks=0,
         effects=(),
@@ -231,13 +237,13 @@ def steps():
     seen = set()
     waiting = [(START, Past())]
     while waiting:
-        row, past = waiting.pop()
-        for name, given in inputs_for(row):
+        landing, past = waiting.pop()
+        for name, given in inputs_for(landing):
             try:
-                new = rules.step(row, given)
+                new = rules.step(landing, given)
             except inputs.Stale:
                 continue
-            found.append(Step(name, row, given, new, _after(past, name, given, new)))
+            found.append(Step(name, landing, given, new, _after(past, name, given, new)))
             if new.has_pull:  # tests/features/landing/forge/test_rules.py goes on from here
                 continue
             if (key := repr(reached := (_plain(new), found[-1].past))) not in seen:
@@ -257,13 +263,15 @@ def _label(one):
     return "a pass, `auto`, that needs a person" if asks else one.name
 
 
-def _forge_inputs(row):
+def _forge_inputs(landing):
     """Yield each name with its inputs. The node reads a pull request twice before it acts."""
-    found = PullRequest(number=1, head=row.head, base=row.base)
+    found = PullRequest(number=1, head=landing.head, base=landing.base)
 
     def reads(state, **facts):
         jobs = (Job(name="test", state=state),)
-        seen = pull_inputs.Seen(at=NEVER, found=found, base="base", jobs=jobs, is_checked=True)
+        seen = pull_inputs.PullSnapshot(
+            at=NEVER, found=found, base="base", jobs=jobs, is_checked=True
+        )
         return [replace(seen, at=NEVER + timedelta(minutes=one), **facts) for one in (0, 1)]
 
     yield "red CI", reads("red")
@@ -273,16 +281,18 @@ def _forge_inputs(row):
     yield "`forge` is removed", [pull_inputs.Left()]
     for state in ("merged", "closed"):
         yield f"it is {state} on the forge", [pull_inputs.Ended(replace(found, state=state))]
-    yield from ((name, [given]) for name, given in inputs_for(row) if "a pass" not in name)
+    yield from ((name, [given]) for name, given in inputs_for(landing) if "a pass" not in name)
 
 
 def ways_out_of_submitted():
-    row = next(one.new for one in steps() if one.new.has_pull and not one.new.approved_by)
-    row = rules.step(row, pull_inputs.Opened(PullRequest(number=1, head=row.head, base=row.base)))
-    compared = Comparison(head=row.head, base="base")
-    row = rules.step(row, pull_inputs.Fetched(row.head, row.work, compared))
-    for name, sequence in _forge_inputs(row):
-        new = row
+    landing = next(one.new for one in steps() if one.new.has_pull and not one.new.approved_by)
+    landing = rules.step(
+        landing, pull_inputs.Opened(PullRequest(number=1, head=landing.head, base=landing.base))
+    )
+    compared = Comparison(head=landing.head, base="base")
+    landing = rules.step(landing, pull_inputs.Fetched(landing.head, landing.work, compared))
+    for name, sequence in _forge_inputs(landing):
+        new = landing
         with suppress(inputs.Stale):
             for given in sequence:
                 new = rules.step(new, given)

@@ -13,9 +13,15 @@ from crewlet.features.approvals.grammar import read_comment
 from crewlet.features.landing.checks.machine import hint, inputs, pull_inputs, rules, thread
 from crewlet.features.landing.checks.machine.acts import Act
 from crewlet.features.landing.checks.machine.advice import Audience
+from crewlet.features.landing.checks.machine.landing import (
+    Ask,
+    HandledComment,
+    Landing,
+    Move,
+    Record,
+)
 from crewlet.features.landing.checks.machine.pull import Comparison, Job, PullRequest, Review
 from crewlet.features.landing.checks.machine.pull_rules import is_read
-from crewlet.features.landing.checks.machine.row import Ask, Landing, Move, Record, Taken
 from crewlet.features.landing.checks.machine.thread import Asked, Thread
 from crewlet.features.landing.checks.machine.transitions import stamped
 from crewlet.turns.runs.request import Verdict
@@ -44,7 +50,7 @@ class Play:
         self.has_forge = has_forge
         self.is_late = is_late
         self.history = []
-        self.row = START
+        self.landing = START
         self.now = datetime(2027, 1, 1, tzinfo=UTC)
         self.commit = []
         self.base = "base-green"
@@ -74,7 +80,7 @@ class Play:
             self._chase()
         elif self._is_open or not needs_pull:
             if act == "approve":  # its giver is first shown all that the node has read
-                self._give(inputs.Consented(self._consent, shown_at=self.now))
+                self._give(inputs.RequestRefreshed(self._consent, shown_at=self.now))
             self.history.append(event)
             try:
                 self._outside(event)
@@ -88,7 +94,7 @@ class Play:
 
     @property
     def _is_open(self):
-        return self.row.pull is not None and self.row.pull.state == "open"
+        return self.landing.pull is not None and self.landing.pull.state == "open"
 
     def _outside(self, event):
         match what := event.what:
@@ -96,14 +102,14 @@ class Play:
                 answer = "yes" if what == "approve" else "no"
                 text = "Add VAT" if what == "reason" else ""
                 verdict = Verdict(answer=answer, by=APPROVER, at=self.now, text=text)
-                self._give(inputs.Decided(self.row.head, "main", verdict))
+                self._give(inputs.Decided(self.landing.head, "main", verdict))
             case "review" | "wordy-review":
                 self._review(event.by, has_words=what != "review")
             case "dismiss":
                 self.past_approvals += self.reviews
                 self.reviews = ()
             case "moved":
-                if not self.row.is_stopped_by(ITEM.key):
+                if not self.landing.is_stopped_by(ITEM.key):
                     raise inputs.Stale("there is no work")
                 self._give(inputs.MovedBack(Move(ITEM.key, APPROVER, self.now)))
             case "pause" | "resume":
@@ -116,18 +122,22 @@ class Play:
                 self.write(event.by, MEANINGS[event.what], PLACES.index(event.place))
 
     def _give(self, given):
-        row = stamped(rules.step(self.row, given), self.now)
-        if self.requests and row.state != "waiting":
+        landing = stamped(rules.step(self.landing, given), self.now)
+        if self.requests and landing.state != "waiting":
             self.requests = ()
             self._note("withdrawn")
-        if any(isinstance(one, Record) and one.found.verdict == "failed" for one in row.effects):
+        if any(
+            isinstance(one, Record) and one.found.verdict == "failed" for one in landing.effects
+        ):
             self._note("failed")
-        if Ask() in row.effects:
-            self.requests = (Asked(run_id=row.request, of=(APPROVER,), since=self.now),)
+        if Ask() in landing.effects:
+            self.requests = (Asked(run_id=landing.request, of=(APPROVER,), since=self.now),)
             self._note("asked")
-        if row.is_offered:
+        if landing.is_offered:
             self._end_chase()
-        self.row = msgspec.json.decode(msgspec.json.encode(replace(row, effects=())), type=Landing)
+        self.landing = msgspec.json.decode(
+            msgspec.json.encode(replace(landing, effects=())), type=Landing
+        )
 
     # -- the thread ---------------------------------------------------------------------
 
@@ -141,10 +151,12 @@ class Play:
 
     def _review(self, by, *, has_words):
         id = len(self.history)
-        review = Review(by=by, commit=self.row.head, approves=True, id=id, at=self.now)
+        review = Review(by=by, commit=self.landing.head, approves=True, id=id, at=self.now)
         self.reviews = (*(one for one in self.reviews if one.by != by), review)
         post = Act(effect="words", by=by, at=self.now, thread=PLACES.index("pull"), review=id)
-        approval = replace(post, effect="courtesy" if has_words else "yes", commit=self.row.head)
+        approval = replace(
+            post, effect="courtesy" if has_words else "yes", commit=self.landing.head
+        )
         self.uncopied += [approval, *[post] * has_words]
 
     def _poll(self):
@@ -159,23 +171,23 @@ class Play:
         elif meaning == "courtesy":
             post = replace(post, effect="courtesy")
         self.posts.append(post)
-        if post.position and meaning != "words" and self.row.passed:
+        if post.position and meaning != "words" and self.landing.passed:
             self._take(post)
 
     def _take(self, post):
-        row = self.row
-        taken = Taken(post.position, self._judged(post).handled, f"event-{post.position}")
+        landing = self.landing
+        taken = HandledComment(post.position, self._judged(post).handled, f"event-{post.position}")
         decided = None
         if taken.effect in ("yes", "no"):
             verdict = Verdict(answer=taken.effect, at=post.at, by=post.by, event_id=taken.event_id)
-            run_id = row.request if thread.answers_request(row, self._thread, post) else ""
-            decided = inputs.Decided(row.head, row.base, verdict, run_id)
+            run_id = landing.request if thread.answers_request(landing, self._thread, post) else ""
+            decided = inputs.Decided(landing.head, landing.base, verdict, run_id)
         try:
-            self._give(inputs.Heard(taken, decided))
+            self._give(inputs.CommentHandled(taken, decided))
         except inputs.Stale:
-            self._give(inputs.Heard(replace(taken, effect="words")))
+            self._give(inputs.CommentHandled(replace(taken, effect="words")))
             return
-        if decided and (taken.effect == "yes" or self.row.refused_at == post.at):
+        if decided and (taken.effect == "yes" or self.landing.refused_at == post.at):
             self.history.append(Event(f"took-{taken.effect}", post.by))
 
     @property
@@ -185,7 +197,9 @@ class Play:
     def _judged(self, post):
         is_asked = post.at in self.answers
         return (
-            thread.judged(self.row, self._thread, post, is_asked=is_asked) if post.field else post
+            thread.judged(self.landing, self._thread, post, is_asked=is_asked)
+            if post.field
+            else post
         )
 
     @property
@@ -200,7 +214,7 @@ class Play:
 
     @property
     def _hold(self):
-        return HOLD if self.row.claims and self._has_unread else None
+        return HOLD if self.landing.claims and self._has_unread else None
 
     # -- the node -----------------------------------------------------------------------
 
@@ -220,7 +234,7 @@ class Play:
             self.commit = words
             self.ci = "running"
             self._give(inputs.Pushed(work(f"c{len(self.history)}"), (ITEM,)))
-        if {"claim", "doing"} & {*words} or self.row.state in ("pushed", "failed", "held"):
+        if {"claim", "doing"} & {*words} or self.landing.state in ("pushed", "failed", "held"):
             source = replace(SOURCE, step=turn, origin=replace(SOURCE.origin, turn_id=turn))
             self._give(replace(answered("done" if "claim" in words else None), source=source))
             self._check(in_turn=True)
@@ -228,7 +242,7 @@ class Play:
     def _chase(self):
         """The node's question to the approver. Its reminder to the agent is only a further turn."""
         self._poll()
-        if self.row.state == "passed" and not (self.row.is_offered or self.is_paused):
+        if self.landing.state == "passed" and not (self.landing.is_offered or self.is_paused):
             self.is_chased = True
             self._note("chase")
 
@@ -237,7 +251,7 @@ class Play:
         self.is_chased = False
 
     def _check(self, *, in_turn):
-        head = self.row.head
+        head = self.landing.head
         if "red" in self.base or "bug" in self.commit:
             reason = "base" if "red" in self.base else "check"
             self._give(inputs.Failed(finding("failed", head, reason=reason), "person", in_turn))
@@ -247,12 +261,12 @@ class Play:
         passed = replace(passed, consent=self._consent)
         self._note("passed")
         self._give(replace(passed, is_paused=self.is_paused))
-        if self.row.state == "approved" and self.row.in_turn == in_turn:
+        if self.landing.state == "approved" and self.landing.in_turn == in_turn:
             self._merged()
 
     def _merged(self):
-        assert self.row.check.base == self.base
-        assert self.row.reason
+        assert self.landing.check.base == self.base
+        assert self.landing.reason
         self.is_merged = True
         self._note("merged")
 
@@ -260,34 +274,34 @@ class Play:
         """The node does all that it can do without a turn."""
         self._poll()
         for _ in range(8):
-            row = self.row
+            landing = self.landing
             self.now += timedelta(seconds=31)
-            if row.state == "waiting" and self._hold:
+            if landing.state == "waiting" and self._hold:
                 self._give(inputs.Held(HOLD))
             elif self._is_for_lander():
                 self._check(in_turn=False)
-            elif row.has_pull and is_read(row):
+            elif landing.has_pull and is_read(landing):
                 self._follow()
             if self.is_merged:
                 return
-            if replace(self.row, changed_at=row.changed_at) == row:
+            if replace(self.landing, changed_at=landing.changed_at) == landing:
                 break
         situation = hint.Situation(consent=self._consent, merge=self.merge, now=self.now)
-        self.hints = hint.hints(self.row, situation, Audience([APPROVER]))
+        self.hints = hint.hints(self.landing, situation, Audience([APPROVER]))
         self.history += [Event("told", place=PLACES[one.post.thread]) for one in self.hints]
         self._note("rest")
 
     def _is_for_lander(self):
-        row = self.row
-        if row.state == "failed":
-            return row.check.reason == "base" and "green" in self.base
-        return row.state == "approved" or (row.state == "held" and not self._hold)
+        landing = self.landing
+        if landing.state == "failed":
+            return landing.check.reason == "base" and "green" in self.base
+        return landing.state == "approved" or (landing.state == "held" and not self._hold)
 
     def _follow(self):
-        row = self.row
-        found = PullRequest(number=PLACES.index("pull"), head=row.head, base="main")
-        if row.pull.state == "wanted":
-            if row.state != "submitted":
+        landing = self.landing
+        found = PullRequest(number=PLACES.index("pull"), head=landing.head, base="main")
+        if landing.pull.state == "wanted":
+            if landing.state != "submitted":
                 return
             self._note("opened")
             self._give(pull_inputs.Opening(self.now))
@@ -296,7 +310,7 @@ class Play:
             Act(effect="courtesy", by=one.by, at=one.at, review=one.id, commit=one.commit)
             for one in self.reviews
         ]
-        seen = pull_inputs.Seen(
+        seen = pull_inputs.PullSnapshot(
             at=self.now,
             found=found,
             base=self.base,
@@ -304,15 +318,15 @@ class Play:
             reviews=self.reviews,
             past_approvals=tuple(self.past_approvals),
             consent=having(*self._consent.acts, *approvals),
-            is_checked=row.work.verdict == "passed" and row.check.base == self.base,
+            is_checked=landing.work.verdict == "passed" and landing.check.base == self.base,
             is_paused=self.is_paused,
             hold=self._hold,
         )
         self._give(seen)
-        match self.row.pull.due:
+        match self.landing.pull.due:
             case "fetch":
-                compared = Comparison(head=row.head, base=self.base)
-                self._give(pull_inputs.Fetched(row.head, row.work, compared))
+                compared = Comparison(head=landing.head, base=self.base)
+                self._give(pull_inputs.Fetched(landing.head, landing.work, compared))
             case "check":
                 self._check(in_turn=False)
             case "merge":

@@ -9,7 +9,7 @@ import re
 
 import pytest
 
-from crewlet.features.landing.checks import lander
+from crewlet.features.landing.checks.background import lander
 from tests.doubles import Answer
 from tests.features.landing.checks import shop as shops
 

@@ -8,16 +8,16 @@ from msgspec.structs import replace
 from actors.admin import Refused
 from crewlet.agents.models.scripted import Step
 from crewlet.events.bodies.tasks import Giver
-from crewlet.features.landing.checks.consent.service import Lineages
+from crewlet.features.landing.checks.consent.service import ConsentService
 from crewlet.features.landing.checks.lineage.reader import read_consent
 from crewlet.features.landing.checks.machine import inputs
-from crewlet.features.landing.checks.machine.row import Wake
+from crewlet.features.landing.checks.machine.landing import Wake
 from crewlet.features.landing.checks.machine.rules import step
-from crewlet.features.landing.checks.marks.store import ORIGINS, Origin, key_of
+from crewlet.features.landing.checks.storage.acts import ORIGINS, Origin, key_of
 from crewlet.features.work.tracker.arguments import ListEdit
 from crewlet.framework.merge_states import MergeStates
 from tests.features.landing.checks.exploration import finding
-from tests.features.landing.checks.test_keeper import SHOP, keeper_of, offer, state
+from tests.features.landing.checks.test_keeper import SHOP, controller_of, offer, state
 from tests.features.supervision.board.team import in_team
 from tests.features.work.wakes.scene import ADA, seat
 
@@ -30,7 +30,7 @@ class Board:
     """Writes as people do, and as agents' turns would. Dev's work is what merges."""
 
     def __init__(self, team):
-        self.team, self.host, self.turns = team, keeper_of(team).host, 0
+        self.team, self.host, self.turns = team, controller_of(team).host, 0
 
     async def turn(self, on=GOAL, handle="lead"):
         """Return the author for the writes of a new turn on the item `on`."""
@@ -59,12 +59,12 @@ class Board:
         await self.team.comment(text, key, by, 1)
 
     async def automerge(self, key):
-        await self.host.find(Lineages).automerge_item(key, Giver("ada"))
+        await self.host.find(ConsentService).automerge_item(key, Giver("ada"))
         await sleep(1)
 
     async def refuse(self, key):
         now = self.host.clock.now()
-        await self.host.find(Lineages).refuse("dev", [f"tracker:{key}"], "ada", now)
+        await self.host.find(ConsentService).refuse("dev", [f"tracker:{key}"], "ada", now)
         await sleep(1)
 
     async def outlook(self, key):
@@ -244,7 +244,7 @@ def test_a_new_item_that_names_another_is_words_on_it_unless_it_has_automerge():
         await board.new()
         written = await board.team.new(ADA, 1, assignee="dev", body="Do it like ENG-1")
         assert await board.states(GOAL) == "asks"
-        await board.host.find(Lineages).automerge_item(written.result["key"], Giver("ada"))
+        await board.host.find(ConsentService).automerge_item(written.result["key"], Giver("ada"))
         assert await board.states(GOAL) == "merges"
 
     on_board(test)
@@ -324,7 +324,7 @@ def test_the_cause_names_the_act_and_only_advice_that_works(merge):
 async def asked_again(team, row):
     """Return the row once its request quotes all that people did."""
     await sleep(40)
-    return await keeper_of(team).apply(row)
+    return await controller_of(team).apply(row)
 
 
 @pytest.mark.certifies(3003, 3500)
@@ -340,12 +340,12 @@ async def asked_again(team, row):
 def test_a_yes_needs_each_act_shown_whole(texts, needs_review):
     async def test(board):
         team = board.team
-        row = await offer(team)
+        landing = await offer(team)
         await board.set(GOAL, await board.turn(), parent=await board.new(assignee="lead"))
         for text in texts:
             await board.say(PART, text, BOB)
-        row = await asked_again(team, row)
-        yes = {"handle": "dev", "run_id": row.request, "text": "yes"}
+        landing = await asked_again(team, landing)
+        yes = {"handle": "dev", "run_id": landing.request, "text": "yes"}
         (review,) = await team.first.ask("workspace.review", of=GOAL)
         assert [one["text"] for one in review["words"]] == [text.strip() for text in texts]
         assert ("Do not merge" in str(await team.first.ask("todo"))) != needs_review
@@ -353,10 +353,10 @@ def test_a_yes_needs_each_act_shown_whole(texts, needs_review):
             with pytest.raises(Refused, match="only `crewlet review`"):
                 await team.first.ask("run.answer", **yes, shown=shown)
         await team.first.ask("run.answer", **yes, shown=review["listing"] * needs_review)
-        row = await keeper_of(team).apply(row)
-        assert row.approved_by and not (await read_consent(board.host, row, exact=True)).ending(
-            row.yes
-        )
+        landing = await controller_of(team).apply(landing)
+        assert landing.approved_by and not (
+            await read_consent(board.host, landing, exact=True)
+        ).ending(landing.yes)
 
     on_board(test, "ask")
 
@@ -365,10 +365,10 @@ def test_a_yes_needs_each_act_shown_whole(texts, needs_review):
 def test_a_no_with_the_id_of_a_replaced_request_refuses_the_work():
     async def test(board):
         team = board.team
-        row = await offer(team)
+        landing = await offer(team)
         await board.set(GOAL, labels=ListEdit(add=("odd",)))
-        assert (await asked_again(team, row)).request != row.request
-        await team.first.ask("run.answer", handle="dev", run_id=row.request, text="no")
+        assert (await asked_again(team, landing)).request != landing.request
+        await team.first.ask("run.answer", handle="dev", run_id=landing.request, text="no")
         assert await state(team) == "declined"
 
     on_board(test, "ask")
@@ -378,11 +378,11 @@ def test_a_no_with_the_id_of_a_replaced_request_refuses_the_work():
 def test_a_yes_to_withdrawn_work_is_for_the_acts_that_it_was_shown():
     async def test(board):
         team = board.team
-        row = await offer(team)
+        landing = await offer(team)
         await board.set(GOAL, BOB, state="dropped")
         await sleep(10)
         await board.set(GOAL, BOB, state="review")
-        yes = {"handle": "dev", "of": GOAL, "commit": row.head, "text": "yes"}
+        yes = {"handle": "dev", "of": GOAL, "commit": landing.head, "text": "yes"}
         with pytest.raises(Refused, match="from review to dropped"):
             await team.first.ask("workspace.decide", **yes)
         await team.first.ask("workspace.decide", **yes)
@@ -397,17 +397,19 @@ def test_a_correction_with_automerge_ends_a_yes_and_reaches_the_agent_first():
     async def test(board):
         team = board.team
         goal = PART
-        row = await offer(team)
+        landing = await offer(team)
         await board.set(GOAL, parent=await board.new(assignee="lead"))
-        row = await asked_again(team, row)
-        await team.first.ask("run.answer", handle="dev", run_id=row.request, text="yes")
-        row = await keeper_of(team).apply(row)
+        landing = await asked_again(team, landing)
+        await team.first.ask("run.answer", handle="dev", run_id=landing.request, text="yes")
+        landing = await controller_of(team).apply(landing)
         await board.say(goal, "Use minutes")
         await board.automerge(goal)
         await board.automerge(GOAL)
-        consent = await read_consent(board.host, row, exact=True)
-        row = step(row, inputs.Passed(finding("passed", "1"), "ask", False, consent=consent))
-        assert (row.state, row.yes) == ("held", None)
-        assert any(isinstance(one, Wake) and "Use minutes" in one.text for one in row.effects)
+        consent = await read_consent(board.host, landing, exact=True)
+        landing = step(
+            landing, inputs.Passed(finding("passed", "1"), "ask", False, consent=consent)
+        )
+        assert (landing.state, landing.yes) == ("held", None)
+        assert any(isinstance(one, Wake) and "Use minutes" in one.text for one in landing.effects)
 
     on_board(test, "ask")

@@ -7,8 +7,8 @@ from msgspec.structs import replace
 
 from crewlet.features.landing.checks.machine import hint
 from crewlet.features.landing.checks.machine.advice import Audience
+from crewlet.features.landing.checks.machine.landing import HandledComment, Pass
 from crewlet.features.landing.checks.machine.pull import Objections, ReviewRequest, Veto
-from crewlet.features.landing.checks.machine.row import Pass, Taken
 from crewlet.features.landing.checks.machine.snapshot import with_pull
 from crewlet.features.landing.forge.status_text import of_open
 from tests.features.landing.checks.test_thread import (
@@ -149,7 +149,7 @@ def test_a_reply_on_the_forge_has_one_name_for_each_person():
 def test_a_yes_that_did_not_count_is_told_why_and_anew(days, why):
     why_not, yes = thread("ada: Why | ada: crewlet approve")
     late = replace(yes, read_at=at(20) + timedelta(days=days))
-    row = replace(IN_CI, taken=(Taken(late.position, "words", "e"),))
+    row = replace(IN_CI, taken=(HandledComment(late.position, "words", "e"),))
     (found,) = hints(row, [why_not, late])
     assert why in found.text and found.way == hint.BY_COMMENT
     assert found.since > told(IN_CI, "ada: Why")[0].since

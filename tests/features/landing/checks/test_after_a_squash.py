@@ -2,7 +2,8 @@
 
 import pytest
 
-from crewlet.features.landing.checks import by_hand, lander
+from crewlet.features.landing.checks.background import lander
+from crewlet.features.landing.checks.merging import by_hand
 from tests.agents.workspaces.conftest import sh
 from tests.features.landing.checks.embedded import embedded
 from tests.features.landing.checks.shop import call, claim, run, work

@@ -10,14 +10,14 @@ from actors.fleet.lease import Fenced
 from actors.system import run_virtual
 from crewlet.broker.memory import MemoryBroker
 from crewlet.errors import StoreUnavailable
-from crewlet.features.landing.checks.hints import has_several
-from crewlet.features.landing.checks.keeper import Keepers
+from crewlet.features.landing.checks.consent.hints import has_several
 from crewlet.features.landing.checks.machine import inputs
 from crewlet.features.landing.checks.machine.acts import Act
-from crewlet.features.landing.checks.machine.row import NEVER, Item
+from crewlet.features.landing.checks.machine.landing import NEVER, Item
+from crewlet.features.landing.checks.merging.controller import LandingControllers
 from crewlet.features.landing.checks.people import requests
-from crewlet.features.landing.checks.people.holds import Holds
-from crewlet.features.landing.checks.store import LandingStore
+from crewlet.features.landing.checks.people.holds import HoldFinder
+from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.outbound.poster import Poster, Receipt
 from crewlet.features.supervision.report import reader
 from tests.features.landing.checks.exploration import ITEM, SOURCE, START, answered, finding, work
@@ -30,24 +30,26 @@ ON_ITEM = replace(SOURCE, origin=replace(SOURCE.origin, conversation_identity="t
 DAY_S = 24 * 3600
 
 
-def keeper_of(team):
-    return team.first.node.parts.features.get(Keepers).latest("dev")
+def controller_of(team):
+    return team.first.node.parts.features.get(LandingControllers).latest("dev")
 
 
 async def offer(team, source=ON_ITEM):
     """The seat is paused, so nothing here can rest on a turn."""
     await team.first.ask("seat.pause", handle="dev")
     await team.new(by=seat("dev"), assignee="dev")
-    keeper = keeper_of(team)
-    read = await Holds(keeper.host, "dev", exact=True).position_at("ENG-1", keeper.host.clock.now())
+    controller = controller_of(team)
+    read = await HoldFinder(controller.host, "dev", exact=True).position_at(
+        "ENG-1", controller.host.clock.now()
+    )
     item = Item("ENG-1", (await team.item()).id, "done", read)
-    await keeper.apply(START, inputs.Pushed(work("1")))
-    await keeper.apply(START, replace(answered(), source=source, items=(item,)))
-    return await keeper.apply(START, inputs.Passed(finding("passed", "1"), "ask", in_turn=True))
+    await controller.apply(START, inputs.Pushed(work("1")))
+    await controller.apply(START, replace(answered(), source=source, items=(item,)))
+    return await controller.apply(START, inputs.Passed(finding("passed", "1"), "ask", in_turn=True))
 
 
-async def say(team, row, text):
-    await team.first.ask("run.answer", handle="dev", run_id=row.request, text=text)
+async def say(team, landing, text):
+    await team.first.ask("run.answer", handle="dev", run_id=landing.request, text=text)
 
 
 async def state(team):
@@ -65,7 +67,7 @@ def test_a_yes_puts_nothing_into_the_mailbox():
         row = await offer(team)
         await say(team, row, "yes")
         assert await state(team) == "approved"
-        await keeper_of(team).apply(row, inputs.Merged(finding("merged", "1")))
+        await controller_of(team).apply(row, inputs.Merged(finding("merged", "1")))
         await sleep(10)
         assert await team.first.ask("inbox.peek", handle="dev") == []
         assert team.first.node.parts.runs.of("dev") == []
@@ -76,10 +78,14 @@ def test_a_yes_puts_nothing_into_the_mailbox():
 @pytest.mark.certifies(1505)
 def test_a_request_that_the_row_has_not_got_or_has_withdrawn_is_not_another_one():
     async def test(team):
-        row = await offer(team)
-        ask = partial(has_several, keeper_of(team).host, item_id=row.items[0].id, key="ENG-1")
-        assert not await ask(replace(row, request=""))
-        assert await ask(replace(row, work=replace(row.work, branch="b"), request=""), item_id="b")
+        landing = await offer(team)
+        ask = partial(
+            has_several, controller_of(team).host, item_id=landing.items[0].id, key="ENG-1"
+        )
+        assert not await ask(replace(landing, request=""))
+        assert await ask(
+            replace(landing, work=replace(landing.work, branch="b"), request=""), item_id="b"
+        )
 
     in_shop(test)
 
@@ -147,7 +153,7 @@ def test_a_merge_is_posted_in_its_chat_after_an_outage(monkeypatch):
         monkeypatch.setattr(Poster, "can_post", lambda *_: True)
         monkeypatch.setattr(Poster, "post", post)
         with pytest.raises(StoreUnavailable):
-            await keeper_of(team).apply(row, inputs.Merged(finding("merged", "1")))
+            await controller_of(team).apply(row, inputs.Merged(finding("merged", "1")))
         await sleep(10)
         assert tries == [tries[0]] * 2
         assert (await team.item()).state == "done"
@@ -177,7 +183,7 @@ def test_the_next_owner_makes_the_effects_that_a_crash_has_left(monkeypatch):
 def test_the_lander_moves_with_its_seat_and_the_former_owner_writes_nothing():
     async def test(team):
         row = await offer(team)
-        former = keeper_of(team)
+        former = controller_of(team)
         await team.start("n2")
         await team.first.ask("seat.move", handle="dev", node="n2")
         await sleep(10)
@@ -218,8 +224,11 @@ def test_a_comment_that_has_answered_a_request_is_not_unread():
         await sleep(2)
         await team.comment("crewlet refuse add VAT", by=ADA)
         assert await state(team) == "pushed"
-        keeper = keeper_of(team)
-        assert await Holds(keeper.host, "dev", exact=True).first(await keeper.apply(row)) is None
+        controller = controller_of(team)
+        assert (
+            await HoldFinder(controller.host, "dev", exact=True).first(await controller.apply(row))
+            is None
+        )
 
     in_shop(test)
 
@@ -227,11 +236,11 @@ def test_a_comment_that_has_answered_a_request_is_not_unread():
 @pytest.mark.certifies(957)
 def test_a_purge_deletes_the_row_and_ends_its_request():
     async def test(team):
-        row = await offer(team)
+        landing = await offer(team)
         await team.first.ask("state.write", verb="work.purge", args={"key": "ENG-1"})
         await sleep(10)
-        assert await keeper_of(team).store.of_item(row.items[0].id) == []
-        assert await keeper_of(team).store.get(row.id) is None
+        assert await controller_of(team).store.of_item(landing.items[0].id) == []
+        assert await controller_of(team).store.get(landing.id) is None
         assert await team.first.ask("todo") == []
 
     in_shop(test)

@@ -9,7 +9,7 @@ from msgspec import Struct
 
 from crewlet.company import parse_company
 from crewlet.events import Event, Trace, types
-from crewlet.features.landing.checks.marks.messages import marks_in
+from crewlet.features.landing.checks.recording.messages import acts_in
 from crewlet.features.work.tracker import fields
 from crewlet.features.work.tracker.arguments import UpdateByPerson
 from crewlet.framework.feature import Parts
@@ -243,7 +243,7 @@ def test_each_event_of_a_person_is_words_unless_it_is_declared_harmless():
             trace=Trace.root(),
             body={"notification": found},
         )
-        if [one.effect for one in marks_in(event, "dev", COMPANY)] != ["words"]:
+        if [one.effect for one in acts_in(event, "dev", COMPANY)] != ["words"]:
             harmless.add(name)
     assert harmless == {name for _, name in known if is_harmless(name)}
     assert not any(word in name for name in harmless for word in ("label", "edit", "comment."))

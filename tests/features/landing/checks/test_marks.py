@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from crewlet.features.landing.checks.machine.acts import Act
-from crewlet.features.landing.checks.marks.store import MAX_OF_WRITER, Marks, follows
+from crewlet.features.landing.checks.storage.acts import MAX_OF_WRITER, ActLog, follows
 
 pytestmark = pytest.mark.certifies(3000, 3001, 3002)
 
@@ -23,32 +23,32 @@ def due(row, sent, at):
 
 @pytest.mark.parametrize("sent_at", [None, day(0.5)])
 def test_a_stop_holds_each_task_that_was_delayed_before_it(sent_at):
-    row = Marks(began=day(0)).adding(Act(effect="words", by="ada", at=day(1), sent_at=sent_at))
+    row = ActLog(began=day(0)).adding(Act(effect="words", by="ada", at=day(1), sent_at=sent_at))
     for number in range(2, 3 * MAX_OF_WRITER):
         row = due(row, number / 1000, number)
-        assert [one.at for one in row.marks if follows(one, day(number))] == [day(1)]
-    assert len(row.marks) == MAX_OF_WRITER + 1
+        assert [one.at for one in row.acts if follows(one, day(number))] == [day(1)]
+    assert len(row.acts) == MAX_OF_WRITER + 1
 
 
 def test_delayed_tasks_do_not_push_out_a_stop_that_another_message_has_followed():
     stop, more = (Act(effect="words", by="ada", at=day(at)) for at in (1, 1.5))
-    row = Marks(began=day(0)).adding(stop, more)
+    row = ActLog(began=day(0)).adding(stop, more)
     for number in range(2, 3 * MAX_OF_WRITER):
         row = due(row, number / 1000, number)
-        assert [one.at for one in row.marks if follows(one, day(number))] == [stop.at, more.at]
+        assert [one.at for one in row.acts if follows(one, day(number))] == [stop.at, more.at]
 
 
 def test_only_a_task_that_is_older_than_the_row_may_have_missed_words():
-    row = due(Marks(began=day(1)), sent=0, at=2)
-    assert row.lacks_marks_after(day(2))
-    assert not due(row, sent=1, at=3).lacks_marks_after(day(3))
+    row = due(ActLog(began=day(1)), sent=0, at=2)
+    assert row.lacks_acts_after(day(2))
+    assert not due(row, sent=1, at=3).lacks_acts_after(day(3))
 
 
 @pytest.mark.certifies(3003)
 @pytest.mark.parametrize("effect", ["words", "no"])
 @pytest.mark.parametrize("written", [2, 40, MAX_OF_WRITER, MAX_OF_WRITER + 1, 150])
 def test_each_message_of_a_chat_is_kept_or_said_to_be_lost(effect, written):
-    row = Marks()
+    row = ActLog()
     for number in range(written):
         row = row.adding(Act(effect=effect, by="ada", at=day(number), event_id=str(number)))
     kept = MAX_OF_WRITER + 1  # the first stands for those that are lost
@@ -58,7 +58,7 @@ def test_each_message_of_a_chat_is_kept_or_said_to_be_lost(effect, written):
 
 def test_a_refusal_by_command_that_is_stored_twice_counts_once():
     twice = [Act(effect="no", by="ada", at=day(at), operation="workspace.refuse") for at in (1, 2)]
-    assert Marks().adding(*twice).marks == (twice[1],)
+    assert ActLog().adding(*twice).acts == (twice[1],)
 
 
 def test_a_message_passes_for_no_other_of_the_same_instant():

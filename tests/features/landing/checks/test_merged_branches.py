@@ -4,7 +4,7 @@ from datetime import timedelta
 
 import pytest
 
-from crewlet.features.landing.checks import upkeep
+from crewlet.features.landing.checks.background import upkeep
 from tests.agents.workspaces.conftest import needs_bwrap
 from tests.features.landing.checks.embedded import embedded
 from tests.features.landing.checks.shop import work

@@ -7,10 +7,10 @@ import pytest
 from msgspec.structs import replace
 
 from actors.system import run_virtual
-from crewlet.features.landing.checks.bases import Base
 from crewlet.features.landing.checks.machine import retries
-from crewlet.features.landing.checks.machine.row import NEVER
+from crewlet.features.landing.checks.machine.landing import NEVER
 from crewlet.features.landing.checks.machine.verdict import CheckNote, Finding
+from crewlet.features.landing.checks.merging.base_lock import BaseLock
 
 PASSED = Finding(verdict="passed", head="h", text="", base="b", settings="s", at=NEVER)
 
@@ -55,11 +55,11 @@ def test_only_a_failure_that_may_pass_gets_a_second_try():
 
 @pytest.mark.certifies(956)
 def test_a_check_that_hangs_in_the_queue_lets_the_next_go_first():
-    base = Base()
+    base = BaseLock()
 
     async def began(takes_s):
         start = asyncio.get_running_loop().time()
-        async with base.turn("branch", usual_s=10):
+        async with base.held("branch", usual_s=10):
             waited_s = asyncio.get_running_loop().time() - start
             await asyncio.sleep(takes_s)
         return round(waited_s)

@@ -8,11 +8,11 @@ from msgspec.structs import replace
 from crewlet.company import parse_company
 from crewlet.errors import ConfigError
 from crewlet.features.landing.checks.machine import inputs, rules
-from crewlet.features.landing.checks.machine.row import (
+from crewlet.features.landing.checks.machine.landing import (
+    AgentReview,
     AskReviewer,
     EndReview,
-    Opinion,
-    Source,
+    LastTurn,
     Wake,
 )
 from crewlet.features.landing.checks.turn.reviewer import verdict_in
@@ -29,14 +29,14 @@ from tests.features.landing.checks.exploration import (
 )
 
 
-def passed(row, merge="auto", doubt="", **more):
-    found = finding("passed", row.head, doubt=doubt)
+def passed(landing, merge="auto", doubt="", **more):
+    found = finding("passed", landing.head, doubt=doubt)
     return inputs.Passed(found, merge, **{"in_turn": True, "reviewer": "critic", **more})
 
 
 def reviewed(verdict):
     def act(row):
-        asked = row.opinion or Opinion(reviewer="critic", key=ITEM.key, commit="other")
+        asked = row.opinion or AgentReview(reviewer="critic", key=ITEM.key, commit="other")
         return inputs.Reviewed(replace(asked, verdict=verdict, by="critic", reason="Why"), rounds=1)
 
     return act
@@ -64,14 +64,14 @@ ACTS = {
 
 
 def after(story):
-    row = START
+    landing = START
     for name in f"push claim {story}".split():
-        row = rules.step(row, ACTS[name](row))
-    return row
+        landing = rules.step(landing, ACTS[name](landing))
+    return landing
 
 
-def count(row, effect):
-    return sum(isinstance(one, effect) for one in row.effects)
+def count(landing, effect):
+    return sum(isinstance(one, effect) for one in landing.effects)
 
 
 @pytest.mark.certifies(1160, 1161, 1162)
@@ -99,10 +99,10 @@ def count(row, effect):
     ],
 )
 def test_a_story_ends_in_its_state(story, state, reviews, wakes):
-    row = after(story)
-    assert row.state == state
-    assert count(row, AskReviewer) == reviews
-    assert count(row, Wake) == wakes
+    landing = after(story)
+    assert landing.state == state
+    assert count(landing, AskReviewer) == reviews
+    assert count(landing, Wake) == wakes
 
 
 @pytest.mark.certifies(1160, 1161, 1162)
@@ -110,22 +110,22 @@ def test_a_story_ends_in_its_state(story, state, reviews, wakes):
 @example(["yes", "push", "pass"])
 @example(["no", "pass-forge", "pass-forge"])
 def test_no_change_goes_on_without_a_yes_and_no_question_outlasts_its_review(names):
-    row = after("pass")
+    landing = after("pass")
     has_yes = False
     for name in names:
         try:
-            row = rules.step(replace(row, effects=()), ACTS[name](old := row))
+            landing = rules.step(replace(landing, effects=()), ACTS[name](old := landing))
         except inputs.Stale:
             continue
         has_yes = name in ("yes", "person") or (has_yes and name != "push")
-        assert has_yes or row.state not in ("approved", "submitted")
-        if old.open_review and not row.open_review and name not in ("yes", "no"):
-            assert count(row, EndReview) == 1
+        assert has_yes or landing.state not in ("approved", "submitted")
+        if old.open_review and not landing.open_review and name not in ("yes", "no"):
+            assert count(landing, EndReview) == 1
 
 
 def test_work_without_an_item_goes_to_a_person():
-    row = replace(START, source=Source(conversation="chat:c"), work=work("c"))
-    assert rules.step(row, passed(row)).state == "waiting"
+    landing = replace(START, source=LastTurn(conversation="chat:c"), work=work("c"))
+    assert rules.step(landing, passed(landing)).state == "waiting"
 
 
 @pytest.mark.certifies(1162)
@@ -147,7 +147,7 @@ def test_only_the_reviewer_or_a_person_gives_a_verdict(answer, verdict):
         CommentView(number=1, by="crewlet", at="", text="Review", **asked),
         CommentView(number=2, at="", answers=1, **{"text": "Fine"} | answer),
     ]
-    opinion = Opinion(reviewer="critic", key="ENG-1", commit="abc")
+    opinion = AgentReview(reviewer="critic", key="ENG-1", commit="abc")
     assert verdict_in(thread, opinion).verdict == verdict
     assert verdict_in(thread, replace(opinion, commit="def")) is None
 
@@ -186,7 +186,7 @@ def test_a_reviewer_that_could_not_review_is_refused(old, new, problem):
 
 
 def test_work_after_a_merge_has_all_its_rounds_again():
-    row = after("pass no push pass yes pass-later")
-    row = rules.step(row, inputs.Merged(finding("merged", row.head), in_turn=False))
-    assert row.rejections == 1
-    assert rules.step(row, ACTS["push"](row)).rejections == 0
+    landing = after("pass no push pass yes pass-later")
+    landing = rules.step(landing, inputs.Merged(finding("merged", landing.head), in_turn=False))
+    assert landing.rejections == 1
+    assert rules.step(landing, ACTS["push"](landing)).rejections == 0

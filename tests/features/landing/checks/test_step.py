@@ -8,7 +8,13 @@ import pytest
 from msgspec.structs import replace
 
 from crewlet.features.landing.checks.machine import inputs, rules
-from crewlet.features.landing.checks.machine.row import ENDED, EndRequest, Landing, SetState, State
+from crewlet.features.landing.checks.machine.landing import (
+    ENDED,
+    EndRequest,
+    Landing,
+    SetState,
+    State,
+)
 from tests.features.landing.checks.exploration import (
     ITEM,
     START,
@@ -92,8 +98,8 @@ def test_a_claim_from_before_the_news_pushes_nothing():
 @pytest.mark.certifies(951)
 def test_a_yes_approves_passed_work_also_after_a_no_or_in_a_hold():
     rows = [one.new for one in each(lambda one: one.new.state in ("waiting", "declined", "held"))]
-    for row in (row for row in rows if row.work.verdict == "passed"):
-        assert rules.step(row, decided(row, "yes")).state == "approved"
+    for landing in (landing for landing in rows if landing.work.verdict == "passed"):
+        assert rules.step(landing, decided(landing, "yes")).state == "approved"
 
 
 @pytest.mark.certifies(844)
@@ -132,8 +138,8 @@ def test_with_merge_only_the_merge_closes_an_item():
 @pytest.mark.certifies(848)
 def test_a_repeated_answer_or_merge_has_no_effect():
     for one in each(lambda one: one.name == "the base has it" or getattr(one.given, "run_id", "")):
-        row = replace(one.new, effects=())
-        assert rules.step(row, one.given) == row
+        landing = replace(one.new, effects=())
+        assert rules.step(landing, one.given) == landing
 
 
 @pytest.mark.certifies(841)
@@ -157,12 +163,12 @@ def test_a_replay_keeps_a_yes_and_needs_a_new_pass():
 @pytest.mark.certifies(849)
 @pytest.mark.parametrize("head", ["1", "", "the base's"])
 def test_a_merged_branch_keeps_its_diff_and_its_verdict(head):
-    row = START
+    landing = START
     for given in (
         inputs.Pushed(work("1")),
         answered("done"),
         inputs.Merged(finding("merged", "1")),
     ):
-        row = rules.step(row, given)
-    later = rules.step(row, inputs.Pushed(replace(work(head), files=())))
-    assert later.work == row.work
+        landing = rules.step(landing, given)
+    later = rules.step(landing, inputs.Pushed(replace(work(head), files=())))
+    assert later.work == landing.work

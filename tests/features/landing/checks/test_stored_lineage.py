@@ -8,7 +8,7 @@ import pytest
 
 from benchmarks import lineage as bench
 from crewlet.features.landing.checks.lineage import sweep
-from crewlet.features.landing.checks.marks.store import IN_CONVERSATIONS, ON_ITEMS, ORIGINS
+from crewlet.features.landing.checks.storage.acts import IN_CONVERSATIONS, ON_ITEMS, ORIGINS
 from tests.features.landing.checks.crew import crewed
 
 pytestmark = pytest.mark.real

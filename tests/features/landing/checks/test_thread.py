@@ -13,8 +13,8 @@ from crewlet.features.approvals.grammar import read_comment
 from crewlet.features.landing.checks.machine import hint, inputs, pull_inputs, rules
 from crewlet.features.landing.checks.machine.acts import Act
 from crewlet.features.landing.checks.machine.advice import Audience
+from crewlet.features.landing.checks.machine.landing import NEVER, HandledComment, Pass
 from crewlet.features.landing.checks.machine.pull import Head, Pull, PullRequest, Review
-from crewlet.features.landing.checks.machine.row import NEVER, Pass, Taken
 from crewlet.features.landing.checks.machine.thread import Asked, Thread, judged
 from crewlet.features.landing.checks.machine.upgrade import upgraded
 from crewlet.features.landing.checks.machine.verdict import Finding
@@ -94,7 +94,7 @@ THREADS = [
     (IN_CI, "ada: Why? | ada: Thanks!", "courtesy"),
     (replace(IN_CI, passed=Pass(at=at(0), shown_at=at(11))), "ada: crewlet approve", "words"),
     (replace(IN_CI, state="failed"), "ada: crewlet approve", "words"),
-    (replace(START, taken=(Taken(1, "courtesy", "e"),)), "ada: ok", "courtesy"),
+    (replace(START, taken=(HandledComment(1, "courtesy", "e"),)), "ada: ok", "courtesy"),
 ]
 
 
@@ -147,7 +147,7 @@ def test_the_state_decides_whether_a_person_is_told():
 def test_work_that_was_set_back_no_longer_needs_a_review_that_was_dismissed():
     row = replace(IN_CI, state="passed", claim="", pull=PROTECTED.pull)
     found = PullRequest(number=2, head=row.head, base=row.base)
-    seen = pull_inputs.Seen(at=at(20), found=found, base="base")
+    seen = pull_inputs.PullSnapshot(at=at(20), found=found, base="base")
     assert not rules.step(row, seen).pull.needs_review
 
 
@@ -185,7 +185,7 @@ def test_a_change_of_the_task_holds_the_work_against_a_review():
 
     review = Review(by="bob", commit="a", approves=True, id=1, at=at(20))
     found = PullRequest(number=2, head="a", base=IN_CI.base)
-    seen = pull_inputs.Seen(
+    seen = pull_inputs.PullSnapshot(
         at=at(30), found=found, base="b", reviews=(review,), consent=having(edit)
     )
     assert not rules.step(UNCLAIMED, seen).approved_by
@@ -205,10 +205,10 @@ def test_no_sequence_of_comments_without_the_command_is_a_yes(comments, merge, h
     for by, text, place in comments:
         if by == "carol" and not (place and has_forge):
             continue  # an unknown person writes only on a forge
-        play.write(by, text.replace(ID, play.row.request), place * has_forge)
+        play.write(by, text.replace(ID, play.landing.request), place * has_forge)
         for act in ("rest", "claim", "rest"):
             play.do(act)
-        assert not (play.is_merged or play.row.last_yes)
+        assert not (play.is_merged or play.landing.last_yes)
     for act in ("go-ahead:ada:item", "rest"):
         play.do(act)
     assert play.is_merged

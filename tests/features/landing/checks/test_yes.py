@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from crewlet.features.landing.checks.machine import inputs, rules
 from crewlet.features.landing.checks.machine.acts import Act
-from crewlet.features.landing.checks.machine.row import NEVER
+from crewlet.features.landing.checks.machine.landing import NEVER
 from tests.features.landing.checks.exploration import ITEM, START, having, work
 
 pytestmark = pytest.mark.quick

@@ -7,8 +7,8 @@ import pytest
 
 from actors.system import LoopClock, run_virtual
 from crewlet.company.sections.forge import address_of
+from crewlet.features.landing.checks.machine.landing import Ask, Wake
 from crewlet.features.landing.checks.machine.pull import Job
-from crewlet.features.landing.checks.machine.row import Ask, Wake
 from crewlet.features.landing.forge.vendors import results
 from crewlet.features.landing.forge.vendors.api import Memory
 from crewlet.features.landing.forge.vendors.connection import connect
@@ -96,7 +96,7 @@ def test_a_red_check_that_github_does_not_enforce_can_be_waived(facts, named):
     story = Story()
     story.answer()
     assert story.read(4, **facts) == ""
-    assert named in story.row.check.text
+    assert named in story.landing.check.text
     story.answer()
     assert story.read(**facts) == "merge"
     assert (story.count(Ask), story.count(Wake)) == (1, 0)

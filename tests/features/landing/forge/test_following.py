@@ -5,14 +5,14 @@ from asyncio import sleep
 import httpx2
 import pytest
 
-from crewlet.features.landing.checks.keeper import Keepers
 from crewlet.features.landing.checks.machine import inputs
 from crewlet.features.landing.checks.machine.evidence import Work
+from crewlet.features.landing.checks.machine.landing import Item, Landing
 from crewlet.features.landing.checks.machine.pull import Comparison, Pull
-from crewlet.features.landing.checks.machine.row import Item, Landing
 from crewlet.features.landing.checks.machine.verdict import Finding
-from crewlet.features.landing.checks.merge import settings_of
-from crewlet.features.landing.checks.store import LandingStore
+from crewlet.features.landing.checks.merging.controller import LandingControllers
+from crewlet.features.landing.checks.merging.merger import settings_of
+from crewlet.features.landing.checks.storage.landings import LandingStore
 from tests.features.landing.forge.github import BOT, PERMISSIONS
 from tests.features.landing.forge.scene import played
 from tests.features.work.wakes.scene import seat
@@ -38,11 +38,11 @@ async def submit(scene, number=1, handle="dev", **more):
     )
     scene.forge.protect(approvals=1)
     scene.forge.server.run_workflow(check.head, "success")
-    await scene.host.find(Keepers).latest(handle).apply(row, inputs.Adopted(row))
+    await scene.host.find(LandingControllers).latest(handle).apply(row, inputs.Adopted(row))
 
 
 def rows(scene):
-    return list(scene.host.find(Keepers).latest("dev").rows.values())
+    return list(scene.host.find(LandingControllers).latest("dev").landings.values())
 
 
 @pytest.mark.long

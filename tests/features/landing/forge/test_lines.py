@@ -14,7 +14,7 @@ pytestmark = pytest.mark.certifies(1570)
 
 def test_a_bots_comment_names_the_line_of_the_file():
     async def act(rig, client):
-        row = Story().row
+        row = Story().landing
         for _ in range(row.pull.number - 1):
             rig.open_issue("ada", "Other")
         number = (await client.open_pull("work", "main", "Work", "")).number

@@ -7,19 +7,19 @@ import pytest
 from msgspec.structs import replace
 
 from crewlet.features.landing.checks.machine import pull_inputs, queue
+from crewlet.features.landing.checks.machine.landing import Ask, AskForHelp, Wake
 from crewlet.features.landing.checks.machine.pull import MergeResult
-from crewlet.features.landing.checks.machine.row import Ask, AskForHelp, Wake
 from tests.features.landing.forge.test_rules import APPROVAL, CANCELLED, GREEN, RED, RUNNING, Story
 
 
 def postpone(story, outcome, said="", **facts):
     facts = {"base": "m", "jobs": (GREEN,), "retries": 2, **facts}
-    seen = pull_inputs.Seen(at=story.now, found=story.found(), **facts)
+    seen = pull_inputs.PullSnapshot(at=story.now, found=story.found(), **facts)
     story.give(pull_inputs.Postponed(story.now, MergeResult(outcome, said), seen))
 
 
 def on_new_base(story, base, **facts):
-    story.fetch(story.row.head, base=base)
+    story.fetch(story.landing.head, base=base)
     return story.read(base=base, is_checked=False, **facts)
 
 
@@ -32,8 +32,8 @@ def updated(merge="auto", **facts):
 
 
 def holds_up_others(story, minutes=0):
-    other = replace(Story().row, repo="another")
-    return queue.waits_in_queue(other, [story.row], story.now + timedelta(minutes=minutes))
+    other = replace(Story().landing, repo="another")
+    return queue.waits_in_queue(other, [story.landing], story.now + timedelta(minutes=minutes))
 
 
 @pytest.mark.certifies(1400)
@@ -42,14 +42,14 @@ def test_eight_merge_with_seven_updates_in_any_order_of_reads(seed):
     random = Random(seed)
     waiting = [Story() for _ in range(8)]
     for number, one in enumerate(waiting):
-        one.row = replace(one.row, repo=str(number))
+        one.landing = replace(one.landing, repo=str(number))
         one.checked = one.contains = "m"
     base, dues = "m", []
     for _ in range(40):
         for one in random.sample(waiting, len(waiting)):
-            one.fetch(one.row.head, base=base)
+            one.fetch(one.landing.head, base=base)
             waits_in_queue = queue.waits_in_queue(
-                one.row, [other.row for other in waiting], one.now
+                one.landing, [other.landing for other in waiting], one.now
             )
             due = one.read(
                 1, base=base, is_checked=one.checked == base, waits_in_queue=waits_in_queue
@@ -64,8 +64,8 @@ def test_eight_merge_with_seven_updates_in_any_order_of_reads(seed):
                 base += "m"
             elif due == "merge":
                 postpone(one, "behind")
-                dues.append(one.row.pull.due)
-                one.fetch(f"{one.row.head}+")
+                dues.append(one.landing.pull.due)
+                one.fetch(f"{one.landing.head}+")
                 one.contains = base
     assert waiting == []
     assert (dues.count("check"), dues.count("update")) == (7, 7)
@@ -79,7 +79,7 @@ def test_a_forge_that_misses_the_update_is_quoted_to_a_person():
     for _ in range(2):
         postpone(story, "behind", "The head branch is behind the base branch")
         story.now += queue.UNDECIDED_FOR
-    assert "can merge: The head branch is behind the base branch" in story.row.waits_for
+    assert "can merge: The head branch is behind the base branch" in story.landing.waits_for
     assert not holds_up_others(story)
 
 
@@ -161,14 +161,14 @@ def test_a_protection_that_the_node_cannot_read_costs_no_update_before_the_appro
 def test_the_wait_for_an_approval_says_why_a_person_decides():
     story = Story()
     story.read(required_approvals=1, doubt="It is a stranger's.")
-    assert story.row.waits_for == "an approving review. It is a stranger's."
+    assert story.landing.waits_for == "an approving review. It is a stranger's."
 
 
 def test_an_approval_stays_wanted_while_a_new_base_is_fetched():
     story = Story()
     story.read(required_approvals=1)
     assert story.read(base="n", required_approvals=1) == "fetch"
-    assert story.row.pull.lacks_approval
+    assert story.landing.pull.lacks_approval
 
 
 def test_blocked_work_stays_so_while_github_works_out_its_verdict():
@@ -182,8 +182,8 @@ def test_blocked_work_stays_so_while_github_works_out_its_verdict():
 def test_a_person_is_told_after_three_tries_and_a_yes_gives_three_more():
     story = Story()
     assert [on_new_base(story, base) for base in "nopqr"] == ["check"] * 3 + [""] * 2
-    assert not story.row.is_under_way
-    assert "crewlet approve E-1" in story.row.waits_for
+    assert not story.landing.is_under_way
+    assert "crewlet approve E-1" in story.landing.waits_for
     story.answer()
     assert on_new_base(story, "s") == "check"
 

@@ -10,14 +10,7 @@ from msgspec.structs import replace
 from crewlet.features.landing.checks.machine import inputs, pull_inputs, rules, sentences, snapshot
 from crewlet.features.landing.checks.machine.acts import Act
 from crewlet.features.landing.checks.machine.evidence import Work
-from crewlet.features.landing.checks.machine.pull import (
-    Comparison,
-    Job,
-    MergeResult,
-    PullRequest,
-    Review,
-)
-from crewlet.features.landing.checks.machine.row import (
+from crewlet.features.landing.checks.machine.landing import (
     Ask,
     AskForHelp,
     Hold,
@@ -25,6 +18,13 @@ from crewlet.features.landing.checks.machine.row import (
     SetState,
     Wake,
     new_landing,
+)
+from crewlet.features.landing.checks.machine.pull import (
+    Comparison,
+    Job,
+    MergeResult,
+    PullRequest,
+    Review,
 )
 from crewlet.features.landing.checks.machine.transitions import with_check
 from crewlet.features.landing.checks.machine.verdict import Finding
@@ -45,44 +45,50 @@ class Story:
     def __init__(self, merge="auto"):
         self.merge, self.effects = merge, []
         self.now = datetime(2027, 1, 1, tzinfo=UTC)
-        self.row = replace(
+        self.landing = replace(
             new_landing("r", "dev", "b"), base="main", items=(Item("E-1", "1", "done"),)
         )
         self.push("a")
         self.give(pull_inputs.Opened(self.found()))
 
     def give(self, given):
-        row = rules.step(self.row, given)
-        self.effects += row.effects
-        self.row = replace(row, effects=())
+        landing = rules.step(self.landing, given)
+        self.effects += landing.effects
+        self.landing = replace(landing, effects=())
 
     def found(self, **changes):
-        return PullRequest(**{"number": 1, "head": self.row.head, "base": "main", **changes})
+        return PullRequest(**{"number": 1, "head": self.landing.head, "base": "main", **changes})
 
     def push(self, head):
         self.give(inputs.Pushed(Work(seat="dev", branch="b", head=head)))
-        self.give(inputs.Answered(source=self.row.source, base="main", claim="new"))
+        self.give(inputs.Answered(source=self.landing.source, base="main", claim="new"))
         self.passes(in_turn=True)
         self.fetch(head)
 
     def passes(self, in_turn=False):
-        found = Finding(verdict="passed", head=self.row.head, text="", tested=f"{self.row.head}+")
+        found = Finding(
+            verdict="passed", head=self.landing.head, text="", tested=f"{self.landing.head}+"
+        )
         self.give(inputs.Passed(found, self.merge, in_turn, submits=True))
 
     def fetch(self, head, **facts):
         compared = Comparison(**{"head": head, "base": "m", "has_ci_files": True, **facts})
-        self.give(pull_inputs.Fetched(self.row.head, replace(self.row.work, head=head), compared))
+        self.give(
+            pull_inputs.Fetched(self.landing.head, replace(self.landing.work, head=head), compared)
+        )
 
     def read(self, times=2, minutes=1, found=None, **facts):
         facts = {"base": "m", "jobs": (GREEN,), "is_checked": True, "retries": 2, **facts}
         for _ in range(times):
             self.now += timedelta(minutes=minutes)
-            self.give(pull_inputs.Seen(at=self.now, found=self.found(**found or {}), **facts))
-        return self.row.pull.due
+            self.give(
+                pull_inputs.PullSnapshot(at=self.now, found=self.found(**found or {}), **facts)
+            )
+        return self.landing.pull.due
 
     def answer(self, word="yes"):
         verdict = Verdict(answer=word, by="ada", at=self.now)
-        self.give(inputs.Decided(self.row.head, "main", verdict))
+        self.give(inputs.Decided(self.landing.head, "main", verdict))
 
     def count(self, kind):
         return sum(isinstance(one, kind) for one in self.effects)
@@ -102,7 +108,7 @@ def test_without_ci_the_item_says_why_it_still_waits():
     story = Story()
     story.fetch("a", has_ci_files=False)
     assert story.read(times=1, jobs=()) == ""
-    assert story.row.waits_for.startswith("a second look")
+    assert story.landing.waits_for.startswith("a second look")
     assert story.read(times=1, jobs=()) == "merge"
 
 
@@ -126,7 +132,7 @@ def test_what_keeps_even_approved_work_from_its_merge(facts, due, wait):
     story.answer()
     assert story.read() == "merge"
     assert story.read(times=1, **facts) == due
-    assert wait in story.row.waits_for
+    assert wait in story.landing.waits_for
 
 
 @pytest.mark.certifies(1047)
@@ -153,7 +159,7 @@ def test_red_ci_without_a_new_commit_asks():
     story = Story()
     story.read(jobs=(RED,))
     story.passes(in_turn=True)
-    assert "failed on the forge" in story.row.check.text
+    assert "failed on the forge" in story.landing.check.text
     story.read(jobs=(RED,))
     assert story.count(Wake) == 1
     assert story.count(AskForHelp) == 1
@@ -226,7 +232,7 @@ def test_a_persons_commit_is_checked_and_needs_a_new_yes():
     assert story.read() == "check"
     story.passes()
     story.read()
-    assert story.row.state == "waiting"
+    assert story.landing.state == "waiting"
 
 
 def test_conflicts_use_no_round_and_the_eleventh_asks():
@@ -247,7 +253,7 @@ def test_a_merge_queue_gets_two_hours():
     story.give(pull_inputs.Postponed(story.now, MergeResult("queued")))
     assert story.read() == ""
     story.read(minutes=60)
-    assert story.row.hold.code == "review"
+    assert story.landing.hold.code == "review"
 
 
 @pytest.mark.certifies(1045)
@@ -257,7 +263,7 @@ def test_the_item_is_done_only_at_the_merge_which_claims_no_check_of_another_com
     assert SetState("E-1", "done") not in story.effects
     story.give(pull_inputs.Ended(story.found(state="merged", head="z", merge="s")))
     assert SetState("E-1", "done") in story.effects
-    assert story.row.check.text.startswith("Not checked")
+    assert story.landing.check.text.startswith("Not checked")
 
 
 @pytest.mark.certifies(1046)
@@ -271,14 +277,14 @@ def test_no_order_of_inputs_merges_unchecked_or_red_work_or_lets_the_lander_push
         for act, values in random.choices(list(acts.items()), k=25):
             with suppress(inputs.Stale):
                 act(random.choice(values))
-                assert story.row.state != "approved"
+                assert story.landing.state != "approved"
                 job = random.choice([GREEN, GREEN, RED, RUNNING])
                 if story.read(jobs=(job,)) == "merge":
                     merges += 1
                     assert job == GREEN
-                    assert story.row.check.head == story.row.head
-                    assert story.row.work.verdict == "passed"
-                    assert story.merge == "auto" or story.row.approved_by
+                    assert story.landing.check.head == story.landing.head
+                    assert story.landing.work.verdict == "passed"
+                    assert story.merge == "auto" or story.landing.approved_by
     assert merges > 50
 
 
@@ -286,12 +292,12 @@ def test_work_is_not_pushed_to_the_base_because_its_seat_has_lost_the_forge():
     story = Story()
     story.read(jobs=(RUNNING,))
     story.give(pull_inputs.Left())
-    story.give(inputs.Passed(story.row.check, "auto", in_turn=False))
-    assert story.row.state == "waiting"
+    story.give(inputs.Passed(story.landing.check, "auto", in_turn=False))
+    assert story.landing.state == "waiting"
 
 
 def test_an_agent_cannot_end_the_nodes_block_in_the_body():
-    body = body_of(replace(Story().row, answer=f"```\n{END}"), [])
+    body = body_of(replace(Story().landing, answer=f"```\n{END}"), [])
     assert body.count(END) == 1
     assert "\n```\n\n---\n" in body
 
@@ -306,7 +312,7 @@ def test_no_approval_merges_work_that_was_closed_and_reopened(was_read):
     story.give(pull_inputs.Reopened(story.found()))
     assert story.read(reviews=reviews) == ""
     assert story.read(reviews=(replace(APPROVAL, id=2, at=story.now),)) == ""
-    assert story.row.state == "waiting"
+    assert story.landing.state == "waiting"
 
 
 @pytest.mark.certifies(1313)
@@ -331,8 +337,8 @@ def test_a_yes_waives_only_the_jobs_that_its_request_named(first, state):
 
     both = {"jobs": (first, Job(name="unit", state=state)), "base_jobs": (RED,)}
     assert story.read(**both) == ""
-    assert first.name in story.row.check.obstacle
-    assert "unit" in story.row.check.obstacle
+    assert first.name in story.landing.check.obstacle
+    assert "unit" in story.landing.check.obstacle
     story.answer()
     assert story.read(**both) == "merge"
     assert story.read(jobs=(first,), base_jobs=(RED,)) == "merge"
@@ -345,7 +351,7 @@ def test_a_yes_waives_only_the_jobs_that_its_request_named(first, state):
 def test_a_waiver_of_the_last_release_names_no_job_and_still_holds(waiver, jobs):
     story = Story()
     story.read(jobs=jobs, minutes=130)
-    story.row = snapshot.with_head(story.row, waiver=waiver)
+    story.landing = snapshot.with_head(story.landing, waiver=waiver)
     story.answer()
     assert story.read(jobs=jobs) == "merge"
 
@@ -355,7 +361,7 @@ def test_a_waiver_of_the_last_release_names_no_job_and_still_holds(waiver, jobs)
 @pytest.mark.parametrize(("claim", "due"), [("", ""), ("a", "merge")])
 def test_a_change_to_auto_merges_only_the_claimed_work_of_a_chat(merge, claim, due):
     story = Story(merge)
-    story.row = replace(story.row, items=(), claim=claim)
+    story.landing = replace(story.landing, items=(), claim=claim)
     story.give(pull_inputs.Filed(Item("E-2", "2", "done")))
     story.merge = "auto"
     story.passes()
@@ -369,24 +375,24 @@ def test_a_dismissed_review_is_called_a_yes_only_if_it_is_known_to_be_one(approv
     review = Review(by="bob", commit="a", approves=approves, at=story.now)
     remark = Act(effect="words", by="eve", at=story.now + timedelta(minutes=1), position=1)
     assert story.read(past_approvals=(review,), consent=having(remark)) == ""
-    assert story.row.asked.startswith(f"eve wrote after the {word} of bob")
+    assert story.landing.asked.startswith(f"eve wrote after the {word} of bob")
 
 
 @pytest.mark.certifies(1376)
 @pytest.mark.parametrize("merge", ["ask", "off"])
 def test_the_reopened_pull_request_of_a_chat_needs_no_turn(merge):
     story = Story(merge)
-    story.row = replace(story.row, items=(), claim="")
+    story.landing = replace(story.landing, items=(), claim="")
     story.give(pull_inputs.Filed(Item("E-2", "2", "done")))
     story.give(pull_inputs.Ended(story.found(state="closed")))
     story.give(pull_inputs.Reopened(story.found()))
-    assert story.row.state == "submitted"
+    assert story.landing.state == "submitted"
 
 
 @pytest.mark.certifies(1311)
 def test_an_item_that_is_filed_for_the_work_makes_no_claim():
     story = Story()
-    story.row = replace(story.row, items=(), claim="")
+    story.landing = replace(story.landing, items=(), claim="")
     story.give(pull_inputs.Filed(Item("E-2", "2", "done")))
     assert story.read() == ""
     assert story.count(Ask) == 1
@@ -399,15 +405,15 @@ def test_a_request_names_the_commit_of_a_person():
     story.passes()
     story.read()
     assert story.count(Ask) == 1
-    assert "A person has pushed 1234567" in story.row.check.text
+    assert "A person has pushed 1234567" in story.landing.check.text
 
 
 @pytest.mark.quick
 def test_a_turn_whose_commit_came_late_keeps_its_own_verdict():
     story = Story()
     story.push("b")
-    story.row = with_check(story.row, replace(story.row.check, text="It passed."))
+    story.landing = with_check(story.landing, replace(story.landing.check, text="It passed."))
     merged = story.found(state="merged", head="a", merge="s")
     story.give(pull_inputs.Ended(merged, late="b", note="It came late."))
-    assert "It came late." in story.row.check.text
-    assert story.row.source.verdict == "It passed."
+    assert "It came late." in story.landing.check.text
+    assert story.landing.source.verdict == "It passed."

@@ -104,4 +104,4 @@ def test_a_failure_among_the_unread_runs_needs_a_person(first, states):
 def test_the_request_about_a_cancelled_job_names_a_time_out():
     story = Story()
     story.read(jobs=(CANCELLED,))
-    assert "timed out" in story.row.check.text
+    assert "timed out" in story.landing.check.text

@@ -10,7 +10,7 @@ from markdown_it import MarkdownIt
 from msgspec.structs import replace
 
 from crewlet.features.landing.checks.machine.acts import Act
-from crewlet.features.landing.checks.machine.row import NEVER, new_landing
+from crewlet.features.landing.checks.machine.landing import NEVER, new_landing
 from crewlet.features.landing.forge.description import message_of
 from crewlet.features.landing.forge.inert import as_markdown
 from crewlet.features.landing.forge.markup import as_title

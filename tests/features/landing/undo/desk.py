@@ -7,7 +7,7 @@ import pytest
 
 from crewlet.cli.app import app
 from crewlet.cli.common.runner import run_in
-from crewlet.features.landing.checks import lander
+from crewlet.features.landing.checks.background import lander
 from crewlet.features.landing.undo import feature
 from tests.features.landing.checks import shop as shops
 from tests.features.landing.checks.embedded import embedded

@@ -11,7 +11,7 @@ import pytest
 from crewlet.agents.models.scripted import Step
 from crewlet.cli.common.history import parse_moment
 from crewlet.features.landing.checks.machine.evidence import Work
-from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.machine.verdict import Finding
 from crewlet.features.supervision.report import text
 from crewlet.features.supervision.report.finished import finished, last_checks

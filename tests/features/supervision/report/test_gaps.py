@@ -9,8 +9,8 @@ from msgspec.structs import replace
 from crewlet.broker.coordination.store import CONFIG
 from crewlet.events import Event, Trace
 from crewlet.events.bodies import BackupRequested
-from crewlet.features.landing.checks.machine.row import Item
-from crewlet.features.landing.checks.store import LandingStore
+from crewlet.features.landing.checks.machine.landing import Item
+from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.maintenance.retention.keepers import NodeRetention
 from crewlet.storage.statelog.retention.rows import LastBackup, now_us
 from tests.features.landing.checks.exploration import START, finding, work

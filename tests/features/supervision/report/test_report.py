@@ -15,9 +15,9 @@ from crewlet.errors import ConfigError, StoreUnavailable
 from crewlet.events import Event, Trace
 from crewlet.events.bodies import WorkChecked
 from crewlet.features.landing.checks.machine.evidence import Work
-from crewlet.features.landing.checks.machine.row import Item, Landing
+from crewlet.features.landing.checks.machine.landing import Item, Landing
 from crewlet.features.landing.checks.machine.verdict import Finding
-from crewlet.features.landing.checks.store import LandingStore
+from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.landing.stalls import survey
 from crewlet.features.maintenance.retention.keepers import NodeRetention
 from crewlet.features.monitoring.alarms import feature as alarms

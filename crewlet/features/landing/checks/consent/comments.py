@@ -1,77 +1,233 @@
-"""Sets `automerge`, a yes in advance, when a comment on an item ends with `crewlet automerge`.
+"""Applies a comment such as `crewlet approve` or "Thanks!" to the work on its item.
 
-If the comment cannot set it, the node replies with the reason.
+Such a comment is for the node, so it starts no turn of the agent.
 
-This runs when the tracker's notification of the comment is delivered, before it wakes any seat. It
-cannot run later from the item's history: only the notification says whether a person or their
-assistant wrote the comment, and whether a comment copied from a forge is new or an edit.
+A yes is taken from the notification that the comment puts into the seat's mailbox, and never from
+the item's history. Only the notification says whether a person or their assistant wrote it. And an
+old comment has none, so it cannot count a second time.
 """
 
-from datetime import datetime
+from contextlib import aclosing, suppress
+from typing import Final
 
-from crewlet.events.bodies.tasks import Giver
-from crewlet.features.approvals.grammar import sets_automerge, why_no_automerge
-from crewlet.features.approvals.names import own_names
-from crewlet.features.landing.checks.consent.service import Lineages
-from crewlet.features.landing.checks.machine.acts import Act
-from crewlet.features.landing.checks.people.holds import Holds
-from crewlet.features.landing.checks.people.items import CLOSED, ItemWriter
+from msgspec.structs import replace
+
+from crewlet.broker.queue.decode import event_of
+from crewlet.errors import CorruptEvent
+from crewlet.events import Event
+from crewlet.features.approvals.answers import decide, events_ahead, verdict_from
+from crewlet.features.landing.checks.consent import hints
+from crewlet.features.landing.checks.lineage.read_cache import ReadCache
+from crewlet.features.landing.checks.lineage.threads import comments_on
+from crewlet.features.landing.checks.machine import inputs
+from crewlet.features.landing.checks.machine.acts import Act, CommentEffect
+from crewlet.features.landing.checks.machine.landing import HandledComment, Landing
+from crewlet.features.landing.checks.machine.thread import answers_request, is_waiting
+from crewlet.features.landing.checks.merging.controller import LandingController
+from crewlet.features.work.tracker.lookup import read_item
 from crewlet.features.work.tracker.queries import start_of
-from crewlet.framework.domains.seats import is_person
-from crewlet.framework.feature import Host
-from crewlet.sources.native import BY_MACHINE, NAMESAKE_OF, TRACKER, Change, Delivery
-from crewlet.storage.statelog.operation_id import derived_op_id
+from crewlet.framework.skipping import skip_message
+from crewlet.inbound.acts import act_in
+from crewlet.sources import Notification, native
+from crewlet.storage.statelog.domain import Rejected
+from crewlet.storage.statelog.envelope import OPERATOR
+from crewlet.storage.statelog.position import Position
+from crewlet.turns.pending import PendingTurn
+from crewlet.turns.runs.active import NoRun
+from crewlet.turns.runs.request import Verdict
+from crewlet.turns.runs.state_machine import IllegalInput
+
+FOR_THE_NODE: Final = "a yes, a no or courtesy about work that waits for its merge needs no turn"
 
 
-async def take(host: Host, delivery: Delivery, change: Change) -> None:
-    """Set `automerge` if the comment asks for it. A crash may repeat the call.
+async def take_from_mail(controller: LandingController, work: PendingTurn) -> None:
+    """Apply such comments among a turn's messages, and remove those that need no turn."""
+    for message in work.messages:
+        if (comment := _comment_in(controller, event_of(message))) and await comment.take():
+            await skip_message(controller.host, work, message, FOR_THE_NODE)
 
-    Raises LogRefusal, Rejected and StoreUnavailable.
-    """
-    lineages = host.find(Lineages)
-    said = str(change.metadata.get("said", ""))
-    # Only a plain comment can set it. When an issue is reopened on a forge, the text of that change
-    # includes comments of other people.
-    is_comment = change.event_type.startswith("comment")
-    # Either key says that the sender may not have written the text in person.
-    is_own_comment = is_comment and change.metadata.keys().isdisjoint((NAMESAKE_OF, BY_MACHINE))
-    names = own_names(host.company(), str(change.metadata.get("assignee", "")))
-    key = change.conversation.removeprefix(f"{TRACKER}:")
-    why_not = why_no_automerge(said, names, key) if is_own_comment else ""
-    if lineages is None or not (why_not or sets_automerge(said, names, key)):
+
+async def take_ahead(controller: LandingController) -> None:
+    """Take the comments that wait in the mailbox of a paused, held or busy seat."""
+    host = controller.host
+    keys = {
+        key
+        for landing in controller.landings.values()
+        if is_waiting(landing)
+        for key in landing.keys
+    }
+    taken = {one.event_id for landing in controller.landings.values() for one in landing.taken}
+    if not keys:
         return
-    tracker = Holds(host, "", exact=False)  # these reads of the tracker need no seat
-    item = await tracker.thread(key)
-    position = start_of(delivery.position)  # of the comment, in the tracker's log
-    history = (await tracker.trail(item.key)).items[0]  # the other items are its goals
-    written_at = next((one.act.at for one in history.changes if one.act.position == position), None)
-    if written_at is None:  # the text is part of the item's creation, not a later comment
-        return
-    giver = Giver(delivery.sender)
-    if not is_own_comment or not is_person(host.company(), giver.name):
-        why_not = "only an approver's own, separate comment can set it"
-    elif item.state in CLOSED:
-        why_not = f"{item.key} is {item.state}"
-    elif not why_not:
-        why_not = await lineages.why_it_covers_nothing(giver, "", item)
-    if why_not:
-        await _reply_why_not(host, item.key, item.assignee or "", written_at, position, why_not)
-        return
-    mark = Act(
-        effect="automerge",
-        by=giver.name,
-        at=written_at,
-        position=position,
-        giver=giver,
-        is_comment=True,
+    async with aclosing(events_ahead(host, controller.seat)) as events:
+        async for event in events:
+            with suppress(CorruptEvent):
+                comment = None if event.id in taken else _comment_in(controller, event)
+                if comment is None or comment.key not in keys:
+                    continue
+                if (
+                    not await host.ledger.worked(controller.seat, [event.id])
+                    and await comment.take()
+                ):
+                    await _record(controller, event.id)
+
+
+def _comment_in(controller: LandingController, event: Event) -> _Comment | None:
+    """Return the event as a `_Comment` if it reports a person's comment on an item."""
+    found = event.value("notification", Notification, None)
+    if found is None or found.source != native.TRACKER:
+        return None
+    has_comment = native.COMMENT_NUMBER in found.metadata or native.comment_of(found)
+    is_persons = found.metadata.get("author_role") == OPERATOR
+    return _Comment(controller, event, found) if has_comment and is_persons else None
+
+
+async def _record(controller: LandingController, id: str) -> None:
+    """Note the message as handled, so that it starts no turn when it is delivered."""
+    host = controller.host
+    await host.ledger.record(
+        controller.seat,
+        [id],
+        turn_id="",
+        node=host.node_id,
+        at=host.clock.now(),
+        fence=controller.fence,
     )
-    await lineages.recorder.mark_item(item.id, mark)
 
 
-async def _reply_why_not(
-    host: Host, key: str, seat: str, at: datetime, position: int, why: str
-) -> None:
-    """Answer the comment at `position` in the tracker's log. A repeat posts no second reply."""
-    writer = ItemWriter(host.state_logs, seat, "automerge", outsider=False)
-    op_id = derived_op_id(at, str(position), step="automerge")
-    await writer.comment(op_id, key=key, text=f"That has not set automerge: {why}.")
+class _Comment:
+    """One notification of a comment, in the mailbox of the controller's seat.
+
+    Methods raise CrewletError.
+    """
+
+    def __init__(self, controller: LandingController, event: Event, found: Notification) -> None:
+        self.key = found.conversation_identity.partition(":")[2]
+        self._controller = controller
+        self._host = controller.host
+        self._event = event
+        self._found = found
+        self._act = act_in(found, self._host.company())
+        self._position = start_of(native.position_of(found))
+
+    async def take(self) -> bool:
+        """Apply the comment to the item's passed branches. Return True if it needs no turn."""
+        logs = self._host.state_logs
+        # From now on, even a cheap read of the tracker must include this comment.
+        logs.raise_floor(Position.parse(native.position_of(self._found)))
+        item = await read_item(logs, self.key, stale=True)
+        landings = await self._controller.store.of_item(item.id) if item else []
+        landings = [landing for landing in landings if landing.passed is not None]
+        own = [landing for landing in landings if landing.seat == self._controller.seat]
+        if not own and self._controller.seat in self._found.addressed:
+            return False  # the work is another seat's, and this seat is meant to read the comment
+        is_only = sum(map(is_waiting, landings)) <= 1
+        with suppress(Rejected, inputs.Stale):  # the item was purged, or has a new assignee
+            return any(
+                [await self._take_for(landing, is_only=is_only) for landing in own or landings]
+            )
+        return False
+
+    async def _take_for(self, landing: Landing, *, is_only: bool) -> bool:
+        """Apply the comment to one branch, and return whether it needs no turn.
+
+        `is_only` says that no other branch of the item waits for its merge.
+        """
+        post, effect, answers = await self._read(landing)
+        if post is None or post.reading is None:
+            return False
+        # Otherwise the comment came with another change of the item, which needs a turn.
+        is_only_comment = self._found.event_type.startswith("comment")
+        if post.reading.meaning == "words":
+            return is_only_comment and await self._was_verdict(landing)
+        if effect == "answer" or not (is_only or post.reading.run_id):
+            effect = "words"  # no other request has taken it, or it may mean two branches
+        # An operator who has the name of the work's seat cannot approve that work.
+        if effect == "yes" and self._act.namesake_of == landing.seat:
+            effect = "words"
+        if landing.seat == self._controller.seat:
+            effect = await self._given(landing) or await self._apply(
+                landing, post, effect, answers=answers
+            )
+            await hints.tell_on_items(self._host, await self._controller.apply(landing))
+        if effect == "words" or not is_only_comment:
+            return False
+        # Courtesy is withheld only from a model. A user's own code may want each comment.
+        return effect != "courtesy" or self._host.is_agent_or_program(self._controller.seat)
+
+    async def _read(self, landing: Landing) -> tuple[Act | None, CommentEffect, bool]:
+        """Return the post, what it does, and whether it answers the landing's request.
+
+        The post is this comment as the item's thread has it, or None if it is not found there.
+        """
+        # Judge the comment as if it were new. After a crash, the landing may have noted it as taken
+        # while the request is still open.
+        others = tuple(one for one in landing.taken if one.position != self._position)
+        reads = ReadCache(self._host, exact=False)
+        posts, thread = await comments_on(reads, replace(landing, taken=others), self.key)
+        if (post := next((one for one in posts if one.position == self._position), None)) is None:
+            return None, "words", False
+        if not (self._act.person and self._act.said):  # no person has written it themselves
+            return post, "courtesy" if post.handled == "courtesy" else "words", False
+        known = next((one.effect for one in landing.taken if one.position == self._position), None)
+        return post, known or post.handled, answers_request(landing, thread, post)
+
+    async def _was_verdict(self, landing: Landing) -> bool:
+        """Whether this comment was already stored as a yes or a no.
+
+        It then stays one, even if its text would be read as words today.
+        """
+        taken = (one.effect for one in landing.taken if one.event_id == self._event.id)
+        return next(taken, await self._given(landing)) in ("yes", "no")
+
+    async def _given(self, landing: Landing) -> CommentEffect | None:
+        """Return the answer that an earlier delivery of this comment gave to the request."""
+        run = await self._host.runs.find(landing.seat, landing.request) if landing.request else None
+        if (verdict := verdict_from(self._event, run)) is None:
+            return None
+        return "yes" if verdict.answer == "yes" else "no"
+
+    async def _apply(
+        self, landing: Landing, post: Act, effect: CommentEffect, *, answers: bool
+    ) -> CommentEffect:
+        """Store the comment's effect, and return it. It is safe to repeat.
+
+        If the comment `answers` the landing's request, a yes or no goes to that request. Otherwise
+        it goes to the landing. One that the landing no longer accepts counts as "words".
+        """
+        taken = HandledComment(post.position, effect, self._event.id)
+        at = post.at if post.thread else self._event.timestamp
+        if effect not in ("yes", "no"):
+            await self._controller.apply(landing, inputs.CommentHandled(taken))
+            return effect
+        verdict = Verdict(
+            answer="yes" if effect == "yes" else "no",
+            at=at,
+            by=post.by,
+            text=post.reading.reason if post.reading else "",
+            event_id=self._event.id,
+        )
+        if answers and await self._answer(landing, taken, verdict):
+            return effect
+        if taken in landing.taken:
+            return effect
+        decided = inputs.Decided(landing.head, landing.base, verdict)
+        with suppress(inputs.Stale):  # a command needs no request
+            await self._controller.apply(landing, inputs.CommentHandled(taken, decided))
+            return effect
+        await self._controller.apply(landing, inputs.CommentHandled(replace(taken, effect="words")))
+        return "words"
+
+    async def _answer(self, landing: Landing, taken: HandledComment, verdict: Verdict) -> bool:
+        """Answer the open request with the verdict. Return False if it has just ended.
+
+        The landing then gets the verdict from the request, as for any other answer
+        (consent/answers.py).
+        """
+        await self._controller.apply(landing, inputs.CommentHandled(taken))
+        try:
+            run = await self._host.runs.get(landing.seat, landing.request)
+            await decide(self._host.runs, run, replace(verdict, at=max(verdict.at, run.opened_at)))
+        except NoRun, IllegalInput:
+            return False
+        return True

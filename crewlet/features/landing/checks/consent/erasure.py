@@ -9,7 +9,7 @@ from typing import Final
 
 from crewlet.broker.coordination.unreadable import UnreadableRow
 from crewlet.features.landing.checks.machine.acts import Act
-from crewlet.features.landing.checks.marks.recorder import Recorder
+from crewlet.features.landing.checks.recording.recorder import Recorder
 from crewlet.framework.erasure import Eraser
 from crewlet.framework.feature import Host
 from crewlet.storage.event_store.scope import Scope
@@ -21,7 +21,7 @@ That person's `automerge` must not end the mark, which may stand for another per
 """
 
 
-class MarkErasure(Eraser):
+class ErasureRecorder(Eraser):
     """Marks the erased conversation as if a person had written in it, so its work needs a yes.
 
     A message gets its own mark only when the seat takes it. Without this mark, "do not merge" to a
@@ -35,6 +35,6 @@ class MarkErasure(Eraser):
     async def erase(self, scope: Scope) -> None:
         # Without a handle, an item is purged. A missing item already holds the work that it led to.
         if self._host.company().has_merges and scope.handle:
-            mark = Act(effect="words", by=ADMIN, at=scope.at, operation="task.erase")
+            act = Act(effect="words", by=ADMIN, at=scope.at, operation="task.erase")
             with suppress(UnreadableRow):  # such a row holds the work by itself
-                await self._recorder.mark(scope.handle, scope.conversation, mark)
+                await self._recorder.record(scope.handle, scope.conversation, act)

@@ -12,11 +12,11 @@ from typing import Final
 
 from actors.fleet.lease import SeatLease
 from crewlet.company import Company
-from crewlet.features.landing.checks.consent.erasure import MarkErasure
-from crewlet.features.landing.checks.consent.service import Lineages
+from crewlet.features.landing.checks.consent.erasure import ErasureRecorder
+from crewlet.features.landing.checks.consent.service import ConsentService
 from crewlet.features.landing.checks.consent.verbs import VERBS
-from crewlet.features.landing.checks.marks import mentions
-from crewlet.features.landing.checks.marks.recorder import Recorder
+from crewlet.features.landing.checks.recording import mentions
+from crewlet.features.landing.checks.recording.recorder import Recorder
 from crewlet.framework.feature import Host, Parts, Singleton
 from crewlet.turns.hooks import TurnHooks
 
@@ -37,7 +37,7 @@ async def setup(host: Host) -> Parts:
     recorder = Recorder(host)
     host.closers.push_async_callback(recorder.stop)
     host.queue.add_preparer(partial(mentions.before_publish, host))
-    lineages = Lineages(host, recorder)
+    consents = ConsentService(host, recorder)
     hooks = TurnHooks(answers=(recorder.take_messages,), wrap=(recorder.wrap,))
     sweeper = Singleton(
         "lineage", partial(_sweep, host), when=has_merges, every_s=SWEEP_S, first_s=FIRST_SWEEP_S
@@ -47,8 +47,8 @@ async def setup(host: Host) -> Parts:
         hooks=hooks.only_for(has_merges),
         before_delay=(recorder.before_delay,),
         singletons=(sweeper,),
-        erasers=(MarkErasure(host, recorder),),
-        provides=(lineages, recorder),
+        erasers=(ErasureRecorder(host, recorder),),
+        provides=(consents, recorder),
     )
 
 

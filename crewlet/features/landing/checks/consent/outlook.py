@@ -4,12 +4,12 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
+from crewlet.features.landing.checks.lineage.read_cache import ReadCache
 from crewlet.features.landing.checks.lineage.reader import consent_from
-from crewlet.features.landing.checks.lineage.sources import Sources
 from crewlet.features.landing.checks.machine import sentences
 from crewlet.features.landing.checks.machine.consent import Consent
-from crewlet.features.landing.checks.machine.row import ENDED, Item, Landing, new_landing
-from crewlet.features.landing.checks.store import LandingStore
+from crewlet.features.landing.checks.machine.landing import ENDED, Item, Landing, new_landing
+from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.work.tracker.reads.trail import Traced
 from crewlet.features.work.tracker.results import Detail
 from crewlet.framework.feature import Host
@@ -17,12 +17,12 @@ from crewlet.framework.feature import Host
 
 async def consent_on(host: Host, item: Detail) -> Consent:
     """Return the item's objections and `automerge`. Raises LogRefusal and StoreUnavailable."""
-    sources = Sources(host, exact=False)
-    rows = await LandingStore(host.store).of_item(item.id)
-    return await consent_from(sources, row_for(host, (await sources.trail(item.key))[0], rows))
+    reads = ReadCache(host, exact=False)
+    landings = await LandingStore(host.store).of_item(item.id)
+    return await consent_from(reads, landing_for(host, (await reads.trail(item.key))[0], landings))
 
 
-def row_for(host: Host, item: Traced, rows: Sequence[Landing]) -> Landing:
+def landing_for(host: Host, item: Traced, landings: Sequence[Landing]) -> Landing:
     """Return the stored state of the assignee's open branch for the item, or a blank stand-in.
 
     The stand-in needs a seat, because `automerge` counts only if its giver may approve that seat's
@@ -31,9 +31,13 @@ def row_for(host: Host, item: Traced, rows: Sequence[Landing]) -> Landing:
     """
     specs = host.company().workspaces
     merging = [seat for seat, spec in specs.items() if spec.merges]
-    own = (row for row in rows if row.seat == item.assignee and row.state not in ENDED)
-    if item.assignee in merging and (row := next(own, None)):
-        return row
+    own = (
+        landing
+        for landing in landings
+        if landing.seat == item.assignee and landing.state not in ENDED
+    )
+    if item.assignee in merging and (landing := next(own, None)):
+        return landing
     has_repo = item.assignee in specs and specs[item.assignee].repo
     seats = (item.assignee, *(one.assignee for one in item.parts), *(() if has_repo else merging))
     blank = new_landing("", next((one for one in seats if one in merging), ""), "")

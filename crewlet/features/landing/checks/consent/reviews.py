@@ -7,15 +7,15 @@ people have written. It is built from the branch's stored state, a `Landing`.
 import sys
 
 from actors.admin import Caller
+from crewlet.features.landing.checks.lineage.read_cache import ReadCache
 from crewlet.features.landing.checks.lineage.reader import consent_from
-from crewlet.features.landing.checks.lineage.sources import Sources
 from crewlet.features.landing.checks.machine.acts import listing_of
 from crewlet.features.landing.checks.machine.evidence import Review
-from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.machine.verdict import Finding
-from crewlet.features.landing.checks.marks.messages import person_named
 from crewlet.features.landing.checks.people.views import as_read, work_of
-from crewlet.features.landing.checks.store import LandingStore
+from crewlet.features.landing.checks.recording.messages import person_named
+from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.work.tracker.lookup import read_item
 from crewlet.framework.domains.calls import author_of
 from crewlet.framework.feature import Host
@@ -53,7 +53,7 @@ async def _review(host: Host, landing: Landing, reader: str) -> Review:
     check = landing.check
     found = [await read_item(host.state_logs, key, stale=True) for key in _title_keys(landing)]
     items = [item for item in found if item is not None]
-    consent = await consent_from(Sources(host, exact=False), landing, most=sys.maxsize)
+    consent = await consent_from(ReadCache(host, exact=False), landing, most=sys.maxsize)
     return Review(
         request=landing.request if landing.state == "waiting" else "",
         key=items[0].key if items and landing.keys else "",

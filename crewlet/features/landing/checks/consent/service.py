@@ -1,9 +1,9 @@
 """Stores the acts of people that bear on a merge: a note to a turn, a stop, a no, `automerge`.
 
-Commands elsewhere in the node call `Lineages` when a person does one of these. It finds the act's
-*place*, which is the item or conversation that the act belongs to, and stores a mark there: who
-did what, and when. Before a merge, the node reads the marks of all places that the work descends
-from (its *lineage*).
+Commands elsewhere in the node call `ConsentService` when a person does one of these. It finds the
+act's *place*, which is the item or conversation that the act belongs to, and stores a mark there:
+who did what, and when. Before a merge, the node reads the marks of all places that the work
+descends from (its *lineage*).
 
 A `Giver` is the person who sets `automerge`, with their rights. A `Verdict` here is a person's
 answer to a request, and not the result of a check.
@@ -20,11 +20,11 @@ from crewlet.agents.conversation.origins import saved_origin
 from crewlet.events.bodies.tasks import Giver
 from crewlet.features.landing.checks.lineage.rights import may_approve, signer_of
 from crewlet.features.landing.checks.machine.acts import Act
-from crewlet.features.landing.checks.machine.row import Landing
-from crewlet.features.landing.checks.marks import mentions
-from crewlet.features.landing.checks.marks.messages import person_named
-from crewlet.features.landing.checks.marks.recorder import Recorder
+from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.people.requests import merge_of
+from crewlet.features.landing.checks.recording import mentions
+from crewlet.features.landing.checks.recording.messages import person_named
+from crewlet.features.landing.checks.recording.recorder import Recorder
 from crewlet.features.work.tracker.lookup import read_item, read_surroundings
 from crewlet.framework.consent import Consents
 from crewlet.framework.feature import Host
@@ -41,7 +41,7 @@ if TYPE_CHECKING:
     from crewlet.features.work.tracker.results import Detail
 
 
-class Lineages(Consents):
+class ConsentService(Consents):
     """Implements `Consents`, which describes the methods."""
 
     def __init__(self, host: Host, recorder: Recorder) -> None:
@@ -59,27 +59,27 @@ class Lineages(Consents):
     async def touch_turn(self, turn_id: str, operation: str, by: str, event_id: str = "") -> None:
         running = self.recorder.running.get(turn_id)
         if running is not None:
-            place = await self.recorder.place_of(running.turn)
-            await self.recorder.mark(
-                running.turn.seat.handle, place, self._words(operation, by, event_id)
+            conversation = await self.recorder.conversation_for(running.turn)
+            await self.recorder.record(
+                running.turn.seat.handle, conversation, self._words(operation, by, event_id)
             )
 
     async def touch_run(self, run: Run, operation: str, by: str) -> None:
         if self._host.company().has_merges:
-            await self.recorder.mark(
-                run.handle, await self._place_of(run), self._words(operation, by)
+            await self.recorder.record(
+                run.handle, await self._conversation_of(run), self._words(operation, by)
             )
 
     async def touch_item(self, key: str, operation: str, by: str) -> bool:
         if item := await read_item(self._host.state_logs, key):
-            await self.recorder.mark_item(item.id, self._words(operation, by))
+            await self.recorder.record_on_item(item.id, self._words(operation, by))
         return item is not None
 
     async def touch_named(self, text: str, by: str, event_id: str, own: str = "") -> None:
         company = self._host.company()
         keys = mentions.keys_of(text, company) if company.has_merges else {}
         others = {key: is_no for key, is_no in keys.items() if is_no or f"{TRACKER}:{key}" != own}
-        await mentions.mark_named(self._host, others, self._words("", by, event_id))
+        await mentions.record_on_named(self._host, others, self._words("", by, event_id))
 
     def _words(self, operation: str, by: str, event_id: str = "") -> Act:
         """Return the mark for a possible objection that a person has just made."""
@@ -90,20 +90,24 @@ class Lineages(Consents):
     async def before_verdict(self, run: Run, verdict: Verdict) -> None:
         if merge_of(run):  # a request to merge
             if verdict.answer != "yes":
-                await self.refuse(run.handle, [await self._place_of(run)], verdict.by, verdict.at)
-        elif self._host.company().has_merges and _needs_mark(run, verdict):
+                await self.refuse(
+                    run.handle, [await self._conversation_of(run)], verdict.by, verdict.at
+                )
+        elif self._host.company().has_merges and _needs_record(run, verdict):
             event_id = verdict_event_id(run) if verdict.text else ""
-            mark = replace(self._words("run.answer", verdict.by, event_id), at=verdict.at)
-            await self.recorder.mark(run.handle, await self._place_of(run), mark)
+            act = replace(self._words("run.answer", verdict.by, event_id), at=verdict.at)
+            await self.recorder.record(run.handle, await self._conversation_of(run), act)
 
-    async def refuse(self, handle: str, places: Sequence[str], by: str, at: datetime) -> None:
+    async def refuse(
+        self, handle: str, conversations: Sequence[str], by: str, at: datetime
+    ) -> None:
         """Store a person's no to a merge in each of these places of the seat `handle`."""
         name = person_named(self._host.company(), by)
         no = Act(effect="no", by=name, at=at, operation="workspace.refuse")
-        for place in places:
-            await self.recorder.mark(handle, place, no)
+        for conversation in conversations:
+            await self.recorder.record(handle, conversation, no)
 
-    async def _place_of(self, run: Run) -> str:
+    async def _conversation_of(self, run: Run) -> str:
         """Return the conversation of the turn that opened the run, or else that turn's task."""
         origin = run.origin
         if origin.conversation_identity:
@@ -171,8 +175,8 @@ class Lineages(Consents):
         item = await self.open_item(key)
         now = self._host.clock.now()
         position = position or await self._latest_position()
-        mark = Act(effect="automerge", by=giver.name, at=now, position=position, giver=giver)
-        await self.recorder.mark_item(item.id, mark)
+        act = Act(effect="automerge", by=giver.name, at=now, position=position, giver=giver)
+        await self.recorder.record_on_item(item.id, act)
 
     async def _latest_position(self) -> int:
         """Return the position of the tracker's last change.
@@ -181,24 +185,24 @@ class Lineages(Consents):
         then count as later than the `automerge`, and end it.
         """
         # Imported here, so that loading this module does not load the tracker.
-        from crewlet.features.landing.checks.people.holds import Holds
+        from crewlet.features.landing.checks.people.holds import HoldFinder
 
-        return await Holds(self._host, "", exact=True).latest_position()  # this needs no seat
+        return await HoldFinder(self._host, "", exact=True).latest_position()  # this needs no seat
 
     async def automerge_run(self, run: Run, giver: Giver) -> None:
-        await self.automerge_in(run.handle, await self._place_of(run), giver)
+        await self.automerge_in(run.handle, await self._conversation_of(run), giver)
 
-    async def automerge_in(self, handle: str, place: str, giver: Giver) -> None:
-        """Set `automerge` on an item (`place` has the tracker's prefix) or on a conversation."""
-        kind, _, key = place.partition(":")
+    async def automerge_in(self, handle: str, conversation: str, giver: Giver) -> None:
+        """Set `automerge` on a conversation, or on the item if its name is `TRACKER:KEY`."""
+        kind, _, key = conversation.partition(":")
         if kind == TRACKER:
             await self.automerge_item(key, giver)
             return
-        mark = Act(effect="automerge", by=giver.name, at=self._host.clock.now(), giver=giver)
-        await self.recorder.mark(handle, place, mark)
+        act = Act(effect="automerge", by=giver.name, at=self._host.clock.now(), giver=giver)
+        await self.recorder.record(handle, conversation, act)
 
 
-def _needs_mark(run: Run, verdict: Verdict) -> bool:
+def _needs_record(run: Run, verdict: Verdict) -> bool:
     """Whether this answer to a question or a call is words that no message will record.
 
     Each answer to a question is words, and so is a reason for refusing a call. In a chat, a text
@@ -213,10 +217,12 @@ def _needs_mark(run: Run, verdict: Verdict) -> bool:
     return not conversation or conversation.startswith(f"{TRACKER}:")
 
 
-def places_of(row: Landing) -> list[str]:
+def conversations_of(landing: Landing) -> list[str]:
     """Return the places that store a person's decision on this branch.
 
     Those are the items that the agent has called finished, else all items of the branch, else the
     conversation of its last turn.
     """
-    return [f"{TRACKER}:{key}" for key in row.claims or row.keys] or [row.source.conversation]
+    return [f"{TRACKER}:{key}" for key in landing.claims or landing.keys] or [
+        landing.source.conversation
+    ]

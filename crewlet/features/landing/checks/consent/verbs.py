@@ -10,11 +10,11 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from actors.admin import Caller, Refused
-from crewlet.features.landing.checks.consent.service import Lineages
+from crewlet.features.landing.checks.consent.service import ConsentService
 from crewlet.features.landing.checks.machine.acts import Act
-from crewlet.features.landing.checks.machine.row import new_landing
-from crewlet.features.landing.checks.marks.messages import person_named
+from crewlet.features.landing.checks.machine.landing import new_landing
 from crewlet.features.landing.checks.people.items import CLOSED
+from crewlet.features.landing.checks.recording.messages import person_named
 from crewlet.framework.domains.calls import author_of
 from crewlet.framework.domains.verbs import refused
 from crewlet.framework.feature import Host
@@ -54,7 +54,7 @@ class ItemConsent(Struct, frozen=True, kw_only=True):
     may_merge: bool
 
 
-class OfPlace(Struct, frozen=True, forbid_unknown_fields=True):
+class OfConversation(Struct, frozen=True, forbid_unknown_fields=True):
     """`conversation` is `tracker:KEY`, or one of the seat `handle` such as `chat:NAME`."""
 
     conversation: str
@@ -82,15 +82,15 @@ def _the_key(args: OfItem | Automerge) -> str:
     counts_as="recorded",
 )
 async def automerge(host: Host, args: Automerge, caller: Caller) -> Rows:
-    lineages = _lineages(host)
+    consents = _consents(host)
     try:
-        item = await _read_unless_closed(lineages, args.key)
+        item = await _read_unless_closed(consents, args.key)
         if args.off:
-            await lineages.recorder.mark_item(item.id, _mark(host, "off", caller))
+            await consents.recorder.record_on_item(item.id, _act(host, "off", caller))
             note = f"automerge is off: only a later yes merges {item.key} or its parts"
         else:
             # `giver` returns the caller with their rights, or raises Refused if they lack those.
-            await lineages.automerge_item(item.key, await lineages.giver(caller, key=item.key))
+            await consents.automerge_item(item.key, await consents.giver(caller, key=item.key))
             note = await _note_on_merging(host, item)
     except LogRefusal as error:
         raise refused(error) from None
@@ -108,12 +108,12 @@ async def automerge(host: Host, args: Automerge, caller: Caller) -> Rows:
     counts_as="recorded",
 )
 async def refuse(host: Host, args: OfItem, caller: Caller) -> Rows:
-    lineages = _lineages(host)
+    consents = _consents(host)
     try:
-        item = await _read_unless_closed(lineages, args.key)
+        item = await _read_unless_closed(consents, args.key)
     except LogRefusal as error:
         raise refused(error) from None
-    await lineages.recorder.mark_item(item.id, _mark(host, "no", caller))
+    await consents.recorder.record_on_item(item.id, _act(host, "no", caller))
     note = "refused: only a later yes merges its work, or that of its parts"
     yield Done(target=item.key, node=host.node_id, changed=True, note=note)
 
@@ -130,7 +130,7 @@ async def consent(host: Host, args: OfItem, caller: Caller) -> Rows:
     from crewlet.features.landing.checks.consent.outlook import consent_on
 
     try:
-        item = await _lineages(host).open_item(args.key)  # this reads a closed item too
+        item = await _consents(host).open_item(args.key)  # this reads a closed item too
         found = await consent_on(host, item)
     except LogRefusal as error:
         raise refused(error) from None
@@ -145,12 +145,12 @@ async def consent(host: Host, args: OfItem, caller: Caller) -> Rows:
 
 @VERBS.add(
     "workspace.automerge_in",
-    OfPlace,
+    OfConversation,
     route="GET /automerge",
     about="Whose automerge a new text on an item or in a conversation would end",
     row=AutomergeIn,
 )
-async def automerge_in(host: Host, args: OfPlace, caller: Caller) -> Rows:
+async def automerge_in(host: Host, args: OfConversation, caller: Caller) -> Rows:
     # Imported here, so that loading this module does not load the tracker.
     from crewlet.features.landing.checks.consent.outlook import consent_on
     from crewlet.features.landing.checks.lineage.reader import read_consent
@@ -158,7 +158,7 @@ async def automerge_in(host: Host, args: OfPlace, caller: Caller) -> Rows:
     kind, _, key = args.conversation.partition(":")
     try:
         if kind == TRACKER:
-            found = await consent_on(host, await _lineages(host).open_item(key))
+            found = await consent_on(host, await _consents(host).open_item(key))
         else:
             blank = replace(
                 new_landing("", agent_of(host.company(), args.handle).handle, ""),
@@ -170,22 +170,22 @@ async def automerge_in(host: Host, args: OfPlace, caller: Caller) -> Rows:
     yield AutomergeIn(found.automerge)
 
 
-def _lineages(host: Host) -> Lineages:
+def _consents(host: Host) -> ConsentService:
     """Return the node's service that stores people's refusals and `automerge`."""
-    found = host.find(Lineages)
+    found = host.find(ConsentService)
     assert found is not None
     return found
 
 
-async def _read_unless_closed(lineages: Lineages, key: str) -> Detail:
+async def _read_unless_closed(consents: ConsentService, key: str) -> Detail:
     """Read the item. Raises Refused if there is none, or if it is closed."""
-    item = await lineages.open_item(key)
+    item = await consents.open_item(key)
     if item.state in CLOSED:
         raise Refused("not_so", f"{item.key} is {item.state}; reopen it first")
     return item
 
 
-def _mark(host: Host, effect: Literal["no", "off"], caller: Caller) -> Act:
+def _act(host: Host, effect: Literal["no", "off"], caller: Caller) -> Act:
     """Return the record of the caller's refusal (`no`), or of their ending of `automerge` (`off`).
 
     Neither needs an approver's rights: any operator may hold work back, as they can with a comment.

@@ -11,15 +11,15 @@ from typing import Final
 
 from msgspec import Struct
 
-from crewlet.features.landing.checks.keeper import Keeper, is_in_turn
-from crewlet.features.landing.checks.lineage.places import Places, roots_of
+from crewlet.features.landing.checks.lineage.ancestors import Ancestors, roots_of
+from crewlet.features.landing.checks.lineage.read_cache import ReadCache
 from crewlet.features.landing.checks.lineage.reader import read_consent
-from crewlet.features.landing.checks.lineage.sources import Sources
 from crewlet.features.landing.checks.machine.consent import Consent
-from crewlet.features.landing.checks.machine.inputs import Consented
-from crewlet.features.landing.checks.machine.row import Landing
-from crewlet.features.landing.checks.marks.recorder import Recorder
-from crewlet.features.landing.checks.people.holds import Holds
+from crewlet.features.landing.checks.machine.inputs import RequestRefreshed
+from crewlet.features.landing.checks.machine.landing import Landing
+from crewlet.features.landing.checks.merging.controller import LandingController, is_in_turn
+from crewlet.features.landing.checks.people.holds import HoldFinder
+from crewlet.features.landing.checks.recording.recorder import Recorder
 
 ANSWER_S: Final = 10.0
 """How long after a person's refusal the watch leaves an open request to merge unchanged.
@@ -32,9 +32,9 @@ approves in that time is still shown the refusal, because each approval reads th
 class _Signs(Struct, frozen=True):
     """Values that are cheap to read. While they stay equal, the lineage is not read again."""
 
-    row_changed_at: datetime
+    landing_changed_at: datetime
     last_item_change: int  # a position in the tracker's log
-    marks_stored_here: int  # how often this node has stored an act of a person
+    acts_stored_here: int  # how often this node has stored an act of a person
     is_in_turn: bool
 
 
@@ -48,51 +48,55 @@ class _Seen(Struct, frozen=True):
 class LineageWatch:
     """Watches the requests to merge of one seat."""
 
-    def __init__(self, keeper: Keeper) -> None:
-        self._keeper = keeper
-        self._host = keeper.host
+    def __init__(self, controller: LandingController) -> None:
+        self._controller = controller
+        self._host = controller.host
         self._seen: dict[str, _Seen] = {}  # by the id of the branch's stored state
 
-    async def look(self, row: Landing, merge: str, *, is_full: bool) -> None:
+    async def look(self, landing: Landing, merge: str, *, is_full: bool) -> None:
         """Read the branch's lineage if it may have changed, and update the branch's request.
 
-        `row` is the branch's stored state, and `merge` is the seat's `workspace.merge`. With
+        `landing` is the branch's stored state, and `merge` is the seat's `workspace.merge`. With
         `is_full`, the lineage is read even if the signs are unchanged. They do not show a message
         that still waits in a mailbox, or an act that another node has recorded.
 
-        Raises the errors of `Keeper` and `read_consent`.
+        Raises the errors of `LandingController` and `read_consent`.
         """
-        seen = self._seen.get(row.id)
-        if seen and not is_full and seen.signs == await self._signs(row, seen.item_ids):
+        seen = self._seen.get(landing.id)
+        if seen and not is_full and seen.signs == await self._signs(landing, seen.item_ids):
             return
-        places = Places(Sources(self._host, exact=False))
-        await places.walk(roots_of(row))
-        item_ids = tuple(one.item.id for one in places.items.values())
-        signs = await self._signs(row, item_ids)
-        async with self._keeper.alone(row) as apply:
-            if self._keeper.rows.get(row.id) != row:
+        ancestors = Ancestors(ReadCache(self._host, exact=False))
+        await ancestors.walk(roots_of(landing))
+        item_ids = tuple(one.item.id for one in ancestors.items.values())
+        signs = await self._signs(landing, item_ids)
+        async with self._controller.locked(landing) as apply:
+            if self._controller.landings.get(landing.id) != landing:
                 return  # the branch has changed meanwhile; the next look has its new state
-            consent = await read_consent(self._host, row, exact=False)
-            if row.state == "waiting" and self._has_new_no(row, consent):
+            consent = await read_consent(self._host, landing, exact=False)
+            if landing.state == "waiting" and self._has_new_no(landing, consent):
                 return
             # While a running turn can still change the work, no request may be withdrawn. With ''
             # in place of `merge`, objections are only noted.
-            await apply(Consented(consent, "" if is_in_turn(self._keeper, row) else merge))
-        self._seen = {id: one for id, one in self._seen.items() if id in self._keeper.rows}
-        self._seen[row.id] = _Seen(item_ids, signs)
+            await apply(
+                RequestRefreshed(consent, "" if is_in_turn(self._controller, landing) else merge)
+            )
+        self._seen = {id: one for id, one in self._seen.items() if id in self._controller.landings}
+        self._seen[landing.id] = _Seen(item_ids, signs)
 
-    def _has_new_no(self, row: Landing, consent: Consent) -> bool:
+    def _has_new_no(self, landing: Landing, consent: Consent) -> bool:
         """Whether a refusal is less than ANSWER_S old, and no request has quoted it yet."""
         now = self._host.clock.now()
         unshown = (
             one
             for one in consent.words
-            if one.operation == "workspace.refuse" and one.id not in row.shown
+            if one.operation == "workspace.refuse" and one.id not in landing.shown
         )
         return any(abs(now - one.at).total_seconds() < ANSWER_S for one in unshown)
 
-    async def _signs(self, row: Landing, item_ids: tuple[str, ...]) -> _Signs:
+    async def _signs(self, landing: Landing, item_ids: tuple[str, ...]) -> _Signs:
         recorder = self._host.find(Recorder)
-        marks_stored = recorder.news if recorder else 0
-        last_change = await Holds(self._host, row.seat, exact=False).last_change(item_ids)
-        return _Signs(row.changed_at, last_change, marks_stored, is_in_turn(self._keeper, row))
+        acts_stored = recorder.news if recorder else 0
+        last_change = await HoldFinder(self._host, landing.seat, exact=False).last_change(item_ids)
+        return _Signs(
+            landing.changed_at, last_change, acts_stored, is_in_turn(self._controller, landing)
+        )

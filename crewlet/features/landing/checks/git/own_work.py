@@ -18,7 +18,7 @@ from crewlet.agents.workspaces.lost import LOG_OPTIONS, Split, read_log, split
 from crewlet.agents.workspaces.repository import Repository
 from crewlet.common.wording import CHECK_FAILED, counted
 from crewlet.features.landing.checks.git.trial import Tips, Trials
-from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.machine.verdict import Finding, one_line
 from crewlet.turns.contract.branch import listed, shown
 
@@ -44,19 +44,19 @@ class OwnWork(Struct, frozen=True):
 
 
 async def own_work(
-    trials: Trials, tips: Tips, row: Landing, check_fence: Callable[[], Awaitable[None]]
+    trials: Trials, tips: Tips, landing: Landing, check_fence: Callable[[], Awaitable[None]]
 ) -> OwnWork:
     """Replay and push the branch if it has commits that the base has lost.
 
-    `tips` has the latest commits of the branch and its base, and `row` is the branch's stored
+    `tips` has the latest commits of the branch and its base, and `landing` is the branch's stored
     state. `check_fence` raises if this node has lost the seat. Other errors are those of `Trials`.
     """
     if not trials.spec.merges or not tips.base:
         return OwnWork(tips)
     repository = await trials.repository()
-    merged = await _merged_heads(repository, tips, row)
-    commits = await _commits(repository, tips, row, merged)
-    doubt = _doubt(tips, row, commits)
+    merged = await _merged_heads(repository, tips, landing)
+    commits = await _commits(repository, tips, landing, merged)
+    doubt = _doubt(tips, landing, commits)
     if not commits.lost:
         return OwnWork(tips, doubt=doubt, verdict=_conflict(tips, commits.left_out))
     fate = "has got by a merge" if commits.lost[-1] in merged else "has lost"
@@ -83,23 +83,25 @@ async def own_work(
     return OwnWork(tips, note, doubt, _conflict(tips, left_out), mixed and MAY_LACK_A_PART)
 
 
-async def _merged_heads(repository: Repository, tips: Tips, row: Landing) -> list[str]:
+async def _merged_heads(repository: Repository, tips: Tips, landing: Landing) -> list[str]:
     """Return the branch's earlier heads whose merges the base still has."""
-    if not (commits := [one.commit for one in row.merges if one.commit]):
+    if not (commits := [one.commit for one in landing.merges if one.commit]):
         return []
     lost = await repository.git("rev-list", "--ignore-missing", *commits, f"^{tips.base}", "--")
-    return [one.head for one in row.merges if one.commit and one.commit not in lost]
+    return [one.head for one in landing.merges if one.commit and one.commit not in lost]
 
 
-async def _commits(repository: Repository, tips: Tips, row: Landing, merged: list[str]) -> Split:
+async def _commits(
+    repository: Repository, tips: Tips, landing: Landing, merged: list[str]
+) -> Split:
     """Split the branch's commits into its own, and those that the base once had and has lost."""
-    if not (starts := [one for one in row.starts if one not in ("", tips.base)]):
+    if not (starts := [one for one in landing.starts if one not in ("", tips.base)]):
         return Split()
     text = await repository.git("log", *LOG_OPTIONS, tips.head, *starts, f"^{tips.base}", "--")
     return await asyncio.to_thread(lambda: split(read_log(text), tips.head, starts, merged))
 
 
-def _doubt(tips: Tips, row: Landing, commits: Split) -> str:
+def _doubt(tips: Tips, landing: Landing, commits: Split) -> str:
     """Return why a person must approve this branch, or ''.
 
     That is if it brings back changes that the base has lost, or if one of its earlier commits is
@@ -108,9 +110,9 @@ def _doubt(tips: Tips, row: Landing, commits: Split) -> str:
     if commits.returned:
         files = listed([shown(path) for path in commits.returned])
         return f"It brings back what {tips.base_name} has lost of {files}, so a person decides."
-    if row.needs_person:
-        return ""  # the row already has a lasting reason to ask a person
-    earlier = set(commits.own or (one.id for one in row.work.commits)) - {tips.head}
+    if landing.needs_person:
+        return ""  # the landing already has a lasting reason to ask a person
+    earlier = set(commits.own or (one.id for one in landing.work.commits)) - {tips.head}
     for ref, commit in tips.refs.items():
         if commit in earlier and ref.startswith(HEADS) and commit != tips.base:
             return f"It contains the branch {shown(ref.removeprefix(HEADS))}, so a person decides."

@@ -1,4 +1,4 @@
-"""Reads a branch's commits and changed files from git, for its stored row."""
+"""Reads a branch's commits and changed files from git, for its stored landing."""
 
 from msgspec import structs
 

@@ -30,7 +30,7 @@ from crewlet.features.landing.checks.judging.scripts import has_commands
 from crewlet.features.landing.checks.judging.undoing import Undone, brought_back, undone_by
 from crewlet.features.landing.checks.judging.weakening import CONTEXT_LINES, weakening_of
 from crewlet.features.landing.checks.machine.verdict import Finding, one_line
-from crewlet.features.landing.checks.store import UndoneMerge
+from crewlet.features.landing.checks.storage.landings import UndoneMerge
 from crewlet.turns.contract.branch import listed, shown
 
 NAMED_COMMITS: Final = 3

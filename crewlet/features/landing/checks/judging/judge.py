@@ -12,7 +12,7 @@ from crewlet.features.landing.checks.git.trial import Ran, Tips, Trials, named
 from crewlet.features.landing.checks.judging.doubts import Candidate, with_doubt
 from crewlet.features.landing.checks.judging.halves import GitTooOld, restored_by
 from crewlet.features.landing.checks.machine.verdict import Finding, one_line
-from crewlet.features.landing.checks.store import UndoneMerge
+from crewlet.features.landing.checks.storage.landings import UndoneMerge
 from crewlet.turns.contract.branch import listed, shown
 
 OLD_GIT: Final = (

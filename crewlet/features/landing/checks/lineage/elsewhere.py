@@ -7,7 +7,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Sequence
 
 from crewlet.features.landing.checks.machine.acts import Act
-from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.machine.landing import Landing
 
 
 class ForgeThreads(ABC):
@@ -22,7 +22,7 @@ class ForgeThreads(ABC):
         """
 
     @abstractmethod
-    async def read_again(self, row: Landing) -> str:
+    async def read_again(self, landing: Landing) -> str:
         """Fetch what the forges have about the work's lineage. Return why that failed, or ''."""
 
     @abstractmethod

@@ -1,7 +1,7 @@
 """Turns what the tracker has of one item into acts, and judges its blockers. No I/O.
 
 The item is one that the work descends from: its own, a goal above it, or one whose turn filed or
-changed it. An `ItemPlace` is the item with its `relation` to the work.
+changed it. An `AncestorItem` is the item with its `relation` to the work.
 """
 
 from collections.abc import Collection, Iterator, Sequence
@@ -12,10 +12,10 @@ from msgspec.structs import replace
 
 from crewlet.company import Company
 from crewlet.features.approvals.grammar import named_keys, read_comment, refused_keys
-from crewlet.features.landing.checks.lineage.places import ItemPlace
+from crewlet.features.landing.checks.lineage.ancestors import AncestorItem
 from crewlet.features.landing.checks.machine.acts import Act, Effect
 from crewlet.features.landing.checks.machine.consent import Blocker
-from crewlet.features.landing.checks.marks.messages import person_named
+from crewlet.features.landing.checks.recording.messages import person_named
 from crewlet.features.work.tracker import fields, plans, standing
 from crewlet.features.work.tracker.reads.trail import Blocking, Change, Mention, Part
 from crewlet.features.work.tracker.records import UNDO
@@ -48,20 +48,20 @@ def is_persons(change: standing.Act, company: Company) -> bool:
     return change.by != NODE and change.is_by_person(lambda name: is_agent(company, name))
 
 
-def changes_on(place: ItemPlace, company: Company) -> Iterator[Act]:
+def changes_on(ancestor: AncestorItem, company: Company) -> Iterator[Act]:
     """Yield people's changes of the item that are not harmless, and agents' brakes.
 
     Each comment is words for now.
     """
-    for change in place.item.changes:
+    for change in ancestor.item.changes:
         act = change.act
         # To accept another item's finished work is no objection to this work.
         is_accepted = (act.field, act.old, act.new) == ("state", "review", "done")
         if act.field == UNDO:
             yield act_of(act, _described(act), company, "no")
-        elif act.turn and place.relation != "origin":
+        elif act.turn and ancestor.relation != "origin":
             yield act_of(act, act.new, company, "brake")
-        elif act.field in fields.HARMLESS or (is_accepted and place.relation != "own"):
+        elif act.field in fields.HARMLESS or (is_accepted and ancestor.relation != "own"):
             continue
         elif act.field == plans.PLAN and act.new in (plans.ACCEPTED, *_QUIET_STEPS):
             if act.new == plans.ACCEPTED:
@@ -70,23 +70,25 @@ def changes_on(place: ItemPlace, company: Company) -> Iterator[Act]:
             yield act_of(act, change.text if act.field == "comment" else _described(act), company)
 
 
-def is_of_plan(act: Act, place: ItemPlace) -> bool:
+def is_of_plan(act: Act, ancestor: AncestorItem) -> bool:
     """Whether the act has changed or answered the item's plan while that waited.
 
     The comment `crewlet refuse` has done so if its writer's next step was that answer.
     """
     if (act.effect, act.field) != ("no", "comment"):
-        return bool(act.field) and act.position in place.item.plan_edits
-    changes = (one.act for one in place.item.changes if one.act.by == act.by)
+        return bool(act.field) and act.position in ancestor.item.plan_edits
+    changes = (one.act for one in ancestor.item.changes if one.act.by == act.by)
     step = next((one for one in changes if one.position > act.position), None)
     return step is not None and step.field == plans.PLAN and step.new in plans.NOES
 
 
-def elsewhere(comment: Act, place: ItemPlace, approvers: Collection[str], *, is_asked: bool) -> Act:
+def elsewhere(
+    comment: Act, ancestor: AncestorItem, approvers: Collection[str], *, is_asked: bool
+) -> Act:
     """Return a comment on another item than the work's own, with its effect on the work."""
     assert comment.reading is not None
     meaning, is_approver = comment.reading.meaning, comment.by in approvers
-    if comment.position in place.item.yeses and is_approver:
+    if comment.position in ancestor.item.yeses and is_approver:
         return replace(comment, effect="goal_yes")
     is_thanks = meaning == "courtesy" and (is_approver or not comment.reading.automerge)
     if (is_thanks or (meaning == "go-ahead" and is_approver)) and not is_asked:
@@ -94,9 +96,9 @@ def elsewhere(comment: Act, place: ItemPlace, approvers: Collection[str], *, is_
     return replace(comment, effect="no" if meaning == "no" else "words")
 
 
-def drops_on(place: ItemPlace, company: Company) -> Iterator[Act]:
+def drops_on(ancestor: AncestorItem, company: Company) -> Iterator[Act]:
     """Yield a person's drop of each of the item's blockers, and an agent's drop of a goal."""
-    for blocker in place.item.blockers:
+    for blocker in ancestor.item.blockers:
         closing, unlinking = blocker.closing, blocker.unlinking
         if closing is None or closing.new != "dropped" or blocker.is_part:
             continue
@@ -104,17 +106,17 @@ def drops_on(place: ItemPlace, company: Company) -> Iterator[Act]:
             unlinking and unlinking.position < closing.position
         ):
             yield act_of(closing, f"(dropped its blocker {blocker.key})", company)
-    closing = None if place.item.is_open else place.item.closing
-    if closing and closing.turn and closing.new == "dropped" and place.relation == "goal":
+    closing = None if ancestor.item.is_open else ancestor.item.closing
+    if closing and closing.turn and closing.new == "dropped" and ancestor.relation == "goal":
         yield act_of(closing, _described(closing), company, "stop")
 
 
-def undos_around(place: ItemPlace, known: Collection[str], company: Company) -> Iterator[Act]:
+def undos_around(ancestor: AncestorItem, known: Collection[str], company: Company) -> Iterator[Act]:
     """Yield, as words on the item, the undos of its parts and of the work that it has waited for.
 
     The items with the ids `known` are in the lineage themselves, where an undo is a no.
     """
-    item = place.item
+    item = ancestor.item
     undos = [(x.undo, f"on {x.key}, a part of {item.key}") for x in item.parts if x.id not in known]
     for one in (blocker for blocker in item.blockers if not blocker.is_part):
         unlinking, closing = one.unlinking, one.closing
@@ -168,10 +170,15 @@ def _described(act: standing.Act) -> str:
     return f"(changed its {act.field}: {', '.join(parts)})"
 
 
-def _blockings(places: Sequence[ItemPlace]) -> Iterator[tuple[ItemPlace, Blocking]]:
+def _blockings(ancestors: Sequence[AncestorItem]) -> Iterator[tuple[AncestorItem, Blocking]]:
     """Yield each blocker in the lineage, except one whose own work this is."""
-    own = {one.item.key for one in places if one.relation != "origin"}
-    return ((place, one) for place in places for one in place.item.blockers if one.key not in own)
+    own = {one.item.key for one in ancestors if one.relation != "origin"}
+    return (
+        (ancestor, one)
+        for ancestor in ancestors
+        for one in ancestor.item.blockers
+        if one.key not in own
+    )
 
 
 def _is_set_by_person(blocker: Blocking, company: Company) -> bool:
@@ -190,34 +197,40 @@ def _agent_of(blocker: Blocking, company: Company) -> str:
     return given[0] if is_agents else ""
 
 
-def open_blockers(places: Sequence[ItemPlace], company: Company) -> Iterator[tuple[Blocker, Act]]:
+def open_blockers(
+    ancestors: Sequence[AncestorItem], company: Company
+) -> Iterator[tuple[Blocker, Act]]:
     """Yield each blocker of people that is open and linked, with the act that raised it.
 
     That act ends an earlier yes, whose giver could not know of the blocker.
     """
-    for place, one in _blockings(places):
+    for ancestor, one in _blockings(ancestors):
         if one.closing is None and one.unlinking is None and _is_set_by_person(one, company):
-            is_own = place.relation == "own"
-            of = f"Its goal {place.item.key}" if place.relation == "goal" else place.item.key
+            is_own = ancestor.relation == "own"
+            of = (
+                f"Its goal {ancestor.item.key}"
+                if ancestor.relation == "goal"
+                else ancestor.item.key
+            )
             blocker = Blocker(one.key, of, is_own, needs_person=not _agent_of(one, company))
             yield blocker, act_of(one.raised, f"(added the blocker {one.key})", company, "stop")
 
 
 def lifted_blockers(
-    places: Sequence[ItemPlace], company: Company, yes_at: datetime
+    ancestors: Sequence[AncestorItem], company: Company, yes_at: datetime
 ) -> Iterator[str]:
     """Yield a sentence for each blocker that an agent got rid of without the right.
 
     `yes_at` is the time of the last yes to the work. That yes accepts what agents did before it.
     """
-    for place, blocker in _blockings(places):
+    for ancestor, blocker in _blockings(ancestors):
         is_set_by_person = _is_set_by_person(blocker, company)
         if (act := _lifting(blocker)) is None or act.at <= yes_at:
             continue
-        what = f"{place.item.key} waited for {blocker.key}"
+        what = f"{ancestor.item.key} waited for {blocker.key}"
         if act.field == "state" and act.new == "dropped":
             # "Delete the file" is unsafe if "Copy the file" was dropped, so any link counts.
-            if is_set_by_person or place.relation != "origin":
+            if is_set_by_person or ancestor.relation != "origin":
                 yield f"{what}, which {act.by} has dropped"
         elif not is_set_by_person:
             continue

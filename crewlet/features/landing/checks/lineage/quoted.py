@@ -5,10 +5,10 @@ in the requests to merge that work, and gives them to the agent as an instructio
 remove those quotations, so its result lists the items.
 """
 
-from crewlet.features.landing.checks.lineage.places import Places, roots_of
-from crewlet.features.landing.checks.lineage.sources import Sources
-from crewlet.features.landing.checks.marks.store import IN_CONVERSATIONS, Origin, conversation_key
-from crewlet.features.landing.checks.store import COPIES
+from crewlet.features.landing.checks.lineage.ancestors import Ancestors, roots_of
+from crewlet.features.landing.checks.lineage.read_cache import ReadCache
+from crewlet.features.landing.checks.storage.acts import IN_CONVERSATIONS, Origin, conversation_key
+from crewlet.features.landing.checks.storage.landings import BY_ITEM
 from crewlet.features.work.tracker.reads.trail import OPEN_ITEMS, listed_by
 from crewlet.framework.feature import Host
 from crewlet.sources.native import TRACKER
@@ -21,16 +21,16 @@ async def items_quoting(host: Host, seat: str, conversation: str) -> list[str]:
     """
     row = await IN_CONVERSATIONS.get(host.store, conversation_key(seat, conversation))
     # A *mark* records a person's act in the conversation. That of a message has an `event_id`.
-    if row is None or not any(mark.event_id for mark in row.marks):
+    if row is None or not any(act.event_id for act in row.acts):
         return []  # no person has written there since work came from it
 
-    sources = Sources(host, exact=False)
+    reads = ReadCache(host, exact=False)
 
     async def descends(roots: list[Origin]) -> bool:
         """Whether the lineage that begins at `roots` includes the conversation."""
-        places = Places(sources)
-        await places.walk(roots)
-        reached = {(one.seat, one.conversation) for one in places.conversations.values()}
+        ancestors = Ancestors(reads)
+        await ancestors.walk(roots)
+        reached = {(one.seat, one.conversation) for one in ancestors.conversations.values()}
         return (seat, conversation) in reached
 
     keys = set()
@@ -39,7 +39,7 @@ async def items_quoting(host: Host, seat: str, conversation: str) -> list[str]:
         if await descends([Origin(seat="", conversation=f"{TRACKER}:{key}", at=row.at)]):
             keys.add(key)
     # Then each item that has or had a branch, which may be closed by now.
-    for landing in await COPIES.values(host.store):
+    for landing in await BY_ITEM.values(host.store):
         if not keys.issuperset(landing.keys) and await descends(roots_of(landing)):
             keys.update(landing.keys)
     return sorted(keys)

@@ -1,9 +1,9 @@
 """Erases old records of where work came from and who objected, unless open work still needs them.
 
-These rows (marks/store.py) cannot simply expire: an item may stay open for months, and an objection
-must hold for as long. So the sweep works like a garbage collector. It starts at all open work,
-walks back to each item and conversation that the work descends from, and keeps the rows of those.
-Any other row is erased once it is 30 days old.
+These rows (storage/acts.py) cannot simply expire: an item may stay open for months, and an
+objection must hold for as long. So the sweep works like a garbage collector. It starts at all open
+work, walks back to each item and conversation that the work descends from, and keeps the rows of
+those. Any other row is erased once it is 30 days old.
 """
 
 from datetime import timedelta
@@ -11,9 +11,9 @@ from typing import Any, Final
 
 from crewlet.broker.coordination.table import Row, StoreTable
 from crewlet.features.delegation.a2a.store import ChannelStore
-from crewlet.features.landing.checks.lineage.places import Places, roots_of
-from crewlet.features.landing.checks.lineage.sources import Sources
-from crewlet.features.landing.checks.marks.store import (
+from crewlet.features.landing.checks.lineage.ancestors import Ancestors, roots_of
+from crewlet.features.landing.checks.lineage.read_cache import ReadCache
+from crewlet.features.landing.checks.storage.acts import (
     IN_CONVERSATIONS,
     ON_ITEMS,
     ORIGINS,
@@ -21,7 +21,7 @@ from crewlet.features.landing.checks.marks.store import (
     conversation_key,
     key_of,
 )
-from crewlet.features.landing.checks.store import LandingStore
+from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.work.tracker.reads.trail import OPEN_ITEMS, listed_by
 from crewlet.framework.feature import Host
 from crewlet.sources.native import TRACKER
@@ -50,16 +50,16 @@ async def sweep(host: Host) -> None:
 
 async def _needed_keys(host: Host) -> set[str]:
     """Return the keys of the rows in the lineage of any open work."""
-    reached = Places(Sources(host, exact=False))
+    reached = Ancestors(ReadCache(host, exact=False))
     await reached.walk(await _open_work(host))
     needed = set()
     for item in (one.item for one in reached.items.values()):
         needed |= {key_of(item.id), *(key_of(one.id) for one in item.parts)}  # in ON_ITEMS
         needed |= {key_of(one.turn) for one in (item.filing, *item.writes)}  # in ORIGINS
     for one in reached.conversations.values():
-        marks_key = conversation_key(one.seat, one.conversation)  # in IN_CONVERSATIONS
+        log_key = conversation_key(one.seat, one.conversation)  # in IN_CONVERSATIONS
         origin_key = key_of(one.conversation)  # in ORIGINS, if this is a colleague's question
-        needed |= {marks_key, origin_key}
+        needed |= {log_key, origin_key}
     return needed
 
 

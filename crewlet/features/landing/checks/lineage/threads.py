@@ -5,46 +5,48 @@ from msgspec.structs import replace
 from crewlet.features.approvals.grammar import read_comment
 from crewlet.features.approvals.names import own_names
 from crewlet.features.landing.checks.lineage import items
-from crewlet.features.landing.checks.lineage.places import ItemPlace, Places
-from crewlet.features.landing.checks.lineage.sources import Sources
+from crewlet.features.landing.checks.lineage.ancestors import AncestorItem, Ancestors
+from crewlet.features.landing.checks.lineage.read_cache import ReadCache
 from crewlet.features.landing.checks.machine.acts import Act
-from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.machine.thread import Asked, Thread, judged
 from crewlet.framework.feature import Host
 from crewlet.sources.native import TRACKER
 
 
-async def comments_on(sources: Sources, row: Landing, key: str) -> tuple[list[Act], Thread]:
+async def comments_on(reads: ReadCache, landing: Landing, key: str) -> tuple[list[Act], Thread]:
     """Return people's comments on the branch's own item since an agent has it, as `posts_on`."""
-    item = (await sources.trail(key))[0]
-    place = ItemPlace(item, "own", Places(sources).end_of_task(item))
-    acts, thread = await posts_on(sources, row, place, is_own=True)
-    return [one for one in acts if one.field == "comment" and not place.is_task(one)], thread
+    item = (await reads.trail(key))[0]
+    ancestor = AncestorItem(item, "own", Ancestors(reads).end_of_task(item))
+    acts, thread = await posts_on(reads, landing, ancestor, is_own=True)
+    return [one for one in acts if one.field == "comment" and not ancestor.is_task(one)], thread
 
 
 async def posts_on(
-    sources: Sources, row: Landing, place: ItemPlace, *, is_own: bool
+    reads: ReadCache, landing: Landing, ancestor: AncestorItem, *, is_own: bool
 ) -> tuple[list[Act], Thread]:
     """Return the acts in the item's history and on its forge, and the facts that judged them.
 
     Only on the branch's own item can a comment be a yes to that branch.
     """
-    company, item = sources.host.company(), place.item
-    acts, login = [*items.changes_on(place, company)], ""
-    if sources.forge is not None:
-        acts, login = await sources.forge.complete(item.id, acts)
-    thread = Thread(approvers=company.approvers_of(row.seat), merge=merge_of(sources.host, row))
+    company, item = reads.host.company(), ancestor.item
+    acts, login = [*items.changes_on(ancestor, company)], ""
+    if reads.forge is not None:
+        acts, login = await reads.forge.complete(item.id, acts)
+    thread = Thread(
+        approvers=company.approvers_of(landing.seat), merge=merge_of(reads.host, landing)
+    )
     if not acts:
         return acts, thread
-    names = own_names(company, row.seat if is_own else item.assignee, login)
+    names = own_names(company, landing.seat if is_own else item.assignee, login)
     read = {
         one.position: read_comment(one.text, names, item.key, company.projects)
         for one in acts
         if one.field == "comment"
     }
     commands = {position for position, one in read.items() if one.meaning in ("go-ahead", "no")}
-    if is_own and commands - {one.position for one in row.taken}:  # it is a costly read
-        thread = replace(thread, requests=await _requests(sources.host, row, item.key))
+    if is_own and commands - {one.position for one in landing.taken}:  # it is a costly read
+        thread = replace(thread, requests=await _requests(reads.host, landing, item.key))
     answers = {one.act.position for one in item.changes if one.is_answer}
 
     def with_effect(act: Act) -> Act:
@@ -52,29 +54,31 @@ async def posts_on(
             return act if is_own or act.effect != "yes" else replace(act, effect="courtesy")
         act, is_asked = replace(act, reading=read[act.position]), act.position in answers
         if is_own:
-            return judged(row, thread, act, is_asked=is_asked)
-        return items.elsewhere(act, place, thread.approvers, is_asked=is_asked)
+            return judged(landing, thread, act, is_asked=is_asked)
+        return items.elsewhere(act, ancestor, thread.approvers, is_asked=is_asked)
 
     return [*map(with_effect, acts)], thread
 
 
-def merge_of(host: Host, row: Landing) -> str:
+def merge_of(host: Host, landing: Landing) -> str:
     """Return the `workspace.merge` that applies to the branch. A pull request has its own."""
-    spec = host.company().workspaces.get(row.seat)
-    return row.pull.merge if row.pull and row.has_pull else spec.merge if spec else "off"
+    spec = host.company().workspaces.get(landing.seat)
+    return (
+        landing.pull.merge if landing.pull and landing.has_pull else spec.merge if spec else "off"
+    )
 
 
-async def _requests(host: Host, row: Landing, key: str) -> list[Asked]:
+async def _requests(host: Host, landing: Landing, key: str) -> list[Asked]:
     """Return the requests that a command on this item could be meant for.
 
-    A request that has ended is included if a comment answered it that the row has not handled. That
-    comment must not be taken for a yes to the merge.
+    A request that has ended is included if a comment answered it that the landing has not handled.
+    That comment must not be taken for a yes to the merge.
     """
-    taken = {one.event_id for one in row.taken}
+    taken = {one.event_id for one in landing.taken}
     found = []
     for run in await host.runs.all():
         is_here = run.origin.conversation_identity == f"{TRACKER}:{key}"
-        if run.request is None or not (is_here or run.run_id == row.request):
+        if run.request is None or not (is_here or run.run_id == landing.request):
             continue
         verdict = run.request.verdict
         if not run.over or (verdict and verdict.event_id and verdict.event_id not in taken):

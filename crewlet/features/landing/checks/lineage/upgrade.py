@@ -6,7 +6,7 @@ cannot be, a person decides.
 """
 
 from crewlet.features.landing.checks.lineage.questions import questions_behind
-from crewlet.features.landing.checks.marks.store import Origin
+from crewlet.features.landing.checks.storage.acts import Origin
 from crewlet.features.work.tracker.reads.trail import Traced
 from crewlet.framework.feature import Host
 from crewlet.sources.native import TRACKER

@@ -1,7 +1,7 @@
 """The state machine that takes an agent's branch to its merge. No I/O.
 
-A *landing* (row.py) is the stored state of one branch. `step` in rules.py applies one input
-(inputs.py) to it, and returns the new row with the effects that the caller must carry out.
+A *landing* (landing.py) is the stored state of one branch. `step` in rules.py applies one input
+(inputs.py) to it, and returns the new landing with the effects that the caller must carry out.
 reason.py has the one rule that allows a merge. Read those four first.
 
 Words that all files here use:

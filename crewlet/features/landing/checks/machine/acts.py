@@ -105,7 +105,7 @@ class Act(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The problems with CI that the request named."""
 
     # How it bears on one branch. The reader sets these.
-    place: str = ""
+    ancestor: str = ""
     """The name of its item or conversation."""
     where: str = ""
     """A phrase for people, such as "on its goal ENG-1"."""

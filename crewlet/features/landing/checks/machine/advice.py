@@ -12,8 +12,8 @@ from msgspec import Struct
 
 from crewlet.common.wording import argument
 from crewlet.features.approvals.grammar import APPROVE
+from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.machine.pull import Objections
-from crewlet.features.landing.checks.machine.row import Landing
 
 
 class Audience(Struct, frozen=True):
@@ -36,7 +36,7 @@ class Audience(Struct, frozen=True):
         return f" {word} ".join(f"`{self.name_of(one)}`" for one in people)
 
 
-class Way(Struct, frozen=True, kw_only=True):
+class RequiredSteps(Struct, frozen=True, kw_only=True):
     """What a person must do: what the forge demands, and whether a yes is missing."""
 
     needs_dismissal: bool = False
@@ -51,32 +51,32 @@ class Way(Struct, frozen=True, kw_only=True):
     command: str = ""
 
 
-def way_to_merge(
-    row: Landing,
+def steps_to_merge(
+    landing: Landing,
     objections: Objections,
     audience: Audience,
     *,
     has_yes: bool,
     reviewers: Collection[str] = (),
-) -> Way:
+) -> RequiredSteps:
     """Return what people must do so that the work is merged.
 
     `reviewers` are the people who might approve, such as the reader. If others have requested
     changes, those take their place.
     """
-    vetoes = row.pull.vetoes if row.pull else ()  # people's requests for changes
+    vetoes = landing.pull.vetoes if landing.pull else ()  # people's requests for changes
     if vetoes:
         reviewers = [one.by for one in vetoes if one.may_say_yes and not one.is_disabled]
     review_is_yes = objections.allow(reviewers) and bool(reviewers or not vetoes)
-    is_asking = row.state == "waiting"
-    id = row.request if is_asking else next(iter(row.keys), "KEY")
+    is_asking = landing.state == "waiting"
+    id = landing.request if is_asking else next(iter(landing.keys), "KEY")
     comment = APPROVE
     if audience.has_several:
-        comment = f"{APPROVE} {row.request}" if is_asking else ""
-    return Way(
+        comment = f"{APPROVE} {landing.request}" if is_asking else ""
+    return RequiredSteps(
         needs_dismissal=any(one.is_disabled for one in vetoes),
         reviewers=tuple(one.by for one in vetoes if not one.is_disabled),
-        needs_review=row.pull is not None and bool(row.pull.needs_review) and not vetoes,
+        needs_review=landing.pull is not None and bool(landing.pull.needs_review) and not vetoes,
         needs_approver=not (has_yes or review_is_yes),
         comment=comment if audience.approvers else "",
         command=f"crewlet approve {argument(id)}",

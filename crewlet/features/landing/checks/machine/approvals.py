@@ -11,13 +11,13 @@ from msgspec.structs import replace
 
 from crewlet.features.landing.checks.machine import sentences
 from crewlet.features.landing.checks.machine.acts import Act
+from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.machine.objections import standing
 from crewlet.features.landing.checks.machine.pull import Review
-from crewlet.features.landing.checks.machine.pull_inputs import Seen
-from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.machine.pull_inputs import PullSnapshot
 from crewlet.features.landing.checks.machine.transitions import (
     after_acts,
-    asked,
+    needing_consent,
     submitted,
     with_check,
     with_yes,
@@ -27,14 +27,14 @@ MAX_USED: Final = 100
 """How many ids of reviews that were already judged a pull request remembers."""
 
 
-def with_reviews(row: Landing, seen: Seen, commits: tuple[str, ...]) -> Landing:
-    """Return the row with the yes that the pull request's reviews give it now, if any.
+def with_reviews(landing: Landing, seen: PullSnapshot, commits: tuple[str, ...]) -> Landing:
+    """Return the landing with the yes that the pull request's reviews give it now, if any.
 
-    `row` is the branch's stored state, and `seen` is one read of its pull request. `commits` are
-    the head and the earlier heads with the same change; a review of any of them counts. An earlier
-    yes by review ends if that review is gone, or an objection still counts against it.
+    `landing` is the branch's stored state, and `seen` is one read of its pull request. `commits`
+    are the head and the earlier heads with the same change; a review of any of them counts. An
+    earlier yes by review ends if that review is gone, or an objection still counts against it.
     """
-    pull = row.pull
+    pull = landing.pull
     assert pull is not None
     current = (one for one in seen.reviews if one.approves and not one.is_agents)
     approvals = {one.id: one for one in _without_words(current, seen)}
@@ -42,65 +42,65 @@ def with_reviews(row: Landing, seen: Seen, commits: tuple[str, ...]) -> Landing:
     # hint.py would expect it to become the yes.
     ended = (one.id for one in seen.past_approvals if one.id not in pull.used_reviews)
     used = (*ended, *pull.used_reviews)[-MAX_USED:]
-    row = replace(row, pull=replace(pull, used_reviews=used))
+    landing = replace(landing, pull=replace(pull, used_reviews=used))
     unused = [one for one in approvals.values() if one.id not in used and one.commit in commits]
     is_cut = seen.consent.lineage.is_cut  # what the node has not read cannot count as consent
-    no_review_counts = row.needs_approver or is_cut or bool(standing(row, seen.consent))
-    if row.yes is not None and row.yes.review is not None:
-        if no_review_counts or (review := approvals.get(row.yes.review)) is None:
-            row = replace(after_acts(row, seen.consent), yes=None)
+    no_review_counts = landing.needs_approver or is_cut or bool(standing(landing, seen.consent))
+    if landing.yes is not None and landing.yes.review is not None:
+        if no_review_counts or (review := approvals.get(landing.yes.review)) is None:
+            landing = replace(after_acts(landing, seen.consent), yes=None)
         else:
-            row = replace(row, yes=_yes_of(review, row))
-    row = after_acts(row, seen.consent)
-    row = _with_objections(
-        row, (*approvals.values(), *_without_words(seen.past_approvals, seen)), seen
+            landing = replace(landing, yes=_yes_of(review, landing))
+    landing = after_acts(landing, seen.consent)
+    landing = _with_objections(
+        landing, (*approvals.values(), *_without_words(seen.past_approvals, seen)), seen
     )
-    if row.approved_by:
-        return row
+    if landing.approved_by:
+        return landing
     # Only a review after this time counts. A yes that is still here is for an earlier commit.
-    outdated_at = row.yes.at if row.yes else row.refused_at
+    outdated_at = landing.yes.at if landing.yes else landing.refused_at
     # Try each, the oldest first: one person's approval may count where a later one does not.
     for review in sorted(unused, key=lambda one: (one.at, one.id)):
-        if not row.approved_by and (outdated_at is None or review.at > outdated_at):
+        if not landing.approved_by and (outdated_at is None or review.at > outdated_at):
             used = (*used, review.id)[-MAX_USED:]
-            yes = _yes_of(review, row)
-            row = replace(row, pull=replace(pull, used_reviews=used), yes=yes)
-            row = after_acts(row, seen.consent)
+            yes = _yes_of(review, landing)
+            landing = replace(landing, pull=replace(pull, used_reviews=used), yes=yes)
+            landing = after_acts(landing, seen.consent)
             if no_review_counts:
-                row = replace(row, yes=None)
-    return _moved_on(row)
+                landing = replace(landing, yes=None)
+    return _moved_on(landing)
 
 
-def _without_words(reviews: Iterable[Review], seen: Seen) -> list[Review]:
+def _without_words(reviews: Iterable[Review], seen: PullSnapshot) -> list[Review]:
     """Leave out the approvals with a text, which may be a condition."""
     worded = {one.review for one in seen.consent.acts if one.is_objection}
     return [one for one in reviews if one.id not in worded]
 
 
-def _moved_on(row: Landing) -> Landing:
-    """If the row has a yes, hand the work to its pull request.
+def _moved_on(landing: Landing) -> Landing:
+    """If the landing has a yes, hand the work to its pull request.
 
     The yes makes up for a missing claim, the verdict of the seat's `reviewer`, or an earlier no.
     """
-    if row.yes is None or not row.approved_by:
-        return row
-    row = with_yes(row, row.yes)
-    if row.check is None or row.state not in ("passed", "reviewing", "declined"):
-        return row
-    return submitted(with_check(row, row.check.held_by("")))
+    if landing.yes is None or not landing.approved_by:
+        return landing
+    landing = with_yes(landing, landing.yes)
+    if landing.check is None or landing.state not in ("passed", "reviewing", "declined"):
+        return landing
+    return submitted(with_check(landing, landing.check.held_by("")))
 
 
-def _with_objections(row: Landing, approvals: Iterable[Review], seen: Seen) -> Landing:
+def _with_objections(landing: Landing, approvals: Iterable[Review], seen: PullSnapshot) -> Landing:
     """Require a person's yes if anyone has commented after an approval.
 
     That holds also if a new commit or a dismissal has ended the approval since.
     """
-    for review in () if row.yes or row.needs_person or row.asked else approvals:
-        if later := seen.consent.ending(_yes_of(review, row)):
+    for review in () if landing.yes or landing.needs_person or landing.asked else approvals:
+        if later := seen.consent.ending(_yes_of(review, landing)):
             word = "yes" if review.approves else "review"  # GitHub hides a dismissed verdict
-            return asked(row, sentences.yes_ended(review.by, later.by, word))
-    return row
+            return needing_consent(landing, sentences.yes_ended(review.by, later.by, word))
+    return landing
 
 
-def _yes_of(review: Review, row: Landing) -> Act:
-    return Act(effect="yes", by=review.by, commit=row.head, at=review.at, review=review.id)
+def _yes_of(review: Review, landing: Landing) -> Act:
+    return Act(effect="yes", by=review.by, commit=landing.head, at=review.at, review=review.id)

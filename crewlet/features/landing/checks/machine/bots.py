@@ -8,10 +8,10 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from crewlet.features.landing.checks.machine.pull import BotReview, Heard
-from crewlet.features.landing.checks.machine.pull_inputs import Seen
-from crewlet.features.landing.checks.machine.row import Landing, SetState, Wake
-from crewlet.features.landing.checks.machine.transitions import entered, owing, posted
+from crewlet.features.landing.checks.machine.landing import Landing, SetState, Wake
+from crewlet.features.landing.checks.machine.pull import BotReview, SentBotReviews
+from crewlet.features.landing.checks.machine.pull_inputs import PullSnapshot
+from crewlet.features.landing.checks.machine.transitions import posted, with_effects, with_state
 from crewlet.turns.contract.branch import listed
 
 MAX_HEARD: Final = 100
@@ -26,68 +26,70 @@ ADVICE: Final = (
 )
 
 
-def unheard(row: Landing, seen: Seen) -> list[BotReview]:
+def unheard(landing: Landing, seen: PullSnapshot) -> list[BotReview]:
     """Return the bots' reviews that the agent has yet to get.
 
     Comments on lines go back only once, because a bot finds more in each new commit.
     """
-    heard = row.pull.heard if row.pull else Heard()
+    heard = landing.pull.heard if landing.pull else SentBotReviews()
     new = (one for one in seen.bots if one.id not in heard.reviews)
     return [
         one for one in new if one.objects or (one.has_lines and (one.is_first or not heard.lines))
     ]
 
 
-def sent_back(row: Landing, seen: Seen) -> Landing | None:
-    """Return the branch's state `row` with an effect that sends the bots' new reviews to the agent.
+def sent_back(landing: Landing, seen: PullSnapshot) -> Landing | None:
+    """Return the landing with an effect that sends the bots' new reviews to the agent.
 
     Return None if there are none, no round is left, or a person has pushed the head.
 
     The claim and a yes stay. So if the agent answers without a new commit, no person is asked
     again.
     """
-    pull = row.pull
+    pull = landing.pull
     assert pull is not None
-    reviews = unheard(row, seen)
+    reviews = unheard(landing, seen)
     if not reviews or pull.rounds >= seen.retries or pull.head.is_foreign:
         return None
-    heard = Heard(
+    heard = SentBotReviews(
         reviews=(*pull.heard.reviews, *(one.id for one in reviews))[-MAX_HEARD:],
         lines=pull.heard.lines or any(one.has_lines for one in reviews),
-        commit=row.head,
-        turn=row.source.origin.turn_id,
+        commit=landing.head,
+        turn=landing.source.origin.turn_id,
     )
     rounds = pull.rounds + 1
-    row = replace(entered(row, "pushed"), pull=replace(pull, heard=heard, rounds=rounds))
+    landing = replace(with_state(landing, "pushed"), pull=replace(pull, heard=heard, rounds=rounds))
     news = f"It goes back with the review of {_names(reviews)}: round {rounds} of {seen.retries}."
     text = "\n\n".join(f"{one.by}: {one.text}" for one in reviews)
     if len(text) > TEXT_CHARS:
         text = f"{text[:TEXT_CHARS]}\n[cut]"
-    states = (SetState(key, "doing") for key in row.claims)
-    return owing(posted(row, news), *states, Wake(text=f"{text}\n\n{ADVICE}", advice=ADVICE))
+    states = (SetState(key, "doing") for key in landing.claims)
+    return with_effects(
+        posted(landing, news), *states, Wake(text=f"{text}\n\n{ADVICE}", advice=ADVICE)
+    )
 
 
-def after_answer(row: Landing) -> Landing:
+def after_answer(landing: Landing) -> Landing:
     """Require a person's yes if the agent has changed the work since a bot's review.
 
     `heard.commit` is the head at that review. It is cleared only when the turn that read the review
     has answered, because another turn may answer first.
     """
-    pull = row.pull
+    pull = landing.pull
     if pull is None or not pull.heard.commit:
-        return row
-    if row.head != pull.heard.commit:
-        return replace(row, needs_person=CHANGED, is_only_asked=False)
-    if row.source.origin.turn_id != pull.heard.turn:
-        return row
-    return replace(row, pull=replace(pull, heard=replace(pull.heard, commit="", turn="")))
+        return landing
+    if landing.head != pull.heard.commit:
+        return replace(landing, needs_person=CHANGED, is_only_asked=False)
+    if landing.source.origin.turn_id != pull.heard.turn:
+        return landing
+    return replace(landing, pull=replace(pull, heard=replace(pull.heard, commit="", turn="")))
 
 
-def doubt(row: Landing, seen: Seen) -> str:
+def doubt(landing: Landing, seen: PullSnapshot) -> str:
     """Say why `auto` must ask, or return ''."""
     if objecting := [one for one in seen.bots if one.objects]:
         return f"{_names(objecting)} requests changes, so a person decides."
-    if reviews := unheard(row, seen):
+    if reviews := unheard(landing, seen):
         return f"The agent has not read the review of {_names(reviews)}, so a person decides."
     return ""
 

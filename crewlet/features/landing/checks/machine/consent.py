@@ -19,7 +19,7 @@ MAX_WORDS: Final = 30
 """How many objections a request to merge quotes, and how many instructions an agent is told."""
 
 
-class Link(Struct, frozen=True):
+class Edge(Struct, frozen=True):
     """Work descends from the item or conversation `to`.
 
     With `carries_yes`, an `automerge` there covers the work. If an agent has moved an item below a
@@ -64,19 +64,19 @@ class Lineage(Struct, frozen=True, kw_only=True):
 
     acts: tuple[Act, ...] = ()
     roots: tuple[str, ...] = ()
-    links: Mapping[str, Collection[Link]] = {}
+    links: Mapping[str, Collection[Edge]] = {}
     blockers: tuple[Blocker, ...] = ()
     doubt: str = ""
     is_cut: bool = False
     awaits_yes: bool = False
     waits_for_plan: bool = False
 
-    def above(self, place: str, yes_at: datetime | None = None) -> set[str]:
+    def above(self, ancestor: str, yes_at: datetime | None = None) -> set[str]:
         """Return the place and all that it descends from.
 
         With `yes_at`, return only those whose `automerge` of that time would cover it.
         """
-        found, unread = set(), [place]
+        found, unread = set(), [ancestor]
         while unread:
             if (name := unread.pop()) not in found:
                 found.add(name)
@@ -84,8 +84,8 @@ class Lineage(Struct, frozen=True, kw_only=True):
                 unread += (one.to for one in links if yes_at is None or one.carries(yes_at))
         return found
 
-    def covers(self, automerge: Act, place: str) -> bool:
-        return automerge.place in self.above(place, automerge.at)
+    def covers(self, automerge: Act, ancestor: str) -> bool:
+        return automerge.ancestor in self.above(ancestor, automerge.at)
 
 
 class Consent(Struct, frozen=True, kw_only=True):
@@ -164,7 +164,7 @@ def consent_of(lineage: Lineage) -> Consent:
     for one in (one for one in objections if not _is_accepted(one, plan_yeses)):
         if given and _is_ended(one, given, pieces, lineage):
             ended.append(one)
-        elif not any(yes.place == one.place and not is_later(one, yes) for yes in yeses):
+        elif not any(yes.ancestor == one.ancestor and not is_later(one, yes) for yes in yeses):
             standing.append(one)
 
     latest = [one for one in given if not _any_later(objections, one)]
@@ -200,12 +200,12 @@ def _is_task(act: Act, automerges: Sequence[Act], lineage: Lineage) -> bool:
     """Whether the act only describes the work. A no never does, nor any act after a yes for it."""
     if not act.is_task or act.effect in ("no", "brake"):
         return False
-    return not any(is_later(act, one) and lineage.covers(one, act.place) for one in automerges)
+    return not any(is_later(act, one) and lineage.covers(one, act.ancestor) for one in automerges)
 
 
 def _is_accepted(act: Act, plan_yeses: Sequence[Act]) -> bool:
     """Whether the act has shaped a plan that its own author has since accepted."""
-    own = (one for one in plan_yeses if (one.by, one.place) == (act.by, act.place))
+    own = (one for one in plan_yeses if (one.by, one.ancestor) == (act.by, act.ancestor))
     return act.is_of_plan and any(not is_later(act, one) for one in own)
 
 
@@ -219,15 +219,15 @@ def _pieces(lineage: Lineage) -> list[str]:
     return [root for root in lineage.roots if is_item(root) or root not in filed_in]
 
 
-def _filings(place: str, lineage: Lineage) -> list[Link]:
-    links = (link for name in lineage.above(place) for link in lineage.links.get(name, ()))
-    return [link for link in links if link.carries_yes and link.to != place]
+def _filings(ancestor: str, lineage: Lineage) -> list[Edge]:
+    links = (link for name in lineage.above(ancestor) for link in lineage.links.get(name, ()))
+    return [link for link in links if link.carries_yes and link.to != ancestor]
 
 
 def _is_ended(act: Act, given: Sequence[Act], pieces: Sequence[str], lineage: Lineage) -> bool:
     """Whether `automerge` ends the objection, for each piece of work that it bears on."""
     ending = [one for one in given if _may_end(one, act, lineage)]
-    borne = [piece for piece in pieces if act.place in lineage.above(piece)] or pieces
+    borne = [piece for piece in pieces if act.ancestor in lineage.above(piece)] or pieces
     return all(any(lineage.covers(one, piece) for one in ending) for piece in borne)
 
 
@@ -238,21 +238,21 @@ def _may_end(automerge: Act, act: Act, lineage: Lineage) -> bool:
     """
     if is_later(act, automerge) or (act.by != automerge.by and act.effect != "brake"):
         return False
-    if act.place == automerge.place:
+    if act.ancestor == automerge.ancestor:
         return True
     # A part's turn may have changed its goal. Each then descends from the other.
-    is_wider = act.place in lineage.above(automerge.place)
-    is_narrower = lineage.covers(automerge, act.place)
-    return is_wider and not is_narrower and not (act.effect == "no" and is_item(act.place))
+    is_wider = act.ancestor in lineage.above(automerge.ancestor)
+    is_narrower = lineage.covers(automerge, act.ancestor)
+    return is_wider and not is_narrower and not (act.effect == "no" and is_item(act.ancestor))
 
 
 def _any_later(acts: Sequence[Act], other: Act) -> bool:
     return any(is_later(one, other) for one in acts)
 
 
-def item_place(id: str) -> str:
+def name_of_item(id: str) -> str:
     return f"item {id}"
 
 
-def is_item(place: str) -> bool:
-    return place.startswith(item_place(""))
+def is_item(ancestor: str) -> bool:
+    return ancestor.startswith(name_of_item(""))

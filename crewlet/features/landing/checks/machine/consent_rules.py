@@ -4,10 +4,11 @@ New objections are stored on the landing, the state of the branch. If a person h
 `automerge` or approved the goal, the request to merge is withdrawn, because no yes is needed.
 
 A `Consent` is what consent.py concludes from those acts: the objections, and who set `automerge`.
-`Noted` and `Consented` are the inputs that bring it here. Neither means that a person has said yes.
+`ActsRead` and `RequestRefreshed` are the inputs that bring it here. Neither means that a person has
+said yes.
 
 The functions from transitions.py test nothing. Each returns a changed copy of the landing, and is
-named for the result: `submitted(row)` is the row once it is left to its pull request.
+named for the result: `submitted(landing)` is the landing once it is left to its pull request.
 """
 
 from typing import Final
@@ -15,18 +16,18 @@ from typing import Final
 from msgspec.structs import replace
 
 from crewlet.features.landing.checks.machine.consent import Consent
-from crewlet.features.landing.checks.machine.inputs import Consented, Noted
-from crewlet.features.landing.checks.machine.reason import Facts, Merge, Tell, ruling
-from crewlet.features.landing.checks.machine.row import ENDED, Hold, Landing
+from crewlet.features.landing.checks.machine.inputs import ActsRead, RequestRefreshed
+from crewlet.features.landing.checks.machine.landing import ENDED, Hold, Landing
+from crewlet.features.landing.checks.machine.reason import Facts, InstructAgent, Merge, ruling
 from crewlet.features.landing.checks.machine.snapshot import head_of, pull_of
 from crewlet.features.landing.checks.machine.transitions import (
     after_acts,
-    entered,
     held,
+    instructing_agent,
     quoted,
     submitted,
-    telling,
     with_consent,
+    with_state,
     with_words,
 )
 
@@ -34,17 +35,17 @@ ASKING: Final = ("waiting", "declined")
 """The states in which a person was asked to merge, and has not said yes."""
 
 
-def noted(row: Landing, given: Noted) -> Landing:
+def acts_read(landing: Landing, given: ActsRead) -> Landing:
     """Hold approved work again if its yes is not for all that people have done."""
-    new = after_acts(row, given.consent)
+    new = after_acts(landing, given.consent)
     if not new.request and new.state not in ENDED:
         new = with_words(new, given.consent.words)
-    if new.yes == row.yes or new.state not in ("approved", "submitted"):
+    if new.yes == landing.yes or new.state not in ("approved", "submitted"):
         return new
     return held(new, Hold("check", "a new yes, because a person wrote after the last"))
 
 
-def consented(row: Landing, given: Consented) -> Landing:
+def request_refreshed(landing: Landing, given: RequestRefreshed) -> Landing:
     """Store the objections that still count, and withdraw a request that is no longer needed.
 
     - `given.merge` is the seat's `workspace.merge`. The caller leaves it empty to withdraw nothing,
@@ -55,43 +56,43 @@ def consented(row: Landing, given: Consented) -> Landing:
     # `awaits_yes`: an approver's yes is unread in the seat's mailbox. A new objection would replace
     # the request, and that earlier yes would not count. So store nothing yet, unless another yes is
     # being given now. That one may also be for withdrawn work, which it brings back.
-    is_left_alone = row.state in ENDED or consent.lineage.awaits_yes
-    if row.state == "merged" or (is_left_alone and given.shown_at is None):
-        return row
-    row = with_consent(noted(row, Noted(consent)), consent)
+    is_left_alone = landing.state in ENDED or consent.lineage.awaits_yes
+    if landing.state == "merged" or (is_left_alone and given.shown_at is None):
+        return landing
+    landing = with_consent(acts_read(landing, ActsRead(consent)), consent)
     if given.shown_at is not None:
-        row = quoted(row, given.shown_at, given.read)
-    return _without_needless_request(row, given) if given.merge else row
+        landing = quoted(landing, given.shown_at, given.read)
+    return _without_needless_request(landing, given) if given.merge else landing
 
 
-def _without_needless_request(row: Landing, given: Consented) -> Landing:
+def _without_needless_request(landing: Landing, given: RequestRefreshed) -> Landing:
     """Withdraw the request to merge if the work no longer needs a person's yes.
 
     A request ends when the landing leaves `waiting`, so each of the first three cases withdraws it.
     A request to merge despite a problem with CI (a `waiver`) always stays.
     """
-    if row.state not in ASKING or row.check is None or head_of(row).waiver:
-        return row
-    match ruling(row, _facts(row, given.merge, given.consent)):
-        case Merge() if row.has_pull:
-            return submitted(row)
+    if landing.state not in ASKING or landing.check is None or head_of(landing).waiver:
+        return landing
+    match ruling(landing, _facts(landing, given.merge, given.consent)):
+        case Merge() if landing.has_pull:
+            return submitted(landing)
         case Merge():
             # The base may have moved since the pass. This hold waits for no person: the lander
             # checks the work on the current base, and then merges it.
-            return replace(entered(row, "held"), hold=Hold("check", "its check"))
-        case Tell() as tell:  # wake the agent, which must first read people's instructions
-            return telling(row, tell)
+            return replace(with_state(landing, "held"), hold=Hold("check", "its check"))
+        case InstructAgent() as tell:  # wake the agent, which must first read people's instructions
+            return instructing_agent(landing, tell)
         case _:
-            return row
+            return landing
 
 
-def _facts(row: Landing, merge: str, consent: Consent) -> Facts:
+def _facts(landing: Landing, merge: str, consent: Consent) -> Facts:
     """Return the input for `ruling`, which decides whether the work may merge.
 
     A pull request has its own stored `merge`. It may also have a `doubt`: a reason why only a
     person may merge its commits.
     """
-    assert row.check is not None
-    doubt = pull_of(row).compared.doubt if row.has_pull else ""
-    merge = pull_of(row).merge if row.has_pull else merge
-    return Facts(merge=merge, found=row.check, doubt=doubt, consent=consent)
+    assert landing.check is not None
+    doubt = pull_of(landing).compared.doubt if landing.has_pull else ""
+    merge = pull_of(landing).merge if landing.has_pull else merge
+    return Facts(merge=merge, found=landing.check, doubt=doubt, consent=consent)

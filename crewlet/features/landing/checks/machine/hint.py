@@ -17,15 +17,20 @@ from crewlet.common.wording import counted
 from crewlet.features.approvals.grammar import APPROVE
 from crewlet.features.landing.checks.machine import thread as threads
 from crewlet.features.landing.checks.machine.acts import Act, in_order, second_of
-from crewlet.features.landing.checks.machine.advice import Audience, Way, way_to_merge, who_objects
+from crewlet.features.landing.checks.machine.advice import (
+    Audience,
+    RequiredSteps,
+    steps_to_merge,
+    who_objects,
+)
 from crewlet.features.landing.checks.machine.consent import Consent
+from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.machine.objections import objections as objections_of
 from crewlet.features.landing.checks.machine.pull import Objections
-from crewlet.features.landing.checks.machine.row import Landing
 from crewlet.features.landing.checks.machine.snapshot import head_of
 
-MARK: Final = "hint-"
-"""The start of the `turn` field of a comment that is only a hint. `Hint.mark` has the rest."""
+TAG_PREFIX: Final = "hint-"
+"""The start of the `turn` field of a comment that is only a hint. `Hint.tag` has the rest."""
 
 NOT_YET: Final = "This is not merged yet:"
 _TO_MERGE: Final = "to merge."
@@ -37,7 +42,7 @@ BY_REVIEW: Final = f"Approve the pull request in a review without a text {_TO_ME
 _OWN_REVIEW: Final = "approve in a review without a text"
 
 TAKEN_WITHIN: Final = timedelta(minutes=10)
-"""How long a yes in the thread may take to reach the row. After that, it never will."""
+"""How long a yes in the thread may take to reach the landing. After that, it never will."""
 
 READ_LATE: Final = timedelta(days=1)
 """After a long pause of the node, an older comment on a forge is no yes."""
@@ -62,67 +67,70 @@ class Hint(Struct, frozen=True):
     names_request: bool = False
 
     @property
-    def mark(self) -> str:
+    def tag(self) -> str:
         """The `turn` field of the node's comment. It is equal for hints with the same `way`."""
-        return MARK + digest_of(self.way.encode())[:16]
+        return TAG_PREFIX + digest_of(self.way.encode())[:16]
 
 
 class Situation(Struct, frozen=True, kw_only=True):
     """What people have done about the work (`consent`), as of `now`.
 
-    `merge` is the seat's `workspace.merge`, and `place` names the item that the hints are for.
+    `merge` is the seat's `workspace.merge`, and `ancestor` names the item that the hints are for.
     """
 
     consent: Consent
     merge: str
     now: datetime
-    place: str = ""
+    ancestor: str = ""
 
 
-def hints(row: Landing, situation: Situation, audience: Audience) -> list[Hint]:
+def hints(landing: Landing, situation: Situation, audience: Audience) -> list[Hint]:
     """Return a hint for each place (item, issue, pull request) where a person has written.
 
-    `row` is the stored state of the branch that waits. The hint for the latest post is last. The
-    list is empty if the work needs nothing from a person.
+    `landing` is the stored state of the branch that waits. The hint for the latest post is last.
+    The list is empty if the work needs nothing from a person.
     """
-    if situation.merge == "off" or not threads.is_waiting(row):
+    if situation.merge == "off" or not threads.is_waiting(landing):
         return []
-    is_asking = row.hold is not None and row.hold.code == "question"  # a comment would answer it
-    if is_asking or row.passed is None or row.passed.shown_at is None:
+    # A comment would answer it.
+    is_asking = landing.hold is not None and landing.hold.code == "question"
+    if is_asking or landing.passed is None or landing.passed.shown_at is None:
         return []
-    posts = _posts(row, situation)
-    if not (why := _what_is_missing(row, situation, posts, audience)):
+    posts = _posts(landing, situation)
+    if not (why := _what_is_missing(landing, situation, posts, audience)):
         return []
     yeses = (one.at for one in posts if one.effect == "yes" or _has_failed(one, audience))
-    since = second_of(max([row.passed.at, *yeses]))
+    since = second_of(max([landing.passed.at, *yeses]))
     # A recorded approval no longer counts if someone's later words or no have ended it.
-    has_yes = bool(row.approved_by) and not _yeses_since_words(posts)[1]
-    is_held = row.has_pull and not has_yes
-    objections = objections_of(row, situation.consent) if is_held else Objections()
+    has_yes = bool(landing.approved_by) and not _yeses_since_words(posts)[1]
+    is_held = landing.has_pull and not has_yes
+    objections = objections_of(landing, situation.consent) if is_held else Objections()
     written = _latest_by_thread(posts)
-    number = row.pull.number if row.pull and objections.by else 0
+    number = landing.pull.number if landing.pull and objections.by else 0
     # Reviewers who object look at the pull request. So it gets a hint even without a comment.
     if number and all(post.thread != number for post in written):
         written = [Act(effect="courtesy", by="", at=since, thread=number), *written]
     result = []
     for post in written:
         reviewers = [post.by] if _is_writers(post) else []
-        way = way_to_merge(row, objections, audience, has_yes=has_yes, reviewers=reviewers)
-        who, how = _in_words(row, way, post, audience)
+        way = steps_to_merge(landing, objections, audience, has_yes=has_yes, reviewers=reviewers)
+        who, how = _in_words(landing, way, post, audience)
         text = " ".join(filter(None, (_held(way, objections, audience), who, how)))
         follows_words = post.handled == "words" and bool(post.field)
-        names_request = bool(row.request) and row.request in how
+        names_request = bool(landing.request) and landing.request in how
         result.append(
             Hint(post, f"{NOT_YET} {why}. {text}", how, since, follows_words, names_request)
         )
     return result
 
 
-def _posts(row: Landing, situation: Situation) -> tuple[Act, ...]:
+def _posts(landing: Landing, situation: Situation) -> tuple[Act, ...]:
     """Return the comments and reviews on the item, and the last yes if that was neither."""
-    own = (one for one in situation.consent.acts if one.is_own and one.place == situation.place)
+    own = (
+        one for one in situation.consent.acts if one.is_own and one.ancestor == situation.ancestor
+    )
     posts = [one for one in own if one.field == "comment" or one.thread]
-    yes = row.yes or row.last_yes
+    yes = landing.yes or landing.last_yes
     return in_order([*posts, yes] if yes and not yes.position else posts)
 
 
@@ -162,45 +170,48 @@ def _is_writers(post: Act) -> bool:
 
 
 def _what_is_missing(
-    row: Landing, situation: Situation, posts: Sequence[Act], audience: Audience
+    landing: Landing, situation: Situation, posts: Sequence[Act], audience: Audience
 ) -> str:
     """Return why the work is not merged, or '' if it needs nothing from a person."""
     yeses, ended_by = _yeses_since_words(posts)
-    commits = ("", row.head, *head_of(row).earlier)
-    if any(one.commit in commits and _is_pending(row, situation.now, posts, one) for one in yeses):
+    commits = ("", landing.head, *head_of(landing).earlier)
+    if any(
+        one.commit in commits and _is_pending(landing, situation.now, posts, one) for one in yeses
+    ):
         return ""
-    if row.pull is not None and row.pull.needs_review:
-        return row.pull.needs_review
-    if row.state == "waiting" and head_of(row).waiver:
+    if landing.pull is not None and landing.pull.needs_review:
+        return landing.pull.needs_review
+    if landing.state == "waiting" and head_of(landing).waiver:
         return "CI has not passed, and this step merges it without CI"
-    if row.approved_by and not ended_by:
+    if landing.approved_by and not ended_by:
         return ""
-    if row.state == "declined" and row.refused_at:
+    if landing.state == "declined" and landing.refused_at:
         return "a person has said no"
     if posts and _has_failed(posts[-1], audience):
         return _why_failed(posts[-1], audience)
-    if ended_by and threads.was_shown(row, max(one.at for one in posts if one.effect == "yes")):
+    if ended_by and threads.was_shown(landing, max(one.at for one in posts if one.effect == "yes")):
         return f"{audience.listed([ended_by])} wrote after the last approval"
-    return "it needs an approval" if _needs_yes(row, situation) else ""
+    return "it needs an approval" if _needs_yes(landing, situation) else ""
 
 
-def _is_pending(row: Landing, now: datetime, posts: Sequence[Act], yes: Act) -> bool:
-    """Whether this yes is in the thread and has yet to reach the row, but is expected to.
+def _is_pending(landing: Landing, now: datetime, posts: Sequence[Act], yes: Act) -> bool:
+    """Whether this yes is in the thread and has yet to reach the landing, but is expected to.
 
-    A comment has reached it once it is in `row.taken`, and a review once it is in `used_reviews`.
+    A comment has reached it once it is in `landing.taken`, and a review once it is in
+    `used_reviews`.
     """
-    if now - (yes.read_at or yes.at) > TAKEN_WITHIN or not threads.was_shown(row, yes.at):
+    if now - (yes.read_at or yes.at) > TAKEN_WITHIN or not threads.was_shown(landing, yes.at):
         return False
-    if row.refused_at is not None and yes.at <= row.refused_at:
+    if landing.refused_at is not None and yes.at <= landing.refused_at:
         return False
     if yes.field:
-        return all(one.position != yes.position for one in row.taken)
-    if row.pull is None or yes.review is None:
+        return all(one.position != yes.position for one in landing.taken)
+    if landing.pull is None or yes.review is None:
         return False
     # A later approval of the same person replaces it.
     own = (one for one in posts if one.effect == "yes" and one.by == yes.by)
     reviews = {yes.review, *(one.review for one in own if one.at > yes.at)}
-    return reviews.isdisjoint(row.pull.used_reviews)
+    return reviews.isdisjoint(landing.pull.used_reviews)
 
 
 def _has_failed(post: Act, audience: Audience) -> bool:
@@ -234,19 +245,22 @@ def _yeses_since_words(posts: Sequence[Act]) -> tuple[list[Act], str]:
     return yeses, ended_by
 
 
-def _needs_yes(row: Landing, situation: Situation) -> bool:
+def _needs_yes(landing: Landing, situation: Situation) -> bool:
     """Whether the work needs a yes. While CI runs, this foresees that `auto` will ask."""
     consent = situation.consent
-    if row.state in ("waiting", "declined", "passed") or consent.mode(situation.merge) != "auto":
+    if (
+        landing.state in ("waiting", "declined", "passed")
+        or consent.mode(situation.merge) != "auto"
+    ):
         return True
-    is_due = row.state == "submitted" and row.pull is not None and row.pull.needs_yes
-    return is_due or bool(consent.words) or row.needs_yes(consent.automerge)
+    is_due = landing.state == "submitted" and landing.pull is not None and landing.pull.needs_yes
+    return is_due or bool(consent.words) or landing.needs_yes(consent.automerge)
 
 
 # -- the words -------------------------------------------------------------------------
 
 
-def _held(way: Way, objections: Objections, audience: Audience) -> str:
+def _held(way: RequiredSteps, objections: Objections, audience: Audience) -> str:
     """Return a sentence on whose comments keep a review from being the yes, or ''."""
     if way.needs_approver and not objections.allow(way.reviewers):
         if objections.needs_approver:
@@ -260,7 +274,9 @@ def _held(way: Way, objections: Objections, audience: Audience) -> str:
     return f"{who_objects(objections, audience)}, so a colleague's review is no yes."
 
 
-def _in_words(row: Landing, way: Way, post: Act, audience: Audience) -> tuple[str, str]:
+def _in_words(
+    landing: Landing, way: RequiredSteps, post: Act, audience: Audience
+) -> tuple[str, str]:
     """Return two sentences: who may say yes, and what the post's writer can do to merge."""
     names = audience.listed(audience.approvers, "or")
     may_comment = post.by in audience.approvers and bool(way.comment)
@@ -282,14 +298,14 @@ def _in_words(row: Landing, way: Way, post: Act, audience: Audience) -> tuple[st
     who = "No comment can approve."
     if way.comment:
         who = f"Only {names} may comment `{way.comment}`."
-    if not row.has_pull or head_of(row).waiver:  # a review waives no CI
+    if not landing.has_pull or head_of(landing).waiver:  # a review waives no CI
         return who, _to_merge(f"run `{way.command}`")
     if _is_writers(post):
         return who, BY_REVIEW
     return who, "An approving review merges it if crewlet knows that its author may push."
 
 
-def _review(way: Way, post: Act, audience: Audience) -> str:
+def _review(way: RequiredSteps, post: Act, audience: Audience) -> str:
     """Return the words that ask for the review which the forge demands, or ''."""
     if way.reviewers not in ((), (post.by,)):
         return f"ask {audience.listed(way.reviewers)} to {_OWN_REVIEW}"

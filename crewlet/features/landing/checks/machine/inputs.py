@@ -12,16 +12,16 @@ from msgspec import Struct
 from crewlet.errors import CrewletError
 from crewlet.features.landing.checks.machine.consent import Consent
 from crewlet.features.landing.checks.machine.evidence import Work
-from crewlet.features.landing.checks.machine.row import (
+from crewlet.features.landing.checks.machine.landing import (
     NEVER,
+    AgentReview,
+    HandledComment,
     Hold,
     Item,
     Landing,
+    LastTurn,
     Mender,
     Move,
-    Opinion,
-    Source,
-    Taken,
 )
 from crewlet.features.landing.checks.machine.undo import Undo
 from crewlet.features.landing.checks.machine.verdict import Finding
@@ -47,7 +47,7 @@ class Started(Input, frozen=True):
     - `starts` are the commits of the base branch `base` that the checkout was given.
     - `tip` is the base's commit now, and `has_tip` says that the checkout contains it.
     - `tasks` are the ids that senders gave the turn's tasks.
-    - `place` names the turn's conversation or task.
+    - `conversation` names the turn's conversation or task.
     - For a turn in a `chat`, `asked_at` is the time of its first new message.
 
     The other fields are as in `Landing`.
@@ -62,7 +62,7 @@ class Started(Input, frozen=True):
     tasks: tuple[str, ...] = ()
     chat: str = ""
     asked_at: datetime | None = None
-    place: str = ""
+    conversation: str = ""
     has_outsider: bool = False
 
 
@@ -73,7 +73,7 @@ class Pushed(Input, frozen=True):
     items: tuple[Item, ...] = ()
     in_turn: bool = True
     new_base: str = ""
-    """The base that the `workspace` names, if the row's base branch no longer exists."""
+    """The base that the `workspace` names, if the landing's base branch no longer exists."""
     has_outsider: bool = False
 
 
@@ -107,7 +107,7 @@ class Answered(Input, frozen=True, kw_only=True):
     - `lapsed`: the turn has taken it back, or has had news since.
     """
 
-    source: Source
+    source: LastTurn
     base: str
     answer: str = ""
     items: tuple[Item, ...] = ()
@@ -144,7 +144,7 @@ class Passed(Input, frozen=True):
     """The head has the same change as a commit that was refused."""
 
 
-class Noted(Input, frozen=True):
+class ActsRead(Input, frozen=True):
     """The node has read what people did. It may end a yes, but changes no open request."""
 
     consent: Consent
@@ -169,7 +169,7 @@ class Flagged(Input, frozen=True):
 class Reviewed(Input, frozen=True):
     """The seat's reviewer has decided. A no sends the work back at most `rounds` times."""
 
-    opinion: Opinion
+    opinion: AgentReview
     rounds: int
 
 
@@ -199,7 +199,7 @@ class Held(Input, frozen=True):
     hold: Hold
 
 
-class Consented(Input, frozen=True):
+class RequestRefreshed(Input, frozen=True):
     """The node has read what people did on the items and conversations behind the work.
 
     `merge` is the seat's `workspace.merge`. If it is empty, an open request to merge stays, even
@@ -223,13 +223,13 @@ class Decided(Input, frozen=True):
     run_id: str = ""
 
 
-class Heard(Input, frozen=True):
+class CommentHandled(Input, frozen=True):
     """A command or courtesy in a comment has been judged.
 
     `decided` has its verdict, if that is to be applied directly and not through a request.
     """
 
-    taken: Taken
+    taken: HandledComment
     decided: Decided | None = None
 
 
@@ -274,7 +274,7 @@ class Stranded(Input, frozen=True):
 
 
 class Overlooked(Input, frozen=True):
-    """A search has found passed work whose stored row is no longer listed."""
+    """A search has found passed work whose stored landing is no longer listed."""
 
 
 class LeftOver(Input, frozen=True):
@@ -309,6 +309,6 @@ class Reapplied(Input, frozen=True):
 
 
 class Adopted(Input, frozen=True):
-    """upgrade.py has built the whole row from an older release's records."""
+    """upgrade.py has built the whole landing from an older release's records."""
 
-    row: Landing
+    landing: Landing

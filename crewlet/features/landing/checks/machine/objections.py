@@ -7,14 +7,14 @@ writer approves without a text or an approver says yes.
 
 from crewlet.features.landing.checks.machine.acts import Act, is_later
 from crewlet.features.landing.checks.machine.consent import Consent
+from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.machine.pull import Objections
-from crewlet.features.landing.checks.machine.row import Landing
 
 _TEXTS = ("", "comment", "title", "body", "labels", "undo")
 """A change of any other field of the work's own item ends an earlier yes, but no later review."""
 
 
-def standing(row: Landing, consent: Consent) -> list[Act]:
+def standing(landing: Landing, consent: Consent) -> list[Act]:
     """Return the acts that keep any approving review from being the yes.
 
     One stops counting once its writer has approved after it, or an approver has said yes to it. Any
@@ -25,23 +25,23 @@ def standing(row: Landing, consent: Consent) -> list[Act]:
     approvals = [one for one in consent.acts if one.is_approval and one.is_own]
     return [
         one
-        for one in (consent.beyond(row.go_ahead, words) if row.go_ahead else words)
+        for one in (consent.beyond(landing.go_ahead, words) if landing.go_ahead else words)
         if all(is_later(one, approval) for approval in approvals if approval.by == one.by)
     ]
 
 
-def objections(row: Landing, consent: Consent) -> Objections:
+def objections(landing: Landing, consent: Consent) -> Objections:
     """Return who objects, and whose approving review would therefore be needed."""
-    words = standing(row, consent)
+    words = standing(landing, consent)
     reviewers = {one.by for one in words}
     # The item has no copy of a comment if its writer is unknown, and their review would be no yes.
     is_unknown = any(one.thread and not one.position for one in words)
-    stopped_by = {row.stopped_by} - {""}
+    stopped_by = {landing.stopped_by} - {""}
     reviews = {one.review for one in consent.acts if one.is_approval}
     elsewhere = {one.by for one in words if one.review not in reviews}
     return Objections(
         by=tuple(sorted(reviewers | stopped_by)),
         reviewers=tuple(sorted(reviewers)),
-        needs_approver=row.needs_approver or is_unknown or consent.lineage.is_cut,
+        needs_approver=landing.needs_approver or is_unknown or consent.lineage.is_cut,
         approving=tuple(sorted(reviewers - elsewhere - stopped_by)),
     )

@@ -8,7 +8,7 @@ from collections.abc import Collection
 from datetime import UTC, datetime
 from typing import Literal
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 type JobState = Literal["running", "green", "red", "cancelled", "optional"]
 """`cancelled` has tested nothing. `optional` has failed, which its workflow allows."""
@@ -177,7 +177,7 @@ class Comparison(Struct, frozen=True, kw_only=True):
     doubt: str = ""
 
 
-class Place(Struct, frozen=True, kw_only=True, omit_defaults=True):
+class QueueEntry(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A pull request's place in the node's queue of merges (queue.py).
 
     - `since` is when the pull request took the place.
@@ -209,7 +209,7 @@ class Setback(Struct, frozen=True):
     signs: str
 
 
-class Heard(Struct, frozen=True, kw_only=True, omit_defaults=True):
+class SentBotReviews(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The reviews by bots that the node has sent to the agent.
 
     - `reviews` are their ids.
@@ -230,7 +230,7 @@ class Head(Struct, frozen=True, kw_only=True, omit_defaults=True):
     commit: str = ""
     since: datetime | None = None
     green_since: datetime | None = None
-    place: Place | None = None
+    queue_entry: QueueEntry | None = field(default=None, name="place")
     setback: Setback | None = None
     queued_since: datetime | None = None
     """When it entered the forge's own merge queue, by `queue_request`."""
@@ -291,7 +291,7 @@ class Pull(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """This and `vetoes` are as of the last read. Only advice to people uses them."""
     is_rebased: bool = False
     """The forge merges by a rebase, so a merge commit cannot resolve a conflict."""
-    heard: Heard = Heard()
+    heard: SentBotReviews = SentBotReviews()
 
     has_ci: bool = False
     rounds: int = 0

@@ -1,7 +1,7 @@
 """The events in the life of a pull request, as inputs to its landing. No I/O.
 
-A landing is the stored state of one branch on its way to a merge. The main input is `Seen`, one
-read of GitHub or Gitea. pull_rules.py says what each input does.
+A landing is the stored state of one branch on its way to a merge. The main input is `PullSnapshot`,
+one read of GitHub or Gitea. pull_rules.py says what each input does.
 """
 
 from datetime import datetime
@@ -9,6 +9,7 @@ from datetime import datetime
 from crewlet.features.landing.checks.machine.consent import Consent
 from crewlet.features.landing.checks.machine.evidence import Work
 from crewlet.features.landing.checks.machine.inputs import Input
+from crewlet.features.landing.checks.machine.landing import Hold, Item
 from crewlet.features.landing.checks.machine.pull import (
     BotReview,
     Comparison,
@@ -18,7 +19,6 @@ from crewlet.features.landing.checks.machine.pull import (
     Review,
     ReviewRequest,
 )
-from crewlet.features.landing.checks.machine.row import Hold, Item
 
 
 class Filed(Input, frozen=True):
@@ -77,19 +77,19 @@ class Ended(Input, frozen=True):
     """The pull request is merged or closed.
 
     - `by_node` is set if the node has merged it: it is the read that allowed the merge.
-    - `work` is what was merged, if that differs from the row's work.
+    - `work` is what was merged, if that differs from the landing's work.
     - `late` is a commit that was pushed too late for the merge, and `note` says so to people.
     """
 
     found: PullRequest
-    by_node: Seen | None = None
+    by_node: PullSnapshot | None = None
     at: datetime | None = None
     work: Work | None = None
     late: str = ""
     note: str = ""
 
 
-class Seen(Input, frozen=True, kw_only=True):
+class PullSnapshot(Input, frozen=True, kw_only=True):
     """One read of the open pull request, outside a turn.
 
     - `base` is the base's current commit, and `base_jobs` are the CI results of the base.
@@ -135,7 +135,7 @@ class Seen(Input, frozen=True, kw_only=True):
 
 
 class Fetched(Input, frozen=True):
-    """The node has fetched the branch, which is now `work`. The row's head was `old` then."""
+    """The node has fetched the branch, which is now `work`. The landing's head was `old` then."""
 
     old: str
     work: Work
@@ -147,7 +147,7 @@ class Postponed(Input, frozen=True):
 
     at: datetime
     result: MergeResult
-    seen: Seen | None = None
+    seen: PullSnapshot | None = None
 
 
 class Dequeued(Input, frozen=True):

@@ -6,8 +6,9 @@ returns the new state. No I/O.
 Such work is `submitted` where other work would be `approved`. The node pushes only approved work to
 the base, so it never goes around the pull request.
 
-The verbs below, from transitions.py, each return a changed row: `entered` a state, `judged` with a
-verdict to report, `held` for a reason, and `owing` effects that the node must still carry out.
+The verbs below, from transitions.py, each return a changed landing: `with_state` a state,
+`with_verdict` with a verdict to report, `held` for a reason, and `with_effects` effects that the
+node must still carry out.
 """
 
 from collections.abc import Callable
@@ -21,10 +22,7 @@ from crewlet.features.landing.checks.machine import bots, pull_inputs, queue, se
 from crewlet.features.landing.checks.machine.acts import CLOCK_ERROR, Act
 from crewlet.features.landing.checks.machine.approvals import with_reviews
 from crewlet.features.landing.checks.machine.inputs import Failed, Input, Passed, Stale
-from crewlet.features.landing.checks.machine.pull import Head, Pull
-from crewlet.features.landing.checks.machine.reason import Facts, Offer, Tell, outranks, ruling
-from crewlet.features.landing.checks.machine.retries import MAX_CONFLICTS
-from crewlet.features.landing.checks.machine.row import (
+from crewlet.features.landing.checks.machine.landing import (
     ENDED,
     NEVER,
     AskForHelp,
@@ -34,11 +32,20 @@ from crewlet.features.landing.checks.machine.row import (
     State,
     Wake,
 )
+from crewlet.features.landing.checks.machine.pull import Head, Pull
+from crewlet.features.landing.checks.machine.reason import (
+    AskPerson,
+    Facts,
+    InstructAgent,
+    outranks,
+    ruling,
+)
+from crewlet.features.landing.checks.machine.retries import MAX_CONFLICTS
 from crewlet.features.landing.checks.machine.snapshot import (
-    for_forge,
-    for_person,
     head_of,
     pull_of,
+    waiting_for_forge,
+    waiting_for_person,
     with_head,
     with_needs,
     with_pull,
@@ -46,18 +53,18 @@ from crewlet.features.landing.checks.machine.snapshot import (
 from crewlet.features.landing.checks.machine.transitions import (
     asking,
     carried_over,
-    doubted,
-    entered,
     held,
-    judged,
+    instructing_agent,
     merged,
-    owing,
+    needing_yes,
     submitted,
-    telling,
     with_act,
     with_check,
     with_consent,
+    with_effects,
     with_new_work,
+    with_state,
+    with_verdict,
     withdrawn,
 )
 from crewlet.features.landing.checks.machine.verdict import Finding
@@ -67,56 +74,58 @@ JUDGED: Final[tuple[State, ...]] = ("submitted", "waiting", "declined", "failed"
 """The states in which all of a read of the forge counts, such as CI. In others, only reviews do."""
 
 MAX_EARLIER: Final = 100
-"""How many earlier heads, and how many replaced pull requests, a row remembers."""
+"""How many earlier heads, and how many replaced pull requests, a landing remembers."""
 
 SHOWN_WITHIN: Final = timedelta(minutes=5)
 """How long a pull request may take to show a push, before a person is asked."""
 
 
-def passed(row: Landing, given: Passed) -> Landing:
+def passed(landing: Landing, given: Passed) -> Landing:
     """Decide what follows a passed check with `workspace.forge`: usually a pull request."""
     found = given.found
-    row = bots.after_answer(row)
-    if row.has_pull and row.state != "submitted":
-        row = with_head(row, place=None)
-    if not row.is_offered:
-        return judged(entered(row, "passed"), found.held_by(sentences.UNCLAIMED))
-    if given.hold is not None and not outranks(row, given.hold, on_forge=True):
-        row = held(with_check(row, found), given.hold)
-        return judged(row, row.check or found)
-    is_shown = pull_of(row).state == "open"
+    landing = bots.after_answer(landing)
+    if landing.has_pull and landing.state != "submitted":
+        landing = with_head(landing, queue_entry=None)
+    if not landing.is_offered:
+        return with_verdict(with_state(landing, "passed"), found.held_by(sentences.UNCLAIMED))
+    if given.hold is not None and not outranks(landing, given.hold, on_forge=True):
+        landing = held(with_check(landing, found), given.hold)
+        return with_verdict(landing, landing.check or found)
+    is_shown = pull_of(landing).state == "open"
     is_auto = given.consent.mode(given.merge) == "auto"
-    if is_auto and not (row.claims or row.is_claimed or is_shown):
-        ruled = ruling(row, Facts(merge=given.merge, found=found, consent=given.consent))
-        if isinstance(ruled, Tell):
-            row = telling(with_check(row, found), ruled)
-            return judged(row, row.check or found)
-        if isinstance(ruled, Offer):  # it may be an experiment, which colleagues need not see
-            return asking(row, found, ruled)
-    if row.state == "waiting" and row.check is not None and is_shown:
-        return judged(row, found.held_by(row.check.obstacle))
-    row = submitted(with_pull(_wanting_pull(row), merge=given.merge))
-    is_unmended = head_of(row).was_returned
-    return judged(row, found.held_by("This commit has failed on the forge." if is_unmended else ""))
+    if is_auto and not (landing.claims or landing.is_claimed or is_shown):
+        ruled = ruling(landing, Facts(merge=given.merge, found=found, consent=given.consent))
+        if isinstance(ruled, InstructAgent):
+            landing = instructing_agent(with_check(landing, found), ruled)
+            return with_verdict(landing, landing.check or found)
+        if isinstance(ruled, AskPerson):  # it may be an experiment, which colleagues need not see
+            return asking(landing, found, ruled)
+    if landing.state == "waiting" and landing.check is not None and is_shown:
+        return with_verdict(landing, found.held_by(landing.check.obstacle))
+    landing = submitted(with_pull(_wanting_pull(landing), merge=given.merge))
+    is_unmended = head_of(landing).was_returned
+    return with_verdict(
+        landing, found.held_by("This commit has failed on the forge." if is_unmended else "")
+    )
 
 
-def described(row: Landing) -> Landing:
+def described(landing: Landing) -> Landing:
     """Keep the agent's answer as the pull request's description, if it has none yet.
 
     The answer with the first claim that passes describes the change. Later ones tell only of
     repairs.
     """
-    was_opened = pull_of(row).state in ("open", "closed")
-    if row.description or was_opened or not (row.is_claimed and row.answer.strip()):
-        return row
-    return replace(row, description=row.answer, described_in=row.source.origin.turn_id)
+    was_opened = pull_of(landing).state in ("open", "closed")
+    if landing.description or was_opened or not (landing.is_claimed and landing.answer.strip()):
+        return landing
+    return replace(landing, description=landing.answer, described_in=landing.source.origin.turn_id)
 
 
-def _wanting_pull(row: Landing) -> Landing:
+def _wanting_pull(landing: Landing) -> Landing:
     """Note that the work needs a pull request: the closed one again, or after a merge a new one."""
-    pull = pull_of(row)
+    pull = pull_of(landing)
     if pull.is_followed:
-        return row
+        return landing
     reopened = Pull(
         number=pull.number,
         title=pull.title,
@@ -125,282 +134,297 @@ def _wanting_pull(row: Landing) -> Landing:
         was_closed=True,
         replaced=pull.replaced,
     )
-    return replace(row, pull=reopened if pull.state == "closed" else Pull())
+    return replace(landing, pull=reopened if pull.state == "closed" else Pull())
 
 
-def without_pull(row: Landing) -> Landing:
-    """Drop the pull request from the row, and the yes that was given for it.
+def without_pull(landing: Landing) -> Landing:
+    """Drop the pull request from the landing, and the yes that was given for it.
 
     That yes relied on CI and reviews, for which a direct push to the base would not wait.
     """
-    return replace(row, pull=None, yes=None if row.has_pull else row.yes)
+    return replace(landing, pull=None, yes=None if landing.has_pull else landing.yes)
 
 
-def counted_failure(row: Landing, given: Failed) -> tuple[Landing, Failed]:
+def counted_failure(landing: Landing, given: Failed) -> tuple[Landing, Failed]:
     """Count a check that has failed outside a turn, as after a move of the base.
 
-    Return the row and the failure. That goes to a person in place of the agent after MAX_CONFLICTS,
-    or if a person has pushed the commit and the failure is no conflict.
+    Return the landing and the failure. That goes to a person in place of the agent after
+    MAX_CONFLICTS, or if a person has pushed the commit and the failure is no conflict.
     """
-    conflicts = pull_of(row).conflicts
+    conflicts = pull_of(landing).conflicts
     if given.mender != "agent":
-        return row, given
-    if conflicts >= MAX_CONFLICTS or (head_of(row).is_foreign and given.found.reason != "conflict"):
-        return row, replace(given, mender="person")
-    return with_pull(row, conflicts=conflicts + 1), given
+        return landing, given
+    if conflicts >= MAX_CONFLICTS or (
+        head_of(landing).is_foreign and given.found.reason != "conflict"
+    ):
+        return landing, replace(given, mender="person")
+    return with_pull(landing, conflicts=conflicts + 1), given
 
 
 # -- opening ---------------------------------------------------------------------------
 
 
-def _filed(row: Landing, given: pull_inputs.Filed) -> Landing:
+def _filed(landing: Landing, given: pull_inputs.Filed) -> Landing:
     """Attach the new item. From now on, the work goes back to the agent in the item's turns."""
-    _expect(row, "submitted")
+    _expect(landing, "submitted")
     conversation = f"{TRACKER}:{given.item.key}"
     origin = replace(
-        row.source.origin,
+        landing.source.origin,
         partition_key=conversation,
         conversation_identity=conversation,
         work_item=WorkItem(backend=TRACKER, id=given.item.key),
     )
-    source = replace(row.source, origin=origin, conversation=conversation)
-    row = replace(row, items=(given.item,), source=source)
-    if row.is_claimed or pull_of(row).merge == "auto":
-        return row
+    source = replace(landing.source, origin=origin, conversation=conversation)
+    landing = replace(landing, items=(given.item,), source=source)
+    if landing.is_claimed or pull_of(landing).merge == "auto":
+        return landing
     # Under `ask`, work outside an item gets a pull request without being called finished. If the
     # mode is later changed to `auto`, that work must still wait for a person.
-    return replace(doubted(row, sentences.OPENED_EARLY), claim=row.head)
+    return replace(needing_yes(landing, sentences.OPENED_EARLY), claim=landing.head)
 
 
-def _opening(row: Landing, given: pull_inputs.Opening) -> Landing:
+def _opening(landing: Landing, given: pull_inputs.Opening) -> Landing:
     """Note a try to open the pull request, before the request is sent to the forge."""
-    _expect(row, "submitted")
-    pull = pull_of(row)
+    _expect(landing, "submitted")
+    pull = pull_of(landing)
     first = pull.first_try or given.at
-    row = with_pull(_replacing(row), title=given.title)
-    return with_pull(row, number=0, tries=pull.tries + 1, first_try=first, last_try=given.at)
+    landing = with_pull(_replacing(landing), title=given.title)
+    return with_pull(landing, number=0, tries=pull.tries + 1, first_try=first, last_try=given.at)
 
 
-def _opened(row: Landing, given: pull_inputs.Opened) -> Landing:
-    if given.found.number != pull_of(row).number:
-        row = _replacing(row)
-    return with_pull(row, state="open", number=given.found.number, url=given.found.url)
+def _opened(landing: Landing, given: pull_inputs.Opened) -> Landing:
+    if given.found.number != pull_of(landing).number:
+        landing = _replacing(landing)
+    return with_pull(landing, state="open", number=given.found.number, url=given.found.url)
 
 
-def _replacing(row: Landing) -> Landing:
+def _replacing(landing: Landing) -> Landing:
     """Add the current pull request's number to `replaced`, because another takes its place."""
-    pull = pull_of(row)
+    pull = pull_of(landing)
     if not pull.number:
-        return row
-    return with_pull(row, replaced=(*pull.replaced, pull.number)[-MAX_EARLIER:])
+        return landing
+    return with_pull(landing, replaced=(*pull.replaced, pull.number)[-MAX_EARLIER:])
 
 
-def _reopened(row: Landing, given: pull_inputs.Reopened) -> Landing:
+def _reopened(landing: Landing, given: pull_inputs.Reopened) -> Landing:
     """Resume work whose closed pull request is open again.
 
     Its claim counts again, unless the item has news for the agent. A yes does not: the closing has
     ended it.
     """
-    _expect(row, "withdrawn")
+    _expect(landing, "withdrawn")
     found = given.found
-    if found.state != "open" or found.head != row.head or row.work.verdict != "passed":
+    if found.state != "open" or found.head != landing.head or landing.work.verdict != "passed":
         raise Stale("its pull request is not open with the passed commit")
-    is_claimed = pull_of(row).closed_claim == row.head and not given.has_news
-    row = with_pull(row, state="open", closed_claim="", review_request=None)
-    row = with_head(row, since=None, green_since=None, queued_since=None)
+    is_claimed = pull_of(landing).closed_claim == landing.head and not given.has_news
+    landing = with_pull(landing, state="open", closed_claim="", review_request=None)
+    landing = with_head(landing, since=None, green_since=None, queued_since=None)
     if not is_claimed:
-        return entered(row, "passed")
-    items = tuple(replace(item, claim="done") for item in row.items)
-    return submitted(replace(row, items=items, claim=row.head))
+        return with_state(landing, "passed")
+    items = tuple(replace(item, claim="done") for item in landing.items)
+    return submitted(replace(landing, items=items, claim=landing.head))
 
 
-def _titled(row: Landing, given: pull_inputs.Titled) -> Landing:
-    return with_pull(row, title=given.title) if row.has_pull else row
+def _titled(landing: Landing, given: pull_inputs.Titled) -> Landing:
+    return with_pull(landing, title=given.title) if landing.has_pull else landing
 
 
-def _requested(row: Landing, given: pull_inputs.Requested) -> Landing:
-    _expect(row, *JUDGED)
-    return with_pull(row, review_request=given.request)
+def _requested(landing: Landing, given: pull_inputs.Requested) -> Landing:
+    _expect(landing, *JUDGED)
+    return with_pull(landing, review_request=given.request)
 
 
-def _left(row: Landing, given: pull_inputs.Left) -> Landing:
+def _left(landing: Landing, given: pull_inputs.Left) -> Landing:
     """Drop the pull request. Work that was left to it needs a new check."""
-    row = without_pull(row)
-    if row.state not in ("submitted", "waiting"):
-        return row
-    return held(row, Hold("check", "a check with the new `workspace`"))
+    landing = without_pull(landing)
+    if landing.state not in ("submitted", "waiting"):
+        return landing
+    return held(landing, Hold("check", "a check with the new `workspace`"))
 
 
-def _unreachable(row: Landing, given: pull_inputs.Unreachable) -> Landing:
+def _unreachable(landing: Landing, given: pull_inputs.Unreachable) -> Landing:
     """Note that the forge has failed, and call off the step that was due."""
-    due = pull_of(row).due
+    due = pull_of(landing).due
     # The step may fail each time for this branch alone, which must not hold up the queue.
     if due in ("check", "update") or (due == "merge" and given.is_lasting):
-        row = with_head(row, place=None)
-    wait = for_person if given.is_lasting else for_forge
-    return with_pull(wait(row, f"the forge: {given.reason}"), due="")
+        landing = with_head(landing, queue_entry=None)
+    wait = waiting_for_person if given.is_lasting else waiting_for_forge
+    return with_pull(wait(landing, f"the forge: {given.reason}"), due="")
 
 
 # -- following -------------------------------------------------------------------------
 
 
-def is_read(row: Landing) -> bool:
+def is_read(landing: Landing) -> bool:
     """Whether the node reads the pull request's reviews and CI, and not only if it is open."""
-    return row.pull is not None and (row.state in JUDGED or row.is_mergeable)
+    return landing.pull is not None and (landing.state in JUDGED or landing.is_mergeable)
 
 
-def _seen(row: Landing, given: pull_inputs.Seen) -> Landing:
+def _seen(landing: Landing, given: pull_inputs.PullSnapshot) -> Landing:
     """Apply one read of the pull request, with its CI and reviews."""
-    _expect_read(row)
-    row = with_consent(row, given.consent)
-    if given.found.head == row.head and not given.found.shows(row.head):
-        return _not_shown(row, given)
+    _expect_read(landing)
+    landing = with_consent(landing, given.consent)
+    if given.found.head == landing.head and not given.found.shows(landing.head):
+        return _not_shown(landing, given)
     # Only a claimed item has holds, so a yes to unclaimed work needs a further read.
-    if row.state not in JUDGED or (row.state == "declined" and not row.is_offered):
-        return _only_reviews(row, given)
-    return queue.after_reading(row, given)
+    if landing.state not in JUDGED or (landing.state == "declined" and not landing.is_offered):
+        return _only_reviews(landing, given)
+    return queue.after_reading(landing, given)
 
 
-def _not_shown(row: Landing, seen: pull_inputs.Seen) -> Landing:
+def _not_shown(landing: Landing, seen: pull_inputs.PullSnapshot) -> Landing:
     """Wait for the pull request to show its head, and then ask a person to reopen it.
 
     Gitea keeps showing the old commit of a pull request that its API has reopened.
     """
-    since = head_of(row).since or seen.at
-    row = with_pull(with_head(row, since=since), due="")
+    since = head_of(landing).since or seen.at
+    landing = with_pull(with_head(landing, since=since), due="")
     what = f"the pull request to show {seen.found.head[:7]}"
     if seen.at - since < SHOWN_WITHIN:
-        return for_forge(row, what)
-    return for_person(with_head(row, place=None), f"{what}: close and reopen it on its page")
+        return waiting_for_forge(landing, what)
+    return waiting_for_person(
+        with_head(landing, queue_entry=None), f"{what}: close and reopen it on its page"
+    )
 
 
-def _only_reviews(row: Landing, seen: pull_inputs.Seen) -> Landing:
+def _only_reviews(landing: Landing, seen: pull_inputs.PullSnapshot) -> Landing:
     """Apply only the reviews, to passed work that is not yet meant to merge by its pull request.
 
-    An approval then moves it on. One for a commit that the row lacks makes the node fetch that.
+    An approval then moves it on. One for a commit that the landing lacks makes the node fetch that.
     """
-    if seen.found.head == row.head:
-        row = with_reviews(row, seen, (row.head, *head_of(row).earlier))
-        return with_pull(with_needs(row, seen), due="")
+    if seen.found.head == landing.head:
+        landing = with_reviews(landing, seen, (landing.head, *head_of(landing).earlier))
+        return with_pull(with_needs(landing, seen), due="")
     approved = (one.commit for one in seen.reviews if one.approves and not one.is_agents)
-    return with_pull(row, due="fetch" if seen.found.head in approved else "")
+    return with_pull(landing, due="fetch" if seen.found.head in approved else "")
 
 
-def _fetched(row: Landing, given: pull_inputs.Fetched) -> Landing:
+def _fetched(landing: Landing, given: pull_inputs.Fetched) -> Landing:
     """Take over a new head: the node's own merge with the base, or else a person's push."""
-    _expect_read(row)
-    if given.old != row.head:
-        raise Stale(f"the branch is at {row.head[:7]} now")
-    old = head_of(row)
+    _expect_read(landing)
+    if given.old != landing.head:
+        raise Stale(f"the branch is at {landing.head[:7]} now")
+    old = head_of(landing)
     commit = given.work.head
-    row = with_pull(row, compared=given.compared)
-    if commit == row.head:
-        return row
-    new = submitted(with_new_work(row, given.work))
+    landing = with_pull(landing, compared=given.compared)
+    if commit == landing.head:
+        return landing
+    new = submitted(with_new_work(landing, given.work))
     if commit == old.update:
-        return _updated(row, new)
+        return _updated(landing, new)
     new = replace(new, needs_person=sentences.FOREIGN, foreign=commit)
     return with_head(new, is_foreign=True)
 
 
-def _updated(row: Landing, new: Landing) -> Landing:
+def _updated(landing: Landing, new: Landing) -> Landing:
     """Carry the state over to `new`, whose head is the node's own merge with the base.
 
     The change is the same, so the claim, the yes and the place in the queue stay.
     """
-    old = head_of(row)
+    old = head_of(landing)
     head = Head(
         commit=new.head,
-        earlier=(*old.earlier, row.head)[-MAX_EARLIER:],
+        earlier=(*old.earlier, landing.head)[-MAX_EARLIER:],
         is_foreign=old.is_foreign,
         waiver=old.waiver,
-        place=old.place and replace(old.place, undecided_since=None),
+        queue_entry=old.queue_entry and replace(old.queue_entry, undecided_since=None),
     )
-    if row.check is not None and row.check.tested == new.head:
-        new = with_check(new, replace(row.check, head=new.head))
-    opinion = None if row.open_review else row.opinion
-    return with_pull(replace(carried_over(row, new), opinion=opinion), head=head)
+    if landing.check is not None and landing.check.tested == new.head:
+        new = with_check(new, replace(landing.check, head=new.head))
+    opinion = None if landing.open_review else landing.opinion
+    return with_pull(replace(carried_over(landing, new), opinion=opinion), head=head)
 
 
-def _postponed(row: Landing, given: pull_inputs.Postponed) -> Landing:
+def _postponed(landing: Landing, given: pull_inputs.Postponed) -> Landing:
     """Handle a merge that the forge has not carried out at once."""
-    _expect(row, "submitted")
+    _expect(landing, "submitted")
     if given.result.outcome == "rebase":
-        return _not_rebased(row, can_mend=given.seen is not None and given.seen.retries > 0)
-    return queue.after_postponing(row, given)
+        return _not_rebased(landing, can_mend=given.seen is not None and given.seen.retries > 0)
+    return queue.after_postponing(landing, given)
 
 
-def _not_rebased(row: Landing, *, can_mend: bool) -> Landing:
+def _not_rebased(landing: Landing, *, can_mend: bool) -> Landing:
     """Fail work that the forge cannot rebase, and send it to the agent or a person.
 
     The node's own check cannot find this, because it tests a merge and not a rebase.
     """
-    head = head_of(row)
-    conflicts = pull_of(row).conflicts
-    text = f"The forge merges by a rebase, and {row.head[:7]} then has a conflict with {row.base}."
-    found = Finding(verdict="failed", head=row.head, text=text, reason="conflict", on_forge=True)
-    row = owing(entered(row, "failed"), *(SetState(key, "doing") for key in row.claims))
-    row = with_pull(with_head(judged(row, found), was_returned=True), due="", is_rebased=True)
+    head = head_of(landing)
+    conflicts = pull_of(landing).conflicts
+    commit = landing.head[:7]
+    text = f"The forge merges by a rebase, and {commit} then has a conflict with {landing.base}."
+    found = Finding(
+        verdict="failed", head=landing.head, text=text, reason="conflict", on_forge=True
+    )
+    landing = with_effects(
+        with_state(landing, "failed"), *(SetState(key, "doing") for key in landing.claims)
+    )
+    landing = with_pull(
+        with_head(with_verdict(landing, found), was_returned=True), due="", is_rebased=True
+    )
     # `was_returned`: the agent has had this commit back before. `is_foreign`: it did not push it.
     if head.was_returned or head.is_foreign or conflicts >= MAX_CONFLICTS or not can_mend:
-        return owing(replace(row, mender="person"), AskForHelp())
-    return owing(with_pull(replace(row, mender="agent"), conflicts=conflicts + 1), Wake())
+        return with_effects(replace(landing, mender="person"), AskForHelp())
+    return with_effects(
+        with_pull(replace(landing, mender="agent"), conflicts=conflicts + 1), Wake()
+    )
 
 
-def _ended(row: Landing, given: pull_inputs.Ended) -> Landing:
+def _ended(landing: Landing, given: pull_inputs.Ended) -> Landing:
     """Record that the pull request was closed or merged, by the node or by a person."""
     found = given.found
     if found.state == "closed":
-        is_done = row.state in ("submitted", "waiting") and "review" not in row.claims.values()
-        row = with_pull(row, state="closed", closed_claim=row.claim if is_done else "")
-        if closed_at := _closed_at(row, given):
-            row = with_act(row, Act(effect="stop", by="", at=closed_at))
-        return row if row.state in ENDED else withdrawn(row)
-    check = row.check
-    if given.late and check is not None and not row.source.verdict:
+        is_done = (
+            landing.state in ("submitted", "waiting") and "review" not in landing.claims.values()
+        )
+        landing = with_pull(landing, state="closed", closed_claim=landing.claim if is_done else "")
+        if closed_at := _closed_at(landing, given):
+            landing = with_act(landing, Act(effect="stop", by="", at=closed_at))
+        return landing if landing.state in ENDED else withdrawn(landing)
+    check = landing.check
+    if given.late and check is not None and not landing.source.verdict:
         # The turn's answer may not be on the forge yet, and is not about this merge.
-        row = replace(row, source=replace(row.source, verdict=check.text))
+        landing = replace(landing, source=replace(landing.source, verdict=check.text))
     if check is None or check.head != found.head:
         text = f"Not checked: the node has no verdict on {found.head[:7]}."
         # The merged commit may have had a verdict, which that of the late commit has replaced.
-        if given.late and given.late == row.head:
+        if given.late and given.late == landing.head:
             text = f"The pull request ended at {found.head[:7]}."
         check = Finding(verdict="passed", head=found.head, text=text, skipped=True)
     check = check.merged(found.base, found.merge)
     if found.merged_by and given.by_node is None:
         check = check.adding(f"The account {found.merged_by} merged it.")
-    if given.by_node and head_of(row).waiver:
+    if given.by_node and head_of(landing).waiver:
         check = check.adding("A person has waived CI.")
-    row = replace(
-        row,
-        reason=row.reason if given.by_node or head_of(row).queued_since else "",
-        work=given.work or replace(row.work, head=found.head),
+    landing = replace(
+        landing,
+        reason=landing.reason if given.by_node or head_of(landing).queued_since else "",
+        work=given.work or replace(landing.work, head=found.head),
         late=given.late,
-        items=tuple(replace(item, claim="done") for item in row.items),
+        items=tuple(replace(item, claim="done") for item in landing.items),
     )
-    return merged(row, replace(check.adding(given.note), reason=""), in_turn=False)
+    return merged(landing, replace(check.adding(given.note), reason=""), in_turn=False)
 
 
-def _closed_at(row: Landing, given: pull_inputs.Ended) -> datetime | None:
+def _closed_at(landing: Landing, given: pull_inputs.Ended) -> datetime | None:
     """Return the time to store as the refusal, for a pull request that was closed.
 
     It is no earlier than any approval so far, including one that the node has not read yet. So none
     of those can merge the work after a reopening.
     """
-    approved_at = row.yes.at if row.yes else None
-    noticed_at = max(given.at - CLOCK_ERROR, row.opened_at or NEVER) if given.at else None
-    return max(filter(None, (row.refused_at, approved_at, noticed_at)), default=None)
+    approved_at = landing.yes.at if landing.yes else None
+    noticed_at = max(given.at - CLOCK_ERROR, landing.opened_at or NEVER) if given.at else None
+    return max(filter(None, (landing.refused_at, approved_at, noticed_at)), default=None)
 
 
-def _expect_read(row: Landing) -> None:
-    if not is_read(row):
-        raise Stale(f"the work is {row.state}")
+def _expect_read(landing: Landing) -> None:
+    if not is_read(landing):
+        raise Stale(f"the work is {landing.state}")
 
 
-def _expect(row: Landing, *states: State) -> None:
-    """Raise Stale unless the row has a pull request and one of these states."""
-    if row.state not in states or row.pull is None:
-        raise Stale(f"the work is {row.state}")
+def _expect(landing: Landing, *states: State) -> None:
+    """Raise Stale unless the landing has a pull request and one of these states."""
+    if landing.state not in states or landing.pull is None:
+        raise Stale(f"the work is {landing.state}")
 
 
 RULES: Final[dict[type[Input], Callable[[Landing, Any], Landing]]] = {
@@ -410,7 +434,7 @@ RULES: Final[dict[type[Input], Callable[[Landing, Any], Landing]]] = {
     pull_inputs.Reopened: _reopened,
     pull_inputs.Titled: _titled,
     pull_inputs.Requested: _requested,
-    pull_inputs.Seen: _seen,
+    pull_inputs.PullSnapshot: _seen,
     pull_inputs.Fetched: _fetched,
     pull_inputs.Postponed: _postponed,
     pull_inputs.Dequeued: queue.after_dequeuing,

@@ -3,15 +3,15 @@
 Each merge moves the base, and so outdates the checks of all other pull requests. If all were
 checked again after each merge, ten would need 45 further checks. So they go one at a time:
 
-1. A pull request gets a `Place` when snapshot.py finds that only its merge is missing.
-2. It waits until no other row has an earlier place.
+1. A pull request gets a `QueueEntry` when snapshot.py finds that only its merge is missing.
+2. It waits until no other landing has an earlier place.
 3. As the first, it is checked on the current base, unless its last check was on that commit.
 4. The follower asks the forge to merge it. If the forge demands an up-to-date branch, the follower
    pushes the checked merge, and the pull request stays the first while CI tests that.
 
 The *follower* is the background task that reads pull requests and acts on them (forge/pulls/).
 
-No list is stored. Each row has its own place, so all seats and nodes find the same order.
+No list is stored. Each landing has its own place, so all seats and nodes find the same order.
 
 One pull request must not hold up the rest. It loses its place if it fails or needs a person. If
 the forge does not merge it, it also gets a `Setback`: it stays out until a review, a result of CI
@@ -30,24 +30,24 @@ from msgspec.structs import replace
 from crewlet.agents.conversation.log_store import digest_of
 from crewlet.common.wording import argument
 from crewlet.features.landing.checks.machine import snapshot
-from crewlet.features.landing.checks.machine.pull import Place, Setback, SetbackKind
-from crewlet.features.landing.checks.machine.pull_inputs import Dequeued, Postponed, Seen
+from crewlet.features.landing.checks.machine.landing import Comment, Landing
+from crewlet.features.landing.checks.machine.pull import QueueEntry, Setback, SetbackKind
+from crewlet.features.landing.checks.machine.pull_inputs import Dequeued, Postponed, PullSnapshot
 from crewlet.features.landing.checks.machine.reason import Merge, ruling
-from crewlet.features.landing.checks.machine.row import Comment, Landing
 from crewlet.features.landing.checks.machine.snapshot import (
-    for_forge,
-    for_person,
     head_of,
     pull_of,
+    waiting_for_forge,
+    waiting_for_person,
     with_head,
     with_pull,
 )
-from crewlet.features.landing.checks.machine.transitions import owing
+from crewlet.features.landing.checks.machine.transitions import with_effects
 
 MAX_TRIES: Final = 3
 """On how many commits of the base the first in the queue is tried, before a person is asked."""
 
-PLACE_HOLDS: Final = timedelta(minutes=12)
+ENTRY_TTL: Final = timedelta(minutes=12)
 """How long a place lasts unless a read renews it. So a seat that has stopped blocks no other."""
 
 UNDECIDED_FOR: Final = timedelta(minutes=10)
@@ -60,208 +60,218 @@ GRACE: Final = timedelta(minutes=1)
 _LAST: Final = datetime.max.replace(tzinfo=UTC)
 
 
-def waits_in_queue(row: Landing, rows: Iterable[Landing], now: datetime) -> bool:
-    """Whether another of `rows`, which are for the same base, goes first."""
-    others = (one for one in rows if one.id != row.id and _has_place(one, now))
-    return any(_rank(one, now) < _rank(row, now) for one in others)
+def waits_in_queue(landing: Landing, landings: Iterable[Landing], now: datetime) -> bool:
+    """Whether another of `landings`, which are for the same base, goes first."""
+    others = (one for one in landings if one.id != landing.id and _is_queued(one, now))
+    return any(_rank(one, now) < _rank(landing, now) for one in others)
 
 
-def _has_place(row: Landing, now: datetime) -> bool:
-    place = head_of(row).place
-    return row.state == "submitted" and place is not None and now < place.until
+def _is_queued(landing: Landing, now: datetime) -> bool:
+    entry = head_of(landing).queue_entry
+    return landing.state == "submitted" and entry is not None and now < entry.until
 
 
-def _rank(row: Landing, now: datetime) -> tuple[datetime, datetime, str]:
+def _rank(landing: Landing, now: datetime) -> tuple[datetime, datetime, str]:
     """Return the sort key in the queue: the oldest place goes first.
 
-    A row that has reached the front stays there, even if an older place is renewed.
+    A landing that has reached the front stays there, even if an older place is renewed.
     """
-    if (place := head_of(row).place) is None:
-        return _LAST, _LAST, row.id
-    first_since = place.first_since if now < place.until else None
-    return first_since or _LAST, place.since, row.id
+    if (entry := head_of(landing).queue_entry) is None:
+        return _LAST, _LAST, landing.id
+    first_since = entry.first_since if now < entry.until else None
+    return first_since or _LAST, entry.since, landing.id
 
 
-def after_reading(row: Landing, seen: Seen) -> Landing:
-    """Apply one read of the forge. A merge stays due only if the row is first, and checked."""
+def after_reading(landing: Landing, seen: PullSnapshot) -> Landing:
+    """Apply one read of the forge. A merge stays due only if the landing is first, and checked."""
     if seen.left_queue:
         why = f"a person: {seen.left_queue}"
-        row = _set_back(with_head(row, queued_since=None), "stopped", why, seen)
-    new = snapshot.after_reading(row, seen)
+        landing = _set_back(with_head(landing, queued_since=None), "stopped", why, seen)
+    new = snapshot.after_reading(landing, seen)
     if pull_of(new).due != "merge":
         return _not_ready(new, seen)
     setback = head_of(new).setback
     if setback is not None and _still_stands(setback, new, seen):
-        return _resting(new, setback, seen)
-    return _in_line(with_head(new, setback=None), seen)
+        return _kept_out(new, setback, seen)
+    return _enqueued(with_head(new, setback=None), seen)
 
 
-def _not_ready(row: Landing, seen: Seen) -> Landing:
+def _not_ready(landing: Landing, seen: PullSnapshot) -> Landing:
     """Give up the place, because the work needs more than its merge.
 
     The first keeps its place while it goes on without a person, as when CI tests its update.
     """
-    head = head_of(row)
-    pull = pull_of(row)
+    head = head_of(landing)
+    pull = pull_of(landing)
     if pull.due == "fetch":  # the read after the fetch decides about the place
-        return row
-    is_first = bool(head.place and head.place.first_since) and not seen.waits_in_queue
+        return landing
+    is_first = bool(head.queue_entry and head.queue_entry.first_since) and not seen.waits_in_queue
     has_failed = any(job.state == "red" for job in seen.jobs)
-    if head.place and is_first and row.is_under_way and not has_failed:
-        return with_head(row, place=_renewed(head.place, seen.at))
+    if head.queue_entry and is_first and landing.is_under_way and not has_failed:
+        return with_head(landing, queue_entry=_renewed(head.queue_entry, seen.at))
     if (is_first or pull.lacks_approval) and seen.found.mergeability == "blocked":
         # Once the base moves, GitHub says only that the branch is behind. Without a setback, the
         # node would then check and update a pull request that is still blocked.
-        setback = Setback("blocked", snapshot.blocked_by(seen), _signs(row, seen))
-        row = with_head(row, setback=setback)
-    return with_head(row, place=None)
+        setback = Setback("blocked", snapshot.blocked_by(seen), _digest(landing, seen))
+        landing = with_head(landing, setback=setback)
+    return with_head(landing, queue_entry=None)
 
 
-def _in_line(row: Landing, seen: Seen) -> Landing:
-    """Take or renew a place. A row that waits forgets its earlier tries as the first."""
-    place = _renewed(head_of(row).place or Place(since=seen.at, until=seen.at), seen.at)
+def _enqueued(landing: Landing, seen: PullSnapshot) -> Landing:
+    """Take or renew a place. A landing that waits forgets its earlier tries as the first."""
+    entry = _renewed(
+        head_of(landing).queue_entry or QueueEntry(since=seen.at, until=seen.at), seen.at
+    )
     if seen.waits_in_queue:
-        row = with_head(row, place=Place(since=place.since, until=place.until))
-        return for_forge(_idle(row), f"its turn in the queue for {row.base}")
-    return _as_first(row, replace(place, first_since=place.first_since or seen.at), seen)
+        landing = with_head(landing, queue_entry=QueueEntry(since=entry.since, until=entry.until))
+        return waiting_for_forge(_idle(landing), f"its turn in the queue for {landing.base}")
+    return _as_first(landing, replace(entry, first_since=entry.first_since or seen.at), seen)
 
 
-def _as_first(row: Landing, place: Place, seen: Seen) -> Landing:
+def _as_first(landing: Landing, entry: QueueEntry, seen: PullSnapshot) -> Landing:
     """Leave the merge due if the check holds for the current base. Otherwise a check is due."""
     if seen.found.mergeability == "unknown":
-        return _undecided(_idle(with_head(row, place=place)), seen.at, seen)
-    if seen.base not in place.tried:
-        if len(place.tried) >= MAX_TRIES:
-            why = f"a person: {row.base} moved during each of {MAX_TRIES} tries"
-            return _set_back(_idle(row), "stopped", why, seen)
-        place = replace(place, tried=(*place.tried, seen.base), undecided_since=None)
+        return _undecided(_idle(with_head(landing, queue_entry=entry)), seen.at, seen)
+    if seen.base not in entry.tried:
+        if len(entry.tried) >= MAX_TRIES:
+            why = f"a person: {landing.base} moved during each of {MAX_TRIES} tries"
+            return _set_back(_idle(landing), "stopped", why, seen)
+        entry = replace(entry, tried=(*entry.tried, seen.base), undecided_since=None)
     if seen.is_checked:
-        return with_head(row, place=place)
-    usual = timedelta(seconds=row.check.seconds if row.check else 0)
+        return with_head(landing, queue_entry=entry)
+    usual = timedelta(seconds=landing.check.seconds if landing.check else 0)
     until = seen.at + SLOWER * usual + GRACE
-    row = with_pull(with_head(_idle(row), place=replace(place, until=until)), due="check")
-    return for_forge(row, f"its check on the new {row.base}")
+    landing = with_pull(
+        with_head(_idle(landing), queue_entry=replace(entry, until=until)), due="check"
+    )
+    return waiting_for_forge(landing, f"its check on the new {landing.base}")
 
 
-def _renewed(place: Place, now: datetime) -> Place:
-    """Renew a place after half of its time, so that most reads write no row."""
-    is_fresh = place.until - now > PLACE_HOLDS / 2
-    return place if is_fresh else replace(place, until=now + PLACE_HOLDS)
+def _renewed(entry: QueueEntry, now: datetime) -> QueueEntry:
+    """Renew a place after half of its time, so that most reads write no landing."""
+    is_fresh = entry.until - now > ENTRY_TTL / 2
+    return entry if is_fresh else replace(entry, until=now + ENTRY_TTL)
 
 
-def _idle(row: Landing) -> Landing:
+def _idle(landing: Landing) -> Landing:
     """Call off the merge that was due."""
-    return replace(with_pull(row, due=""), reason="")
+    return replace(with_pull(landing, due=""), reason="")
 
 
-def after_postponing(row: Landing, given: Postponed) -> Landing:
+def after_postponing(landing: Landing, given: Postponed) -> Landing:
     """Handle the forge's answer to a merge that it has not made. See `MergeResult`."""
-    assert row.check is not None
-    tested = row.check.tested
+    assert landing.check is not None
+    tested = landing.check.tested
     result = given.result
     match result.outcome:
         case "queued":
-            row = with_head(row, queued_since=given.at, queue_request=result.request)
-            row = with_head(row, is_stuck=False)
-            return for_forge(with_head(row, place=None, setback=None), "the merge queue")
-        case "unapproved" if given.seen and _has_stale_approval(row, given.seen):
-            row = with_pull(_idle(with_head(row, place=None)), ignores_stale=True)
-            return for_forge(row, "its pull request")
+            landing = with_head(landing, queued_since=given.at, queue_request=result.request)
+            landing = with_head(landing, is_stuck=False)
+            return waiting_for_forge(
+                with_head(landing, queue_entry=None, setback=None), "the merge queue"
+            )
+        case "unapproved" if given.seen and _has_stale_approval(landing, given.seen):
+            landing = with_pull(_idle(with_head(landing, queue_entry=None)), ignores_stale=True)
+            return waiting_for_forge(landing, "its pull request")
         case "unapproved" | "refused":
             why = f"the forge to allow its merge: {result.reason}"
-            return _set_back(row, "refused", why, given.seen)
-        case "behind" if tested != row.head:
-            if head_of(row).place is None:  # the cause of its setback is gone
-                return with_head(row, setback=None)
-            return with_pull(with_head(row, update=tested), due="update")
+            return _set_back(landing, "refused", why, given.seen)
+        case "behind" if tested != landing.head:
+            if head_of(landing).queue_entry is None:  # the cause of its setback is gone
+                return with_head(landing, setback=None)
+            return with_pull(with_head(landing, update=tested), due="update")
         case _:
-            return _undecided(row, given.at, given.seen, result.reason)
+            return _undecided(landing, given.at, given.seen, result.reason)
 
 
-def _has_stale_approval(row: Landing, seen: Seen) -> bool:
-    return any(one.is_stale and pull_of(row).may_count(one) for one in seen.reviews)
+def _has_stale_approval(landing: Landing, seen: PullSnapshot) -> bool:
+    return any(one.is_stale and pull_of(landing).may_count(one) for one in seen.reviews)
 
 
-def _undecided(row: Landing, now: datetime, seen: Seen | None, said: str = "") -> Landing:
+def _undecided(
+    landing: Landing, now: datetime, seen: PullSnapshot | None, said: str = ""
+) -> Landing:
     """Wait while the forge cannot tell whether it can merge. After UNDECIDED_FOR, set it back."""
-    if (place := head_of(row).place) is None:
-        return row
-    since = place.undecided_since or now
+    if (entry := head_of(landing).queue_entry) is None:
+        return landing
+    since = entry.undecided_since or now
     if now - since >= UNDECIDED_FOR:
         why = "the forge, which cannot tell whether it can merge"
-        return _set_back(row, "blocked", f"{why}: {said}" if said else why, seen)
-    row = with_head(row, place=replace(place, undecided_since=since))
-    return for_forge(row, "the forge to test its merge")
+        return _set_back(landing, "blocked", f"{why}: {said}" if said else why, seen)
+    landing = with_head(landing, queue_entry=replace(entry, undecided_since=since))
+    return waiting_for_forge(landing, "the forge to test its merge")
 
 
 # -- the forge's own merge queue -------------------------------------------------------
 
 
-def must_leave(row: Landing, seen: Seen | None = None) -> bool:
+def must_leave(landing: Landing, seen: PullSnapshot | None = None) -> bool:
     """Whether to take the pull request out of the forge's queue, because it may no longer merge."""
-    if head_of(row).queued_since is None:
+    if head_of(landing).queued_since is None:
         return False
-    if row.state != "submitted" or row.check is None:
+    if landing.state != "submitted" or landing.check is None:
         return True
     if seen is None:
         return False
     has_veto = any(not one.approves and not one.is_agents for one in seen.reviews)
-    return has_veto or not isinstance(ruling(row, snapshot.facts_of(row, seen)), Merge)
+    return has_veto or not isinstance(ruling(landing, snapshot.facts_of(landing, seen)), Merge)
 
 
-def after_dequeuing(row: Landing, given: Dequeued) -> Landing:
+def after_dequeuing(landing: Landing, given: Dequeued) -> Landing:
     """Note the try to take it out of the forge's queue. People hear of a failure only once."""
-    head = head_of(row)
+    head = head_of(landing)
     if head.queued_since is None or (given.failure and head.is_stuck):
-        return row
+        return landing
     if given.failure:
-        text = f"{still_in_queue(row)} ({given.failure})"
-        return owing(with_head(row, is_stuck=True), *(Comment(key, text) for key in row.keys))
-    row = with_head(row, queued_since=None, queue_request="", is_stuck=False)
-    return for_forge(_idle(row), "its pull request")
+        text = f"{still_in_queue(landing)} ({given.failure})"
+        return with_effects(
+            with_head(landing, is_stuck=True), *(Comment(key, text) for key in landing.keys)
+        )
+    landing = with_head(landing, queued_since=None, queue_request="", is_stuck=False)
+    return waiting_for_forge(_idle(landing), "its pull request")
 
 
-def still_in_queue(row: Landing) -> str:
+def still_in_queue(landing: Landing) -> str:
     return (
         "The node could not take the pull request out of the merge queue. It is merged unless you "
-        f"take it out at {pull_of(row).url}"
+        f"take it out at {pull_of(landing).url}"
     )
 
 
 # -- setbacks --------------------------------------------------------------------------
 
 
-def _set_back(row: Landing, kind: SetbackKind, why: str, seen: Seen | None) -> Landing:
+def _set_back(landing: Landing, kind: SetbackKind, why: str, seen: PullSnapshot | None) -> Landing:
     """Give up the place, and note the facts whose change allows another try."""
-    setback = Setback(kind, why, _signs(row, seen) if seen else "")
-    return _waiting_for_person(with_head(row, place=None, setback=setback), setback)
+    setback = Setback(kind, why, _digest(landing, seen) if seen else "")
+    return _waiting_for_retry(with_head(landing, queue_entry=None, setback=setback), setback)
 
 
-def _waiting_for_person(row: Landing, setback: Setback) -> Landing:
-    again = f"`crewlet approve {argument(next(iter(row.keys), 'KEY'))}` tries again"
-    return for_person(row, f"{setback.why} ({again})")
+def _waiting_for_retry(landing: Landing, setback: Setback) -> Landing:
+    again = f"`crewlet approve {argument(next(iter(landing.keys), 'KEY'))}` tries again"
+    return waiting_for_person(landing, f"{setback.why} ({again})")
 
 
-def _resting(row: Landing, setback: Setback, seen: Seen) -> Landing:
-    """Keep a row with a setback out of the queue.
+def _kept_out(landing: Landing, setback: Setback, seen: PullSnapshot) -> Landing:
+    """Keep a landing with a setback out of the queue.
 
     Its merge stays due if it is checked, no other waits, and it is not `stopped`: to ask the forge
     again then costs nothing.
     """
     may_ask = setback.kind != "stopped" and seen.is_checked and not seen.waits_in_queue
-    return _waiting_for_person(row if may_ask else _idle(row), setback)
+    return _waiting_for_retry(landing if may_ask else _idle(landing), setback)
 
 
-def _still_stands(setback: Setback, row: Landing, seen: Seen) -> bool:
+def _still_stands(setback: Setback, landing: Landing, seen: PullSnapshot) -> bool:
     """Whether nothing has changed that could make another try succeed."""
     if setback.kind == "blocked" and seen.found.mergeability in ("clean", "unstable"):
         return False
-    return setback.signs == _signs(row, seen)
+    return setback.signs == _digest(landing, seen)
 
 
-def _signs(row: Landing, seen: Seen) -> str:
+def _digest(landing: Landing, seen: PullSnapshot) -> str:
     """Return a digest of the reviews, the results of CI and the yes."""
     reviews = sorted((one.by, one.id, one.approves) for one in seen.reviews)
     jobs = sorted((one.name, one.state, one.url) for one in seen.jobs)
-    yes = row.yes.at.timestamp() if row.yes and row.yes.review is None else 0
+    yes = landing.yes.at.timestamp() if landing.yes and landing.yes.review is None else 0
     return digest_of(ascii((reviews, seen.approvals, seen.required_approvals, jobs, yes)).encode())

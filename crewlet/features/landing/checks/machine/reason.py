@@ -15,7 +15,7 @@ from msgspec import Struct
 from crewlet.features.landing.checks.machine import sentences
 from crewlet.features.landing.checks.machine.acts import Act
 from crewlet.features.landing.checks.machine.consent import Consent
-from crewlet.features.landing.checks.machine.row import NEVER, PAUSED, Hold, Landing
+from crewlet.features.landing.checks.machine.landing import NEVER, PAUSED, Hold, Landing
 from crewlet.features.landing.checks.machine.verdict import Finding
 
 
@@ -45,7 +45,7 @@ class Merge(Struct, frozen=True):
     automerge: str = ""
 
 
-class Offer(Struct, frozen=True):
+class AskPerson(Struct, frozen=True):
     """Ask a person, because only a yes is missing.
 
     With `is_lasting`, the branch keeps needing a yes or `automerge`, even if the agent calls it
@@ -56,13 +56,13 @@ class Offer(Struct, frozen=True):
     is_lasting: bool = True
 
 
-class Keep(Struct, frozen=True):
+class DoNotMerge(Struct, frozen=True):
     """The work is not meant to be merged by the node."""
 
     why: str = ""
 
 
-class Tell(Struct, frozen=True):
+class InstructAgent(Struct, frozen=True):
     """Wake the agent with the instructions `words`. It has then been told all up to the time `at`.
 
     `automerge` merges only work that the agent has called finished after it has read them.
@@ -72,96 +72,104 @@ class Tell(Struct, frozen=True):
     at: datetime
 
 
-type Ruling = Merge | Offer | Hold | Keep | Tell
+type Ruling = Merge | AskPerson | Hold | DoNotMerge | InstructAgent
 
 
-def ruling(row: Landing, facts: Facts) -> Ruling:
+def ruling(landing: Landing, facts: Facts) -> Ruling:
     """Return what to do with the work. The first case that applies decides."""
     found = facts.found
-    if found.verdict != "passed" or found.head != row.head:
+    if found.verdict != "passed" or found.head != landing.head:
         return Hold("check", "its check")
     if facts.merge == "off":
-        return Keep()
-    if not (row.is_offered or row.approved_by):
-        return Keep(sentences.UNCLAIMED)
+        return DoNotMerge()
+    if not (landing.is_offered or landing.approved_by):
+        return DoNotMerge(sentences.UNCLAIMED)
     # A running turn has moved its item back. Only a later yes overrides that, and not a review.
-    is_review = row.yes is not None and row.yes.review is not None
-    if any(is_review or not row.has_yes_since(move.at) for move in row.moves):
-        return Hold("check", f"the answer of {row.seat}, which has moved its item back")
-    if facts.hold is not None and not outranks(row, facts.hold, on_forge=facts.on_forge):
+    is_review = landing.yes is not None and landing.yes.review is not None
+    if any(is_review or not landing.has_yes_since(move.at) for move in landing.moves):
+        return Hold("check", f"the answer of {landing.seat}, which has moved its item back")
+    if facts.hold is not None and not outranks(landing, facts.hold, on_forge=facts.on_forge):
         return facts.hold
-    if row.approved_by:
-        return Merge(sentences.said_yes(row))
-    if why := _doubt(row, facts):
-        return Offer(f"{_ended_yes(row, facts)} {why}".strip())
-    if missing := _instruction(row, facts) or _need_for_a_yes(row, facts):
+    if landing.approved_by:
+        return Merge(sentences.said_yes(landing))
+    if why := _doubt(landing, facts):
+        return AskPerson(f"{_ended_yes(landing, facts)} {why}".strip())
+    if missing := _instruction(landing, facts) or _need_for_a_yes(landing, facts):
         return missing
     if facts.is_paused:
-        return Hold(PAUSED, f"the pause of {row.seat} to end")
-    return Merge(sentences.called_finished(row, facts.consent.automerge), facts.consent.automerge)
+        return Hold(PAUSED, f"the pause of {landing.seat} to end")
+    return Merge(
+        sentences.called_finished(landing, facts.consent.automerge), facts.consent.automerge
+    )
 
 
-def outranks(row: Landing, hold: Hold, *, on_forge: bool) -> bool:
+def outranks(landing: Landing, hold: Hold, *, on_forge: bool) -> bool:
     """Whether a person's yes overrides the hold.
 
     On a pull request, it overrides only a hold that was shown to them with the request.
     """
-    if row.yes is None or not row.approved_by:
+    if landing.yes is None or not landing.approved_by:
         return False
-    return not on_forge or hold.code == row.yes.despite
+    return not on_forge or hold.code == landing.yes.despite
 
 
-def has_doubt(row: Landing, facts: Facts) -> bool:
+def has_doubt(landing: Landing, facts: Facts) -> bool:
     """Whether the reason to ask must be stored, so that only a yes can merge the branch.
 
     `automerge` never ends such a reason, and a later read might not find it again.
     """
-    return bool(facts.doubt) or row.foreign == row.head
+    return bool(facts.doubt) or landing.foreign == landing.head
 
 
 def _is_auto(facts: Facts) -> bool:
     return facts.consent.mode(facts.merge) == "auto"
 
 
-def _doubt(row: Landing, facts: Facts) -> str:
+def _doubt(landing: Landing, facts: Facts) -> str:
     """Return a cause to ask a person that no claim of the agent can make up for, or ''."""
-    has_foreign = row.pull is not None and row.has_pull and row.pull.compared.has_foreign
-    if row.foreign == row.head and (has_foreign or not (facts.doubt or row.is_claimed)):
-        return sentences.pushed_by_person(row.head)
+    has_foreign = (
+        landing.pull is not None and landing.has_pull and landing.pull.compared.has_foreign
+    )
+    if landing.foreign == landing.head and (has_foreign or not (facts.doubt or landing.is_claimed)):
+        return sentences.pushed_by_person(landing.head)
     if facts.doubt or not _is_auto(facts):
         return facts.doubt
-    if row.needs_person or row.has_outsider:
-        return row.needs_person or sentences.OUTSIDER
+    if landing.needs_person or landing.has_outsider:
+        return landing.needs_person or sentences.OUTSIDER
     # The refusal has ended, but `automerge` merges only another change.
-    return sentences.SAME_COMMIT if row.is_refused and facts.consent.automerge else ""
+    return sentences.SAME_COMMIT if landing.is_refused and facts.consent.automerge else ""
 
 
-def _ended_yes(row: Landing, facts: Facts) -> str:
+def _ended_yes(landing: Landing, facts: Facts) -> str:
     """Say why a person is asked again about a change that has had a yes, or return ''."""
-    is_freed = row.is_freed(facts.consent.automerge)
-    return row.asked if row.has_had_yes and not (row.stopped_by or is_freed) else ""
+    is_freed = landing.is_freed(facts.consent.automerge)
+    return landing.asked if landing.has_had_yes and not (landing.stopped_by or is_freed) else ""
 
 
-def _instruction(row: Landing, facts: Facts) -> Hold | Tell | None:
+def _instruction(landing: Landing, facts: Facts) -> Hold | InstructAgent | None:
     """With `automerge`, have the agent read its giver's instructions and claim the work again.
 
     Return None if there is nothing to read, or if a person must decide anyway.
     """
     consent = facts.consent
-    is_stopped = row.is_stopped(consent.automerge)
+    is_stopped = landing.is_stopped(consent.automerge)
     needs_person = consent.words or consent.doubt or facts.found.doubt or is_stopped
-    if needs_person or not _is_auto(facts) or "review" in row.claims.values():
+    if needs_person or not _is_auto(facts) or "review" in landing.claims.values():
         return None
     if consent.has_unread:
-        return Hold("unread", f"{row.seat} to read a new message")
-    words = tuple(one for one in consent.instructions if one.at > row.told_at)
+        return Hold("unread", f"{landing.seat} to read a new message")
+    words = tuple(one for one in consent.instructions if one.at > landing.told_at)
     times = [one.at for one in words]
-    if consent.given_at is not None and not row.is_claimed and consent.given_at > row.told_at:
+    if (
+        consent.given_at is not None
+        and not landing.is_claimed
+        and consent.given_at > landing.told_at
+    ):
         times.append(consent.given_at)
-    return Tell(words, max(*times, consent.given_at or NEVER)) if times else None
+    return InstructAgent(words, max(*times, consent.given_at or NEVER)) if times else None
 
 
-def _need_for_a_yes(row: Landing, facts: Facts) -> Offer | None:
+def _need_for_a_yes(landing: Landing, facts: Facts) -> AskPerson | None:
     """Ask a person, unless the mode is `auto` and the agent's claim is enough.
 
     An objection is not put into `why`, because the request quotes it anyway. If all objections are
@@ -169,21 +177,21 @@ def _need_for_a_yes(row: Landing, facts: Facts) -> Offer | None:
     person's closing of the goal's blocker.
     """
     consent = facts.consent
-    if _ended_yes(row, facts) or (_is_auto(facts) and row.needs_yes(consent.automerge)):
-        return Offer(f"{row.asked} {consent.doubt}".strip())
-    is_stopped = row.is_stopped(consent.automerge)
-    if row.claims and (is_stopped or not row.is_claimed):
-        return Offer(sentences.STOPPED if is_stopped else sentences.NOT_CLAIMED_AGAIN)
+    if _ended_yes(landing, facts) or (_is_auto(facts) and landing.needs_yes(consent.automerge)):
+        return AskPerson(f"{landing.asked} {consent.doubt}".strip())
+    is_stopped = landing.is_stopped(consent.automerge)
+    if landing.claims and (is_stopped or not landing.is_claimed):
+        return AskPerson(sentences.STOPPED if is_stopped else sentences.NOT_CLAIMED_AGAIN)
     if not _is_auto(facts):
-        return Offer(consent.doubt or sentences.unused(consent.unused))
+        return AskPerson(consent.doubt or sentences.unused(consent.unused))
     if not all(one.goal for one in consent.words):  # an objection is somewhere else than on a goal
-        return Offer(consent.doubt)
-    if not row.is_claimed:
-        return Offer(consent.doubt or sentences.NOT_CLAIMED, is_lasting=False)
-    if "review" in row.claims.values():
-        return Offer(sentences.WANTS_REVIEW)
-    if row.is_refused and not consent.words:  # a yes on the goal has ended the refusal
-        return Offer(sentences.SAME_COMMIT)
+        return AskPerson(consent.doubt)
+    if not landing.is_claimed:
+        return AskPerson(consent.doubt or sentences.NOT_CLAIMED, is_lasting=False)
+    if "review" in landing.claims.values():
+        return AskPerson(sentences.WANTS_REVIEW)
+    if landing.is_refused and not consent.words:  # a yes on the goal has ended the refusal
+        return AskPerson(sentences.SAME_COMMIT)
     if facts.found.doubt:  # the verdict names it
-        return Offer(consent.doubt)
-    return Offer(consent.doubt, is_lasting=False) if consent.words or consent.doubt else None
+        return AskPerson(consent.doubt)
+    return AskPerson(consent.doubt, is_lasting=False) if consent.words or consent.doubt else None

@@ -8,7 +8,7 @@ outage, so the node waits and tries again.
 from datetime import datetime, timedelta
 from typing import Final
 
-from crewlet.features.landing.checks.machine.row import Landing, Mender
+from crewlet.features.landing.checks.machine.landing import Landing, Mender
 from crewlet.features.landing.checks.machine.verdict import CheckNote, Finding
 
 PASS_HOLDS: Final = timedelta(days=1)
@@ -70,8 +70,13 @@ def needs_second_try(found: Finding, earlier: Finding | None) -> bool:
     return not is_repeated(found, earlier)
 
 
-def is_setup_due(row: Landing, now: datetime) -> bool:
+def is_setup_due(landing: Landing, now: datetime) -> bool:
     """Whether the wait is over before the next try of a `setup` that has failed."""
-    if row.state != "failed" or row.mender != "node" or not row.check or not row.check.at:
+    if (
+        landing.state != "failed"
+        or landing.mender != "node"
+        or not landing.check
+        or not landing.check.at
+    ):
         return False
-    return now >= row.check.at + SETUP_WAITS[row.rechecks]
+    return now >= landing.check.at + SETUP_WAITS[landing.rechecks]

@@ -8,58 +8,70 @@ from msgspec.structs import replace
 
 from crewlet.features.landing.checks.machine import sentences
 from crewlet.features.landing.checks.machine.inputs import Passed, Reviewed, Stale
-from crewlet.features.landing.checks.machine.row import (
+from crewlet.features.landing.checks.machine.landing import (
+    AgentReview,
     AskReviewer,
     Hold,
     Landing,
-    Opinion,
     SetState,
     Wake,
 )
-from crewlet.features.landing.checks.machine.transitions import entered, judged, offered, owing
+from crewlet.features.landing.checks.machine.transitions import (
+    offered,
+    with_effects,
+    with_state,
+    with_verdict,
+)
 
 
-def held_back(row: Landing, given: Passed) -> Landing | None:
-    """Hold passed work that lacks the reviewer's yes, and return the new row.
+def held_back(landing: Landing, given: Passed) -> Landing | None:
+    """Hold passed work that lacks the reviewer's yes, and return the new landing.
 
     Return None if the work needs no review now, or has the reviewer's yes.
     """
-    if not given.reviewer or row.approved_by or not row.is_offered or given.hold is not None:
+    if (
+        not given.reviewer
+        or landing.approved_by
+        or not landing.is_offered
+        or given.hold is not None
+    ):
         return None
     found = given.found
-    if row.state == "waiting" and row.check is not None:  # a person is deciding already
-        return judged(row, found.held_by(row.check.obstacle))
-    if not row.claims:
-        return offered(row, found.held_by(sentences.reviews_only_items(given.reviewer)))
-    opinion = row.opinion
+    if landing.state == "waiting" and landing.check is not None:  # a person is deciding already
+        return with_verdict(landing, found.held_by(landing.check.obstacle))
+    if not landing.claims:
+        return offered(landing, found.held_by(sentences.reviews_only_items(given.reviewer)))
+    opinion = landing.opinion
     if opinion is None or opinion.reviewer != given.reviewer:
-        row = _asking(row, given.reviewer)
+        landing = _asking(landing, given.reviewer)
     elif opinion.verdict == "yes":
         return None
     elif opinion.verdict:
-        return offered(row, found)
-    return judged(row, found.held_by(f"Not merged: it waits for {row.waits_for}."))
+        return offered(landing, found)
+    return with_verdict(landing, found.held_by(f"Not merged: it waits for {landing.waits_for}."))
 
 
-def _asking(row: Landing, reviewer: str) -> Landing:
+def _asking(landing: Landing, reviewer: str) -> Landing:
     """Ask the reviewer. The items stay in `doing`, because `review` would ask a person."""
-    opinion = Opinion(reviewer=reviewer, key=min(row.claims), commit=row.head)
+    opinion = AgentReview(reviewer=reviewer, key=min(landing.claims), commit=landing.head)
     hold = Hold("reviewer", f"a review by {reviewer}")
-    row = replace(entered(row, "reviewing"), opinion=opinion, hold=hold)
-    return owing(row, *(SetState(key, "doing") for key in row.claims), AskReviewer(opinion))
+    landing = replace(with_state(landing, "reviewing"), opinion=opinion, hold=hold)
+    return with_effects(
+        landing, *(SetState(key, "doing") for key in landing.claims), AskReviewer(opinion)
+    )
 
 
-def reviewed(row: Landing, given: Reviewed) -> Landing:
+def reviewed(landing: Landing, given: Reviewed) -> Landing:
     """Apply the reviewer's verdict. A no sends the work back, while rounds are left.
 
     Otherwise the lander checks the work once more, and `held_back` then acts on the verdict.
     """
     opinion = given.opinion
-    if row.open_review is None or row.open_review.commit != opinion.commit:
+    if landing.open_review is None or landing.open_review.commit != opinion.commit:
         raise Stale(f"{opinion.commit[:7]} is not under review")
-    if opinion.verdict == "no" and row.rejections < given.rounds:
-        row = replace(row, opinion=opinion, rejections=row.rejections + 1)
+    if opinion.verdict == "no" and landing.rejections < given.rounds:
+        landing = replace(landing, opinion=opinion, rejections=landing.rejections + 1)
         wake = Wake(text=sentences.rejected(opinion), advice=sentences.AFTER_REVIEW)
-        return owing(entered(row, "pushed"), wake)
+        return with_effects(with_state(landing, "pushed"), wake)
     hold = Hold("queued", "a last check after its review")
-    return replace(entered(row, "reviewing"), opinion=opinion, hold=hold)
+    return replace(with_state(landing, "reviewing"), opinion=opinion, hold=hold)

@@ -1,7 +1,7 @@
 """The texts that tell people and agents why a branch is merged or not. No I/O.
 
-No code depends on this wording. `row` is the branch's stored state, and `found` is the result of
-its check. `words` are people's possible objections to the merge.
+No code depends on this wording. `landing` is the branch's stored state, and `found` is the result
+of its check. `words` are people's possible objections to the merge.
 """
 
 from collections.abc import Sequence
@@ -13,7 +13,7 @@ from crewlet.agents.tools.limits import cut
 from crewlet.common.wording import argument, code_block, counted
 from crewlet.features.approvals.grammar import APPROVE
 from crewlet.features.landing.checks.machine.acts import Act, latest_of
-from crewlet.features.landing.checks.machine.row import Landing, Move, Opinion
+from crewlet.features.landing.checks.machine.landing import AgentReview, Landing, Move
 from crewlet.features.landing.checks.machine.undo import Span
 from crewlet.features.landing.checks.machine.verdict import Finding, one_line
 from crewlet.features.work.tracker.records import UNDO
@@ -53,7 +53,7 @@ OPENED_EARLY: Final = (
     "Its pull request was opened before the agent called it finished, so a person decides."
 )
 HAS_WITHDRAWN_WORK: Final = "It has the work of an item that was closed, so a person decides."
-MANY_PLACES: Final = "It has the work of over 20 conversations, so a person decides."
+MANY_CONVERSATIONS: Final = "It has the work of over 20 conversations, so a person decides."
 FOREIGN: Final = "It has commits of a person, so a person decides."
 DISCUSSED: Final = "has written about this work, so a person decides."
 DONE_BY: Final = {
@@ -118,12 +118,12 @@ BACK: Final = (
 )
 
 
-def said_yes(row: Landing) -> str:
-    return f"{row.approved_by} said yes"
+def said_yes(landing: Landing) -> str:
+    return f"{landing.approved_by} said yes"
 
 
-def called_finished(row: Landing, automerge: str = "") -> str:
-    claim = f"{row.seat} called it finished"
+def called_finished(landing: Landing, automerge: str = "") -> str:
+    claim = f"{landing.seat} called it finished"
     return f"{automerge} set automerge, and {claim}" if automerge else claim
 
 
@@ -135,9 +135,9 @@ def words_stand(words: Sequence[Act]) -> str:
     if not words:
         return ""
     last = words[-1]
-    place = f"{last.where[0].upper()}{last.where[1:]} at {_when(last)}"
+    where = f"{last.where[0].upper()}{last.where[1:]} at {_when(last)}"
     done = UNDID if last.field == UNDO else DONE_BY.get(last.effect, DISCUSSED)
-    text = f"{place}, {last.by} {done}"
+    text = f"{where}, {last.by} {done}"
     if others := [*dict.fromkeys(one.by for one in words if one.by != last.by)]:
         text += f" Before that, {listed(others)} wrote too."
     # A yes on a goal ends only the objections on that goal, so it helps only if all are there.
@@ -154,21 +154,21 @@ def unused(automerge: Act | None) -> str:
     return f"The automerge of {automerge.by} {automerge.where} {why}, so a person decides."
 
 
-def quotes_of(row: Landing) -> tuple[str, ...]:
-    """Return a line for each objection that the row quotes, after one on those that it cannot."""
-    first = latest_of(row.words or (), FIRST_QUOTES)
-    words = (*first, *(one for one in row.words or () if one not in first))
+def quotes_of(landing: Landing) -> tuple[str, ...]:
+    """Return a line for each quoted objection, after one on those that cannot be quoted."""
+    first = latest_of(landing.words or (), FIRST_QUOTES)
+    words = (*first, *(one for one in landing.words or () if one not in first))
     lines = [f"{one.by}, {one.where}, {_when(one)}: {quote_of(one) or NO_TEXT}" for one in words]
-    return tuple(filter(None, [not_quoted(row), *lines]))
+    return tuple(filter(None, [not_quoted(landing), *lines]))
 
 
 def quote_of(act: Act) -> str:
     return one_line(act.text, 2 * len(act.text)) + (" [cut]" if act.is_cut else "")
 
 
-def not_quoted(row: Landing) -> str:
+def not_quoted(landing: Landing) -> str:
     """Say how to read the objections that a request cannot quote whole, or return ''."""
-    if not (count := row.unquoted + sum(one.is_cut for one in row.words or ())):
+    if not (count := landing.unquoted + sum(one.is_cut for one in landing.words or ())):
         return ""
     what = f"{counted(count, 'act')} of people cannot be shown whole here"
     return f"{what}, so only `crewlet review` and the dashboard can give the yes."
@@ -178,18 +178,18 @@ def _when(words: Act) -> str:
     return f"{words.at.astimezone(UTC):%Y-%m-%d %H:%M} UTC"
 
 
-def not_shown(row: Landing, run_id: str) -> str:
+def not_shown(landing: Landing, run_id: str) -> str:
     """Return the answer to a yes whose giver may not have seen the objections, and quote them."""
-    name = ", ".join(row.keys) or row.branch
+    name = ", ".join(landing.keys) or landing.branch
     start = f"since {run_id} was asked" if run_id else "that you were not shown"
     way = "A second yes"
-    if row.state == "waiting" or (run_id and row.keys):
-        what = row.request if row.state == "waiting" else row.keys[0]
+    if landing.state == "waiting" or (run_id and landing.keys):
+        what = landing.request if landing.state == "waiting" else landing.keys[0]
         way = f"`crewlet approve {argument(what)}`"
     elif run_id:
         way = "The node asks again when its agent has read them. That yes"
-    lines = [f"{name} is not merged, because of words {start}:", *quotes_of(row)]
-    last = [] if not_quoted(row) else [f"{way} merges {row.head[:7]} all the same."]
+    lines = [f"{name} is not merged, because of words {start}:", *quotes_of(landing)]
+    last = [] if not_quoted(landing) else [f"{way} merges {landing.head[:7]} all the same."]
     return "\n".join([*lines, *last])
 
 
@@ -198,10 +198,10 @@ def instructed(words: Sequence[Act]) -> str:
     return "\n\n".join(f"{one.by}, {one.where}:\n{cut(one.text, TOLD_CHARS)}" for one in words)
 
 
-def told_to_claim(row: Landing, words: Sequence[Act]) -> str:
+def told_to_claim(landing: Landing, words: Sequence[Act]) -> str:
     """Return the node's advice that ends the message which wakes an agent for `automerge`."""
     follow = " Do what those words ask of your work." if words else ""
-    return f"A person has set automerge.{follow} {claim_again(row)}"
+    return f"A person has set automerge.{follow} {claim_again(landing)}"
 
 
 def yes_ended(approver: str, writer: str, word: str = "yes") -> str:
@@ -263,8 +263,8 @@ def lacks_work_on(branch: str) -> str:
     return f"It lacks the task's work on {branch}, so a person decides."
 
 
-def merged_elsewhere(row: Landing) -> str:
-    return f"Merged elsewhere: {row.base} has all changes of {row.head[:7]}."
+def merged_elsewhere(landing: Landing) -> str:
+    return f"Merged elsewhere: {landing.base} has all changes of {landing.head[:7]}."
 
 
 def came_late(commit: str, branch: str) -> str:
@@ -277,24 +277,24 @@ def came_late(commit: str, branch: str) -> str:
     )
 
 
-def work_taken_out(row: Landing, files: str) -> str:
+def work_taken_out(landing: Landing, files: str) -> str:
     return (
-        f"{row.base} no longer has your work in {files}, or only a part: it was taken out after "
-        f"its merge. `git diff {row.work.start[:12]} {row.head[:12]}` shows that work. It comes "
-        "back only if a new commit makes those changes again."
+        f"{landing.base} no longer has your work in {files}, or only a part: it was taken out "
+        f"after its merge. `git diff {landing.work.start[:12]} {landing.head[:12]}` shows that "
+        "work. It comes back only if a new commit makes those changes again."
     )
 
 
-def claim_again(row: Landing) -> str:
+def claim_again(landing: Landing) -> str:
     """Tell the agent how to call its unmerged work finished again."""
-    if not row.claims:
+    if not landing.claims:
         return (
             f"Your branch is not merged yet. If it is finished as it is now, call `{FINISH}` "
             "again, which merges it. If it must not be merged, say so."
         )
     return (
-        f"Your work on {', '.join(row.claims)} is not merged yet. If it is finished as it is now, "
-        f"after all that you have read, set the state to {_claimed_state(row)} again. "
+        f"Your work on {', '.join(landing.claims)} is not merged yet. If it is finished as it is "
+        f"now, after all that you have read, set the state to {_claimed_state(landing)} again. "
         "If it is not, or must not be merged, set it to doing."
     )
 
@@ -307,15 +307,15 @@ def not_offered(key: str) -> str:
     )
 
 
-def with_claim_rule(text: str, row: Landing, merge: str, automerge: str) -> str:
+def with_claim_rule(text: str, landing: Landing, merge: str, automerge: str) -> str:
     """Add to a message that sends work back how to call a new commit finished, if that matters."""
-    if row.claims or row.needs_claim:
-        how = f"set {', '.join(row.claims or row.keys)} to {_claimed_state(row)}"
+    if landing.claims or landing.needs_claim:
+        how = f"set {', '.join(landing.claims or landing.keys)} to {_claimed_state(landing)}"
     elif merge == "auto" or automerge:
         how = f"call `{FINISH}`"
     else:
         return text
-    may_merge = (automerge or merge == "auto") and not row.needs_yes(automerge)
+    may_merge = (automerge or merge == "auto") and not landing.needs_yes(automerge)
     result = "; that may merge it" if may_merge else ""
     return (
         f"{text}\nA new commit counts as finished only if you {how} before your next answer"
@@ -323,8 +323,8 @@ def with_claim_rule(text: str, row: Landing, merge: str, automerge: str) -> str:
     )
 
 
-def _claimed_state(row: Landing) -> str:
-    return "review" if "review" in row.claims.values() else "done"
+def _claimed_state(landing: Landing) -> str:
+    return "review" if "review" in landing.claims.values() else "done"
 
 
 def for_agent(found: Finding, base: str, *, in_turn: bool, is_rebased: bool = False) -> str:
@@ -394,15 +394,15 @@ def closed_unmerged(key: str, branches: list[str]) -> str:
     )
 
 
-def declined(row: Landing, verdict: Verdict) -> str:
+def declined(landing: Landing, verdict: Verdict) -> str:
     why = f"{verdict.by} said no" if verdict.by else "no person answered in time"
-    return f"Not merged: {why}. The work stays on {row.branch}."
+    return f"Not merged: {why}. The work stays on {landing.branch}."
 
 
-def still_queued(row: Landing) -> str:
+def still_queued(landing: Landing) -> str:
     """Return a warning if refused work is still in the forge's own merge queue, or ''."""
-    pull = row.pull
-    if pull is None or pull.head.commit != row.head or pull.head.queued_since is None:
+    pull = landing.pull
+    if pull is None or pull.head.commit != landing.head or pull.head.queued_since is None:
         return ""
     return (
         "It is still in the forge's merge queue. The node now takes it out, and says so on the "
@@ -410,15 +410,15 @@ def still_queued(row: Landing) -> str:
     )
 
 
-def progress(row: Landing, doing: str) -> str:
+def progress(landing: Landing, doing: str) -> str:
     """Say what the work waits for, or what the lander is `doing` with it."""
-    name = ", ".join(row.keys) or row.branch
+    name = ", ".join(landing.keys) or landing.branch
     if doing:
-        return f"the merge of {name} {doing}" + (row.reason and f" ({row.reason})")
-    if row.state == "waiting" and row.check is not None:
-        why = (row.check.doubt, row.check.obstacle)
+        return f"the merge of {name} {doing}" + (landing.reason and f" ({landing.reason})")
+    if landing.state == "waiting" and landing.check is not None:
+        why = (landing.check.doubt, landing.check.obstacle)
         return " ".join([f"the work on {name} waits for a yes.", *filter(None, why)])
-    return f"the work on {name} waits for {row.waits_for}"
+    return f"the work on {name} waits for {landing.waits_for}"
 
 
 # -- an undo ---------------------------------------------------------------------------
@@ -432,12 +432,13 @@ NOT_REAPPLIED: Final = (
 REAPPLIED_BEFORE: Final = "Only what your branch changes now comes back with its next merge."
 
 
-def not_undone(row: Landing, *, has_agent: bool) -> str:
+def not_undone(landing: Landing, *, has_agent: bool) -> str:
     """Return the question to a person about a revert that cannot land, or '' for other work."""
-    if row.undo is None or not row.is_nodes_revert:
+    if landing.undo is None or not landing.is_nodes_revert:
         return ""
-    give = f'`crewlet answer {argument(row.keys[0])} "Mend it"` gives the revert to {row.seat}.'
-    return f"{row.undo.key} is not undone. {give if has_agent else 'Revert it with git.'}"
+    key = argument(landing.keys[0])
+    give = f'`crewlet answer {key} "Mend it"` gives the revert to {landing.seat}.'
+    return f"{landing.undo.key} is not undone. {give if has_agent else 'Revert it with git.'}"
 
 
 def was_undone(key: str, undone: Undone) -> str:
@@ -473,31 +474,31 @@ def reviewed_first(reviewer: str) -> str:
     return f"Before that, {reviewer} reviews it and may send it back."
 
 
-def please_review(row: Landing) -> str:
-    return f"Please review {row.head[:7]}, the work of {row.seat}, before it is merged."
+def please_review(landing: Landing) -> str:
+    return f"Please review {landing.head[:7]}, the work of {landing.seat}, before it is merged."
 
 
-def for_reviewer(row: Landing, asked: Opinion, comment: int) -> str:
+def for_reviewer(landing: Landing, asked: AgentReview, comment: int) -> str:
     yes, no = options_for(asked.commit)
     return (
-        f"Review the work of {row.seat} on {asked.key}. Your checkout has its commit "
-        f"{row.head[:7]}, and you cannot push. Look for what tests cannot see, such as a "
+        f"Review the work of {landing.seat} on {asked.key}. Your checkout has its commit "
+        f"{landing.head[:7]}, and you cannot push. Look for what tests cannot see, such as a "
         "hard-coded answer or work that misses the item's point. Then call `work_comment` with "
         f'answers {comment} and choice "{yes}" or "{no}", and your reason as its text. '
-        f"If you approve, the node goes on to the merge. If not, {row.seat} gets your reason, so "
-        "say what to change. Do not change the item's state. If you have the tool `reply`, call "
+        f"If you approve, the node goes on to the merge. If not, {landing.seat} gets your reason, "
+        "so say what to change. Do not change the item's state. If you have the tool `reply`, call "
         "it in the same step as `work_comment`, with only your verdict."
     )
 
 
-def rejected(opinion: Opinion) -> str:
+def rejected(opinion: AgentReview) -> str:
     return (
         f"Your work was not merged. {opinion.by} reviewed {opinion.commit[:7]} and sent it back:\n"
         f"{opinion.reason}\n\n{AFTER_REVIEW}"
     )
 
 
-def opinion_of(opinion: Opinion) -> str:
+def opinion_of(opinion: AgentReview) -> str:
     """State a review's verdict. Its reason is cut short, as the item has all of it."""
     reason = one_line(opinion.reason, 300)
     if opinion.verdict == "yes":

@@ -1,11 +1,11 @@
 """Decides what to do next with a pull request, from one read of its CI and reviews. No I/O.
 
-`row` is the branch's stored state, and `seen` that read of the forge (GitHub or Gitea).
+`landing` is the branch's stored state, and `seen` that read of the forge (GitHub or Gitea).
 
-`LINES` is an ordered list of obstacles, such as a draft, new commits, red CI or a request for
-changes. Each *line* is a function that returns the new row, or None if it does not apply. The first
-that applies decides. If none does, the forge is ready, and reason.py decides. A merge then still
-waits for its turn and for a check on the current base: see queue.py.
+`CONDITIONS` is an ordered list of obstacles, such as a draft, new commits, red CI or a request for
+changes. Each *line* is a function that returns the new landing, or None if it does not apply. The
+first that applies decides. If none does, the forge is ready, and reason.py decides. A merge then
+still waits for its turn and for a check on the current base: see queue.py.
 """
 
 from collections.abc import Callable
@@ -18,30 +18,36 @@ from crewlet.common.wording import with_work
 from crewlet.features.landing.checks.machine import bots
 from crewlet.features.landing.checks.machine.advice import Audience, who_objects
 from crewlet.features.landing.checks.machine.approvals import with_reviews
+from crewlet.features.landing.checks.machine.landing import (
+    AskForHelp,
+    Hold,
+    Landing,
+    SetState,
+    Wake,
+)
 from crewlet.features.landing.checks.machine.objections import objections
 from crewlet.features.landing.checks.machine.pull import Due, Head, Objections, Pull, Veto
-from crewlet.features.landing.checks.machine.pull_inputs import Seen
+from crewlet.features.landing.checks.machine.pull_inputs import PullSnapshot
 from crewlet.features.landing.checks.machine.reason import (
+    AskPerson,
+    DoNotMerge,
     Facts,
-    Keep,
+    InstructAgent,
     Merge,
-    Offer,
-    Tell,
     has_doubt,
     outranks,
     ruling,
 )
-from crewlet.features.landing.checks.machine.row import AskForHelp, Hold, Landing, SetState, Wake
 from crewlet.features.landing.checks.machine.transitions import (
     asking,
-    entered,
     held,
-    judged,
+    instructing_agent,
     offered,
-    owing,
     posted,
     submitted,
-    telling,
+    with_effects,
+    with_state,
+    with_verdict,
 )
 from crewlet.features.landing.checks.machine.troubles import (
     HIDDEN,
@@ -64,50 +70,50 @@ SLOW_AFTER: Final = timedelta(hours=2)
 """If CI or the forge's merge queue has not finished after this long, a person must act."""
 
 
-def after_reading(row: Landing, seen: Seen) -> Landing:
-    """Return the row after one read. Its `pull.due` says what the node does next."""
-    row = with_reviews(_noted(row, seen), seen, (row.head, *head_of(row).earlier))
+def after_reading(landing: Landing, seen: PullSnapshot) -> Landing:
+    """Return the landing after one read. Its `pull.due` says what the node does next."""
+    landing = with_reviews(_noted(landing, seen), seen, (landing.head, *head_of(landing).earlier))
     # `_protected` sets `lacks_approval` again if it still applies. But after a move of the base an
     # earlier line decides, so it is kept then. Otherwise each move would request the review anew.
-    has_base_moved = seen.found.head == row.head and seen.base != pull_of(row).compared.base
-    lacks_approval = pull_of(row).lacks_approval and has_base_moved and not seen.found.is_draft
-    row = with_pull(row, due="", lacks_approval=lacks_approval, is_rebased=seen.is_rebased)
-    if head_of(row).queued_since is None:
-        row = replace(row, reason="")
-    row = with_needs(row, seen)
-    for line in LINES:
-        if (decided := line(row, seen)) is not None:
+    has_base_moved = seen.found.head == landing.head and seen.base != pull_of(landing).compared.base
+    lacks_approval = pull_of(landing).lacks_approval and has_base_moved and not seen.found.is_draft
+    landing = with_pull(landing, due="", lacks_approval=lacks_approval, is_rebased=seen.is_rebased)
+    if head_of(landing).queued_since is None:
+        landing = replace(landing, reason="")
+    landing = with_needs(landing, seen)
+    for condition in CONDITIONS:
+        if (decided := condition(landing, seen)) is not None:
             return decided
-    return _as_ruled(row, seen)
+    return _as_ruled(landing, seen)
 
 
-def _as_ruled(row: Landing, seen: Seen) -> Landing:
+def _as_ruled(landing: Landing, seen: PullSnapshot) -> Landing:
     """The forge is ready to merge: do what reason.py decides."""
-    assert row.check is not None
-    facts = facts_of(row, seen)
-    match ruling(row, facts):
+    assert landing.check is not None
+    facts = facts_of(landing, seen)
+    match ruling(landing, facts):
         case Merge(reason=reason, automerge=automerge):
-            merging = _doing(row, "merge", f"its merge ({reason})")
+            merging = _doing(landing, "merge", f"its merge ({reason})")
             return replace(merging, reason=reason, automerge=automerge)
-        case Offer() as offer:
-            offer = replace(offer, why=_offer(row, offer.why))
-            return asking(row, row.check, offer, has_doubt=has_doubt(row, facts))
-        case Tell() as tell:
-            return telling(row, tell)
+        case AskPerson() as offer:
+            offer = replace(offer, why=_offer(landing, offer.why))
+            return asking(landing, landing.check, offer, has_doubt=has_doubt(landing, facts))
+        case InstructAgent() as tell:
+            return instructing_agent(landing, tell)
         case Hold() as hold:
-            return _waiting(row, hold)
-        case Keep():
-            return for_person(row, "a person to merge it")
+            return _waiting(landing, hold)
+        case DoNotMerge():
+            return waiting_for_person(landing, "a person to merge it")
 
 
-def _offer(row: Landing, why: str) -> str:
+def _offer(landing: Landing, why: str) -> str:
     """Return the text of a request to merge: why it is asked, who objects, and the URL."""
-    pull = pull_of(row)
+    pull = pull_of(landing)
     objects = f"{who_objects(pull.objections, Audience(()))}." if pull.objections.by else ""
     return " ".join(filter(None, (why, objects, f"{pull.url} is ready.".strip())))
 
 
-def with_needs(row: Landing, seen: Seen) -> Landing:
+def with_needs(landing: Landing, seen: PullSnapshot) -> Landing:
     """Note what the merge still needs from people, so that advice.py can tell them."""
     against = [one for one in seen.reviews if not one.approves and not one.is_agents]
     why = ""
@@ -115,192 +121,210 @@ def with_needs(row: Landing, seen: Seen) -> Landing:
         why = "a person who has left has requested changes"
     elif against:
         why = f"`{against[0].by}` has requested changes, and must review it again"
-    elif seen.lacks_approval or (head_of(row).was_blocked and not (seen.approvals or seen.demands)):
+    elif seen.lacks_approval or (
+        head_of(landing).was_blocked and not (seen.approvals or seen.demands)
+    ):
         why = "the branch's protection needs an approving review"
-    needs_yes = row.check is not None and isinstance(ruling(row, facts_of(row, seen)), Offer)
+    needs_yes = landing.check is not None and isinstance(
+        ruling(landing, facts_of(landing, seen)), AskPerson
+    )
     vetoes = tuple(Veto(one.person or one.by, one.may_say_yes, one.is_disabled) for one in against)
     found = Objections()
-    if pull_of(row).merge != "off":
-        found = objections(row, seen.consent)
-    return with_pull(row, needs_review=why, needs_yes=needs_yes, vetoes=vetoes, objections=found)
+    if pull_of(landing).merge != "off":
+        found = objections(landing, seen.consent)
+    return with_pull(
+        landing, needs_review=why, needs_yes=needs_yes, vetoes=vetoes, objections=found
+    )
 
 
-def _noted(row: Landing, seen: Seen) -> Landing:
+def _noted(landing: Landing, seen: PullSnapshot) -> Landing:
     """Note since when CI has been green on this head, and whether the repository has CI at all.
 
     A new comment of a person also resets the counts of how often the work was sent back.
     """
-    pull = pull_of(row)
+    pull = pull_of(landing)
     said = (one for one in seen.consent.acts if one.is_own and one.effect != "courtesy")
     if (spoken := max((one.position for one in said if one.field), default=0)) > pull.spoken:
-        row = with_pull(row, spoken=spoken, rounds=0, conflicts=0)
-        row = with_head(row, was_returned=False)
-    if seen.found.head != row.head:
-        return row
+        landing = with_pull(landing, spoken=spoken, rounds=0, conflicts=0)
+        landing = with_head(landing, was_returned=False)
+    if seen.found.head != landing.head:
+        return landing
     expects_ci = pull.has_ci or any(job.is_ci for job in (*seen.jobs, *seen.base_jobs))
     is_green = all(job.state == "green" for job in seen.jobs)
     is_silent = not seen.jobs and (expects_ci or pull.compared.has_ci_files)
-    head = head_of(row)
+    head = head_of(landing)
     green_since = (head.green_since or seen.at) if is_green and not is_silent else None
-    row = with_head(row, since=head.since or seen.at, green_since=green_since)
+    landing = with_head(landing, since=head.since or seen.at, green_since=green_since)
     if seen.found.mergeability != "unknown":
-        row = with_head(row, was_blocked=seen.found.mergeability == "blocked" and is_green)
-    return with_pull(row, has_ci=expects_ci)
+        landing = with_head(landing, was_blocked=seen.found.mergeability == "blocked" and is_green)
+    return with_pull(landing, has_ci=expects_ci)
 
 
 # -- the lines -------------------------------------------------------------------------
 
 
-def _set_aside(row: Landing, seen: Seen) -> Landing | None:
+def _set_aside(landing: Landing, seen: PullSnapshot) -> Landing | None:
     """Wait for a person who has made the pull request a draft, or changed its base."""
     if seen.found.is_draft:
-        return for_person(row, "a person to mark the draft as ready")
-    if seen.found.base != row.base:
-        return for_person(row, f"a person to merge it, or to set its base back to {row.base}")
+        return waiting_for_person(landing, "a person to mark the draft as ready")
+    if seen.found.base != landing.base:
+        return waiting_for_person(
+            landing, f"a person to merge it, or to set its base back to {landing.base}"
+        )
     return None
 
 
-def _new_commits(row: Landing, seen: Seen) -> Landing | None:
+def _new_commits(landing: Landing, seen: PullSnapshot) -> Landing | None:
     """Fetch first, if the forge has a head or a base that the node has not compared yet."""
-    compared = pull_of(row).compared
-    is_known = row.head == seen.found.head == compared.head and seen.base == compared.base
-    return None if is_known else with_pull(row, due="fetch")
+    compared = pull_of(landing).compared
+    is_known = landing.head == seen.found.head == compared.head and seen.base == compared.base
+    return None if is_known else with_pull(landing, due="fetch")
 
 
-def _failed(row: Landing, seen: Seen) -> Landing | None:
+def _failed(landing: Landing, seen: PullSnapshot) -> Landing | None:
     """Leave failed work alone, unless a person has run CI again and it is green now."""
-    if row.state != "failed":
+    if landing.state != "failed":
         return None
-    has_failed_ci = row.check is not None and row.check.on_forge and row.check.reason == "check"
-    was_asked = row.mender == "person" and has_failed_ci
-    if was_asked and head_of(row).green_since and not _agents_objections(row, seen):
-        return _doing(with_head(row, was_returned=False), "check", "its check")
-    return row
+    has_failed_ci = (
+        landing.check is not None and landing.check.on_forge and landing.check.reason == "check"
+    )
+    was_asked = landing.mender == "person" and has_failed_ci
+    if was_asked and head_of(landing).green_since and not _agents_objections(landing, seen):
+        return _doing(with_head(landing, was_returned=False), "check", "its check")
+    return landing
 
 
-def _held(row: Landing, seen: Seen) -> Landing | None:
+def _held(landing: Landing, seen: PullSnapshot) -> Landing | None:
     """Wait for a hold, such as an open question, unless a person has said yes in spite of it."""
-    if seen.hold is None or outranks(row, seen.hold, on_forge=True):
+    if seen.hold is None or outranks(landing, seen.hold, on_forge=True):
         return None
-    return row if row.state == "declined" else held(row, seen.hold)
+    return landing if landing.state == "declined" else held(landing, seen.hold)
 
 
-def _declined(row: Landing, seen: Seen) -> Landing | None:
+def _declined(landing: Landing, seen: PullSnapshot) -> Landing | None:
     """Spend no further check on work that a person has refused."""
-    return row if row.state == "declined" and row.refused_at and not row.approved_by else None
+    return (
+        landing
+        if landing.state == "declined" and landing.refused_at and not landing.approved_by
+        else None
+    )
 
 
-def _unchecked(row: Landing, seen: Seen) -> Landing | None:
+def _unchecked(landing: Landing, seen: PullSnapshot) -> Landing | None:
     """Have the work checked. That also finds a conflict, and sends it back."""
-    has_conflict = pull_of(row).compared.conflicts and not seen.is_checked
-    if has_conflict or row.work.verdict != "passed":
-        return _doing(row, "check", "its check")
+    has_conflict = pull_of(landing).compared.conflicts and not seen.is_checked
+    if has_conflict or landing.work.verdict != "passed":
+        return _doing(landing, "check", "its check")
     return None
 
 
-def _red_ci(row: Landing, seen: Seen) -> Landing | None:
+def _red_ci(landing: Landing, seen: PullSnapshot) -> Landing | None:
     """Send red CI back to the agent. If the same jobs fail on the base, ask a person."""
     red = named(seen.jobs, "red")
     if not red or named(seen.jobs, "running"):
         return None
     if set(red) <= set(named(seen.base_jobs, "red")):
-        return _unless_waived(row, *troubles_of(seen.jobs, row.base))
-    return _returned(row, seen, f"CI failed on {_place(row)}: {listed(red)}.", seen.logs)
+        return _unless_waived(landing, *troubles_of(seen.jobs, landing.base))
+    return _returned(
+        landing, seen, f"CI failed on {_head_and_url(landing)}: {listed(red)}.", seen.logs
+    )
 
 
-def _agents_review(row: Landing, seen: Seen) -> Landing | None:
+def _agents_review(landing: Landing, seen: PullSnapshot) -> Landing | None:
     """Send the work back if an agent has requested changes to this head."""
-    if not (said := _agents_objections(row, seen)):
+    if not (said := _agents_objections(landing, seen)):
         return None
-    return _returned(row, seen, f"An agent requests changes to {_place(row)}.", said)
+    return _returned(landing, seen, f"An agent requests changes to {_head_and_url(landing)}.", said)
 
 
-def _unfinished_ci(row: Landing, seen: Seen) -> Landing | None:
+def _unfinished_ci(landing: Landing, seen: PullSnapshot) -> Landing | None:
     """Wait until CI has been green for a while. If it never gets there, ask a person."""
-    head = head_of(row)
+    head = head_of(landing)
     waited = seen.at - (head.since or seen.at)
     if head.green_since is not None:
         if seen.at - head.green_since >= GREEN_FOR:
             return None
-        return for_forge(row, "a second look, in case a job of CI starts late")
+        return waiting_for_forge(landing, "a second look, in case a job of CI starts late")
     if named(seen.jobs, "running") and waited < SLOW_AFTER:
-        return for_forge(row, "CI")
-    if troubles := list(troubles_of(seen.jobs, row.base)):
-        return _unless_waived(row, *troubles)
+        return waiting_for_forge(landing, "CI")
+    if troubles := list(troubles_of(seen.jobs, landing.base)):
+        return _unless_waived(landing, *troubles)
     if waited < SILENT_AFTER:
-        return for_forge(row, "CI to start")
-    return _unless_waived(row, SILENT)
+        return waiting_for_forge(landing, "CI to start")
+    return _unless_waived(landing, SILENT)
 
 
-def _hidden_check(row: Landing, seen: Seen) -> Landing | None:
+def _hidden_check(landing: Landing, seen: PullSnapshot) -> Landing | None:
     """Wait for a check that the token cannot read. GitHub does not say if it runs or failed."""
-    head = head_of(row)
+    head = head_of(landing)
     # GitHub says `unstable` if a check has not passed. All visible ones are green, so it is hidden.
     if seen.found.mergeability != "unstable" or head.green_since is None:
         return None
     if seen.at - (head.since or seen.at) < SILENT_AFTER:
-        return for_forge(row, "a check that the token cannot read")
-    return _unless_waived(row, HIDDEN)
+        return waiting_for_forge(landing, "a check that the token cannot read")
+    return _unless_waived(landing, HIDDEN)
 
 
-def _needless_waiver(row: Landing, seen: Seen) -> Landing | None:
+def _needless_waiver(landing: Landing, seen: PullSnapshot) -> Landing | None:
     """Stop asking whether to merge without CI, once CI is green after all."""
-    head = head_of(row)
+    head = head_of(landing)
     if not head.waiver or head.green_since is None:
         return None
     if head.waiver == HIDDEN.kind and seen.found.mergeability not in ("clean", "has_hooks"):
         return None
-    return _doing(with_head(row, waiver=""), "check", "its check")
+    return _doing(with_head(landing, waiver=""), "check", "its check")
 
 
-def _changes_requested(row: Landing, seen: Seen) -> Landing | None:
+def _changes_requested(landing: Landing, seen: PullSnapshot) -> Landing | None:
     """Wait for each person who has requested changes."""
     people = [one.by for one in seen.reviews if not one.approves and not one.is_agents]
-    return for_person(row, f"a new review by {listed(people)}") if people else None
+    return waiting_for_person(landing, f"a new review by {listed(people)}") if people else None
 
 
-def _asked(row: Landing, seen: Seen) -> Landing | None:
+def _asked(landing: Landing, seen: PullSnapshot) -> Landing | None:
     """Change nothing while a person has been asked, and has not said yes."""
-    return row if row.state != "submitted" and not row.approved_by else None
+    return landing if landing.state != "submitted" and not landing.approved_by else None
 
 
-def _queued(row: Landing, seen: Seen) -> Landing | None:
+def _queued(landing: Landing, seen: PullSnapshot) -> Landing | None:
     """Wait while the pull request is in the forge's own merge queue."""
-    if (since := head_of(row).queued_since) is None:
+    if (since := head_of(landing).queued_since) is None:
         return None
     if seen.at - since < SLOW_AFTER:
-        return for_forge(row, "the merge queue")
-    return for_person(row, "a person: the merge queue has not merged it in two hours")
+        return waiting_for_forge(landing, "the merge queue")
+    return waiting_for_person(landing, "a person: the merge queue has not merged it in two hours")
 
 
-def _new_settings(row: Landing, seen: Seen) -> Landing | None:
+def _new_settings(landing: Landing, seen: PullSnapshot) -> Landing | None:
     """Check the work again if the seat's `workspace` has changed since its check.
 
     Work with a place in the node's queue is skipped, because the queue checks it in its turn.
     """
-    is_due = seen.has_new_settings and head_of(row).place is None
-    return _doing(row, "check", "its check") if is_due else None
+    is_due = seen.has_new_settings and head_of(landing).queue_entry is None
+    return _doing(landing, "check", "its check") if is_due else None
 
 
-def _protected(row: Landing, seen: Seen) -> Landing | None:
+def _protected(landing: Landing, seen: PullSnapshot) -> Landing | None:
     """Wait for what the branch's protection demands. Until then, a yes could merge nothing."""
     if seen.lacks_approval:
-        facts = facts_of(row, seen)
+        facts = facts_of(landing, seen)
         # That review will count as the yes, so no request follows. Any doubt must be shown now.
         doubt = facts.doubt or facts.consent.doubt or facts.found.doubt
         what = f"an approving review. {doubt}" if doubt else "an approving review"
-        return with_pull(for_person(submitted(row), what), lacks_approval=True)
+        return with_pull(waiting_for_person(submitted(landing), what), lacks_approval=True)
     # After each move of the base, GitHub says `unknown` for a moment. Its last answer then counts.
     state = seen.found.mergeability
-    is_blocked = state == "blocked" or (state == "unknown" and head_of(row).was_blocked)
+    is_blocked = state == "blocked" or (state == "unknown" and head_of(landing).was_blocked)
     if not is_blocked:
         return None
     # Only admins can read a classic protection, which most often wants an approval.
     may_lack_approval = not seen.approvals and not seen.demands
-    return with_pull(for_person(submitted(row), blocked_by(seen)), lacks_approval=may_lack_approval)
+    return with_pull(
+        waiting_for_person(submitted(landing), blocked_by(seen)), lacks_approval=may_lack_approval
+    )
 
 
-LINES: Final[tuple[Callable[[Landing, Seen], Landing | None], ...]] = (
+CONDITIONS: Final[tuple[Callable[[Landing, PullSnapshot], Landing | None], ...]] = (
     _set_aside,
     _new_commits,
     _failed,
@@ -324,113 +348,118 @@ LINES: Final[tuple[Callable[[Landing, Seen], Landing | None], ...]] = (
 # -- what lines read -------------------------------------------------------------------
 
 
-def facts_of(row: Landing, seen: Seen) -> Facts:
+def facts_of(landing: Landing, seen: PullSnapshot) -> Facts:
     """Collect what reason.py needs to decide about a pull request."""
-    assert row.check is not None
-    pull = pull_of(row)
+    assert landing.check is not None
+    pull = pull_of(landing)
     return Facts(
         merge=pull.merge,
-        found=row.check,
+        found=landing.check,
         hold=seen.hold,
         is_paused=seen.is_paused,
-        doubt=pull.compared.doubt or seen.doubt or bots.doubt(row, seen),
+        doubt=pull.compared.doubt or seen.doubt or bots.doubt(landing, seen),
         consent=seen.consent,
         on_forge=True,
     )
 
 
-def blocked_by(seen: Seen) -> str:
+def blocked_by(seen: PullSnapshot) -> str:
     """Say what the branch's protection needs. The text completes the words "waits for"."""
     demands = " or ".join(seen.demands) or "an approval, a check or a resolved conversation"
     return f"the forge to allow its merge: the branch's protection needs {demands}"
 
 
-def _place(row: Landing) -> str:
+def _head_and_url(landing: Landing) -> str:
     """Name the head and its pull request, for a message."""
-    return f"{row.head[:7]} ({pull_of(row).url})"
+    return f"{landing.head[:7]} ({pull_of(landing).url})"
 
 
-def _agents_objections(row: Landing, seen: Seen) -> str:
+def _agents_objections(landing: Landing, seen: PullSnapshot) -> str:
     """Return the texts of the agents' reviews that request changes to this head, or ''."""
-    of_agents = (one for one in seen.reviews if one.is_agents and one.commit == row.head)
+    of_agents = (one for one in seen.reviews if one.is_agents and one.commit == landing.head)
     return "\n\n".join(f"{one.by}: {one.text}" for one in of_agents if not one.approves)
 
 
-def pull_of(row: Landing) -> Pull:
-    return row.pull or Pull()
+def pull_of(landing: Landing) -> Pull:
+    return landing.pull or Pull()
 
 
-def head_of(row: Landing) -> Head:
+def head_of(landing: Landing) -> Head:
     """Return what is known about the current head on the pull request; blank for a new head."""
-    head = pull_of(row).head
-    return head if head.commit == row.head else Head(commit=row.head)
+    head = pull_of(landing).head
+    return head if head.commit == landing.head else Head(commit=landing.head)
 
 
 # -- what lines decide -----------------------------------------------------------------
 
 
-def with_pull(row: Landing, **changes: Any) -> Landing:
-    return replace(row, pull=replace(pull_of(row), **changes))
+def with_pull(landing: Landing, **changes: Any) -> Landing:
+    return replace(landing, pull=replace(pull_of(landing), **changes))
 
 
-def with_head(row: Landing, **changes: Any) -> Landing:
-    return with_pull(row, head=replace(head_of(row), **changes))
+def with_head(landing: Landing, **changes: Any) -> Landing:
+    return with_pull(landing, head=replace(head_of(landing), **changes))
 
 
-def for_forge(row: Landing, what: str) -> Landing:
+def waiting_for_forge(landing: Landing, what: str) -> Landing:
     """Note that the work waits for `what`, which needs no act of a person."""
-    return _waiting(row, Hold("forge", what))
+    return _waiting(landing, Hold("forge", what))
 
 
-def for_person(row: Landing, what: str) -> Landing:
+def waiting_for_person(landing: Landing, what: str) -> Landing:
     """Note that the work waits for `what`, which a person must do."""
-    return _waiting(row, Hold("review", what))
+    return _waiting(landing, Hold("review", what))
 
 
-def _waiting(row: Landing, hold: Hold) -> Landing:
+def _waiting(landing: Landing, hold: Hold) -> Landing:
     """Set the hold of submitted work.
 
-    In any other state the row stays as it is, so that an open request is not ended and made again.
+    In any other state the landing stays as it is, so that an open request is not ended and made
+    again.
     """
-    return replace(row, hold=hold) if row.state == "submitted" else row
+    return replace(landing, hold=hold) if landing.state == "submitted" else landing
 
 
-def _doing(row: Landing, due: Due, what: str) -> Landing:
+def _doing(landing: Landing, due: Due, what: str) -> Landing:
     """Make `due` the node's next step. Meanwhile people see that the work waits for `what`."""
-    return with_pull(for_forge(submitted(row), what), due=due)
+    return with_pull(waiting_for_forge(submitted(landing), what), due=due)
 
 
-def _unless_waived(row: Landing, *troubles: Trouble) -> Landing | None:
+def _unless_waived(landing: Landing, *troubles: Trouble) -> Landing | None:
     """Ask a person whether to merge in spite of these troubles with CI.
 
     Return None if they have said yes to just these. The request leaves `needs_person` and the yes
     as they were, so that `auto` can still merge if CI recovers.
     """
-    assert row.check is not None
+    assert landing.check is not None
     why = "; ".join(one.text for one in troubles)
-    if pull_of(row).merge == "off":
-        return for_person(row, f"a person: {why}")
-    if row.state != "submitted":
-        return row
-    waiver = head_of(row).waiver
-    if row.yes is not None and row.yes.waives == waiver and covers(waiver, troubles):
+    if pull_of(landing).merge == "off":
+        return waiting_for_person(landing, f"a person: {why}")
+    if landing.state != "submitted":
+        return landing
+    waiver = head_of(landing).waiver
+    if landing.yes is not None and landing.yes.waives == waiver and covers(waiver, troubles):
         return None
-    found = row.check.held_by(f"{why}. A yes merges {pull_of(row).url} without CI.")
-    asked = offered(with_head(row, waiver=waiver_of(troubles)), found)
-    return replace(asked, needs_person=row.needs_person, yes=row.yes)
+    found = landing.check.held_by(f"{why}. A yes merges {pull_of(landing).url} without CI.")
+    asked = offered(with_head(landing, waiver=waiver_of(troubles)), found)
+    return replace(asked, needs_person=landing.needs_person, yes=landing.yes)
 
 
-def _returned(row: Landing, seen: Seen, text: str, output: str) -> Landing:
+def _returned(landing: Landing, seen: PullSnapshot, text: str, output: str) -> Landing:
     """Send the failure to the agent, or ask a person if the agent cannot mend it."""
-    rounds = pull_of(row).rounds
-    head = head_of(row)
+    rounds = pull_of(landing).rounds
+    head = head_of(landing)
     found = Finding(
-        verdict="failed", head=row.head, text=text, output=output, reason="check", on_forge=True
+        verdict="failed", head=landing.head, text=text, output=output, reason="check", on_forge=True
     )
-    row = owing(entered(row, "failed"), *(SetState(key, "doing") for key in row.claims))
-    row = with_head(judged(row, found), was_returned=True)
+    landing = with_effects(
+        with_state(landing, "failed"), *(SetState(key, "doing") for key in landing.claims)
+    )
+    landing = with_head(with_verdict(landing, found), was_returned=True)
     # `was_returned`: the agent has had this commit back before. `is_foreign`: it did not push it.
     if head.was_returned or head.is_foreign or rounds >= seen.retries:
-        return owing(replace(row, mender="person"), AskForHelp())
-    row = posted(row, with_work(f"It goes back: round {rounds + 1} of {seen.retries}.", text))
-    return owing(with_pull(replace(row, mender="agent"), rounds=rounds + 1), Wake())
+        return with_effects(replace(landing, mender="person"), AskForHelp())
+    landing = posted(
+        landing, with_work(f"It goes back: round {rounds + 1} of {seen.retries}.", text)
+    )
+    return with_effects(with_pull(replace(landing, mender="agent"), rounds=rounds + 1), Wake())

@@ -5,7 +5,7 @@ An item, its issue and its pull request count as one thread. Only an approver's 
 Courtesy, such as "Thanks!", does nothing. All else is *words*: a possible objection, which ends an
 earlier yes. No comment's meaning depends on another.
 
-`row` is the stored state of the branch that waits.
+`landing` is the stored state of the branch that waits.
 """
 
 from collections.abc import Sequence
@@ -16,7 +16,7 @@ from msgspec.structs import replace
 
 from crewlet.features.approvals.grammar import Reading
 from crewlet.features.landing.checks.machine.acts import Act, CommentEffect, Effect, second_of
-from crewlet.features.landing.checks.machine.row import MERGEABLE, Landing
+from crewlet.features.landing.checks.machine.landing import MERGEABLE, Landing
 
 
 class Asked(Struct, frozen=True, kw_only=True):
@@ -38,7 +38,7 @@ class Asked(Struct, frozen=True, kw_only=True):
 
 
 class Thread(Struct, frozen=True, kw_only=True):
-    """What decides the meaning of a command on the item, besides the row.
+    """What decides the meaning of a command on the item, besides the landing.
 
     `merge` is the seat's `workspace.merge`.
     """
@@ -48,14 +48,14 @@ class Thread(Struct, frozen=True, kw_only=True):
     requests: Sequence[Asked] = ()
 
 
-def judged(row: Landing, thread: Thread, post: Act, *, is_asked: bool = False) -> Act:
+def judged(landing: Landing, thread: Thread, post: Act, *, is_asked: bool = False) -> Act:
     """Return the comment with its effect. With `is_asked`, it answers a question on the item.
 
-    A comment that the row has already handled (`taken`) keeps the effect that it had then.
+    A comment that the landing has already handled (`taken`) keeps the effect that it had then.
     """
     read = post.reading or Reading("words")
-    taken = next((one.effect for one in row.taken if one.position == post.position), None)
-    handled = taken or _handled(row, thread, post, read, is_asked=is_asked)
+    taken = next((one.effect for one in landing.taken if one.position == post.position), None)
+    handled = taken or _handled(landing, thread, post, read, is_asked=is_asked)
     effect: Effect = "no" if read.meaning == "no" else "words"
     if handled != "words" and (handled != "answer" or (read.meaning != "no" and not is_asked)):
         effect = handled
@@ -63,7 +63,7 @@ def judged(row: Landing, thread: Thread, post: Act, *, is_asked: bool = False) -
 
 
 def _handled(
-    row: Landing, thread: Thread, post: Act, read: Reading, *, is_asked: bool
+    landing: Landing, thread: Thread, post: Act, read: Reading, *, is_asked: bool
 ) -> CommentEffect:
     """Decide what the node does with one comment. The first case that applies decides."""
     is_approver = post.by in thread.approvers
@@ -71,39 +71,45 @@ def _handled(
         return "words" if is_asked or (read.automerge and not is_approver) else "courtesy"
     if read.meaning not in ("go-ahead", "no") or not is_approver:
         return "words"
-    names_own_request = read.run_id and read.run_id == row.request
-    others = (one for one in thread.requests if one.run_id != row.request or one.until)
+    names_own_request = read.run_id and read.run_id == landing.request
+    others = (one for one in thread.requests if one.run_id != landing.request or one.until)
     if not names_own_request and any(one.is_open_for(post) for one in others):
         return "answer"  # it goes to that other request, such as one to approve a tool call
-    if read.run_id not in ("", row.request) or thread.merge == "off" or not _was_waiting(row, post):
+    if (
+        read.run_id not in ("", landing.request)
+        or thread.merge == "off"
+        or not _was_waiting(landing, post)
+    ):
         return "words"  # it names another request, or there was nothing to merge
     if read.meaning == "no":
         return "no"
-    is_outdated = row.refused_at is not None and post.at < second_of(row.refused_at)
-    return "yes" if was_shown(row, post.at) and not is_outdated else "words"
+    is_outdated = landing.refused_at is not None and post.at < second_of(landing.refused_at)
+    return "yes" if was_shown(landing, post.at) and not is_outdated else "words"
 
 
-def answers_request(row: Landing, thread: Thread, post: Act) -> bool:
-    """Whether the row's request is open, and was open to this person when they wrote."""
-    own = (one for one in thread.requests if one.run_id == row.request and not one.until)
-    return row.state == "waiting" and any(one.is_open_for(post) for one in own)
+def answers_request(landing: Landing, thread: Thread, post: Act) -> bool:
+    """Whether the landing's request is open, and was open to this person when they wrote."""
+    own = (one for one in thread.requests if one.run_id == landing.request and not one.until)
+    return landing.state == "waiting" and any(one.is_open_for(post) for one in own)
 
 
-def is_waiting(row: Landing) -> bool:
+def is_waiting(landing: Landing) -> bool:
     """Whether passed work waits for its merge. Work that was never called finished does not."""
-    if row.passed is None or row.state not in (*MERGEABLE, "approved"):
+    if landing.passed is None or landing.state not in (*MERGEABLE, "approved"):
         return False
-    return row.is_offered or row.passed.shown_at is not None
+    return landing.is_offered or landing.passed.shown_at is not None
 
 
-def _was_waiting(row: Landing, post: Act) -> bool:
+def _was_waiting(landing: Landing, post: Act) -> bool:
     """Whether the work had passed and was not yet merged when the post was written."""
-    if row.passed is None or post.at < second_of(row.passed.at):
+    if landing.passed is None or post.at < second_of(landing.passed.at):
         return False
-    return is_waiting(row) or (row.state == "merged" and second_of(post.at) <= row.changed_at)
+    return is_waiting(landing) or (
+        landing.state == "merged" and second_of(post.at) <= landing.changed_at
+    )
 
 
-def was_shown(row: Landing, at: datetime) -> bool:
-    """Whether the row's commit had been offered, or was on its pull request, in that second."""
-    shown_at = row.passed.shown_at if row.passed else None
+def was_shown(landing: Landing, at: datetime) -> bool:
+    """Whether the landing's commit had been offered, or was on its pull request, in that second."""
+    shown_at = landing.passed.shown_at if landing.passed else None
     return shown_at is not None and second_of(shown_at) <= at

@@ -9,9 +9,13 @@ from msgspec.structs import replace
 
 from crewlet.features.approvals.approvals import run_id_of
 from crewlet.features.landing.checks.machine.acts import Act
-from crewlet.features.landing.checks.machine.row import ENDED, NEVER, Landing, Pass
+from crewlet.features.landing.checks.machine.landing import ENDED, NEVER, Landing, Pass
 from crewlet.features.landing.checks.machine.snapshot import head_of
-from crewlet.features.landing.checks.machine.transitions import asked, with_act, with_check
+from crewlet.features.landing.checks.machine.transitions import (
+    needing_consent,
+    with_act,
+    with_check,
+)
 
 _FOREIGN: Final = "It has commits of a person, so a person decides."
 _WORDS_STAND: Final = re.compile(
@@ -22,7 +26,7 @@ _WORDS_STAND: Final = re.compile(
 
 
 def upgraded(fields: dict[str, Any]) -> Landing:
-    """Return the row as this release would have stored it. Raises MsgspecError.
+    """Return the landing as this release would have stored it. Raises MsgspecError.
 
     `fields` is its stored JSON. Release 0.4.0 had no `claim`, and kept the claim and the yes in
     flags.
@@ -30,32 +34,33 @@ def upgraded(fields: dict[str, Any]) -> Landing:
     if "acts" in fields:
         return msgspec.convert(fields, Landing)
     kept = {name: one for name, one in fields.items() if name not in ("yes", "words", "refused")}
-    row = _with_acts(msgspec.convert(kept, Landing), fields)
-    if row.pull is not None and row.pull.compared.doubt == _FOREIGN:
-        compared = replace(row.pull.compared, has_foreign=True)
-        row = replace(row, pull=replace(row.pull, compared=compared))
-    if row.has_had_yes and row.check is not None:
-        row = with_check(row, replace(row.check, under_yes=True))
-    if row.state == "waiting" and row.check is not None:
-        row = replace(row, offer=_WORDS_STAND.sub("", row.check.obstacle).strip())
-    return _with_pass(row if "claim" in fields else _from_flags(row, fields))
+    landing = _with_acts(msgspec.convert(kept, Landing), fields)
+    if landing.pull is not None and landing.pull.compared.doubt == _FOREIGN:
+        compared = replace(landing.pull.compared, has_foreign=True)
+        landing = replace(landing, pull=replace(landing.pull, compared=compared))
+    if landing.has_had_yes and landing.check is not None:
+        landing = with_check(landing, replace(landing.check, under_yes=True))
+    if landing.state == "waiting" and landing.check is not None:
+        landing = replace(landing, offer=_WORDS_STAND.sub("", landing.check.obstacle).strip())
+    return _with_pass(landing if "claim" in fields else _from_flags(landing, fields))
 
 
-def _with_acts(row: Landing, fields: dict[str, Any]) -> Landing:
+def _with_acts(landing: Landing, fields: dict[str, Any]) -> Landing:
     """Turn the conclusions that releases up to 0.11.0 stored into the acts that give them."""
     if fields.get("is_only_asked"):
-        row = replace(row, needs_person="", asked=row.needs_person)
-    if fields.get("yes_ended") or fields.get("said") or (fields.get("words") and not row.items):
-        row = asked(row, fields.get("yes_ended", ""))  # a chat's held row must not expire
+        landing = replace(landing, needs_person="", asked=landing.needs_person)
+    if fields.get("yes_ended") or fields.get("said") or (fields.get("words") and not landing.items):
+        # A chat's held landing must not expire.
+        landing = needing_consent(landing, fields.get("yes_ended", ""))
     for name in filter(fields.get, ("go_ahead", "last_yes", "yes")):
-        row = with_act(row, _yes(fields[name]))
+        landing = with_act(landing, _yes(fields[name]))
     if at := fields.get("refused_at"):
         stop = Act(effect="stop", by=fields.get("stopped_by", ""), at=datetime.fromisoformat(at))
-        row = with_act(row, stop)
+        landing = with_act(landing, stop)
     yes = fields.get("yes")
     is_yes = yes and not yes.get("has_words")  # up to 0.9.1, a review with text could be a yes
     refused = tuple(filter(None, [fields.get("refused")]))
-    return replace(row, yes=_yes(fields["yes"]) if is_yes else None, refused=refused)
+    return replace(landing, yes=_yes(fields["yes"]) if is_yes else None, refused=refused)
 
 
 def _yes(fields: dict[str, Any]) -> Act:
@@ -66,52 +71,52 @@ def _yes(fields: dict[str, Any]) -> Act:
     return msgspec.convert(known | more, Act)
 
 
-def _with_pass(row: Landing) -> Landing:
+def _with_pass(landing: Landing) -> Landing:
     """Fill in `passed`, which nodes up to 0.5.0 drop, for work whose check has passed.
 
-    The time at which it was shown to people is unknown. The row's last change stands in, because
-    that cannot be earlier.
+    The time at which it was shown to people is unknown. The landing's last change stands in,
+    because that cannot be earlier.
     """
-    found = row.check
-    if row.passed is not None or found is None or found.verdict != "passed":
-        return row
-    at = found.at or row.changed_at
-    shown_at = row.changed_at if row.is_shown else None
-    return replace(row, passed=Pass(at=at, shown_at=shown_at))
+    found = landing.check
+    if landing.passed is not None or found is None or found.verdict != "passed":
+        return landing
+    at = found.at or landing.changed_at
+    shown_at = landing.changed_at if landing.is_shown else None
+    return replace(landing, passed=Pass(at=at, shown_at=shown_at))
 
 
-def _from_flags(row: Landing, fields: dict[str, Any]) -> Landing:
+def _from_flags(landing: Landing, fields: dict[str, Any]) -> Landing:
     """Derive the refusal, the claim and the yes from the flags of release 0.4.0."""
     pull = fields.get("pull", {})
-    if pull.get("head", {}).get("is_declined") or row.send_backs:
-        row = with_act(row, Act(effect="stop", by="", at=row.changed_at))
+    if pull.get("head", {}).get("is_declined") or landing.send_backs:
+        landing = with_act(landing, Act(effect="stop", by="", at=landing.changed_at))
     if fields.get("must_claim"):
-        return row
-    if row.is_offered and row.state not in ENDED:
-        row = replace(row, claim=row.head)
+        return landing
+    if landing.is_offered and landing.state not in ENDED:
+        landing = replace(landing, claim=landing.head)
     if not (by := fields.get("approved_by")):
-        return row
+        return landing
     yes = Act(
         effect="yes",
         by=by,
-        commit=row.head,
-        at=row.changed_at,
-        position=max((item.read for item in row.items), default=0),
+        commit=landing.head,
+        at=landing.changed_at,
+        position=max((item.read for item in landing.items), default=0),
         despite=pull.get("outranked", ""),
-        waives=head_of(row).waiver,
+        waives=head_of(landing).waiver,
     )
-    if _has_no_turn_since_its_request(row):
-        return replace(with_act(row, yes), yes=yes)
-    # 0.4.0 kept the yes if a person then wrote "no" and the agent claimed again. The row does not
-    # say when the yes came, so all words on its items end it. Those in a chat are not known.
-    return replace(row, yes=replace(yes, at=NEVER, position=0)) if row.items else row
+    if _has_no_turn_since_its_request(landing):
+        return replace(with_act(landing, yes), yes=yes)
+    # 0.4.0 kept the yes if a person then wrote "no" and the agent claimed again. The landing does
+    # not say when the yes came, so all words on its items end it. Those in a chat are not known.
+    return replace(landing, yes=replace(yes, at=NEVER, position=0)) if landing.items else landing
 
 
-def _has_no_turn_since_its_request(row: Landing) -> bool:
+def _has_no_turn_since_its_request(landing: Landing) -> bool:
     """Whether no turn has answered since the request that a person has approved.
 
     A request's id derives from the last turn that has answered, so it is computed again and
     compared.
     """
-    parts = (row.id, row.source.step, row.head, str(row.requests - 1))
-    return row.answered == run_id_of("approval", *parts)
+    parts = (landing.id, landing.source.step, landing.head, str(landing.requests - 1))
+    return landing.answered == run_id_of("approval", *parts)

@@ -12,7 +12,7 @@ from crewlet.events.bodies import WorkItem
 from crewlet.features.delegation.a2a.channel import Channel
 from crewlet.features.delegation.a2a.store import ChannelStore
 from crewlet.features.landing.checks.lineage.questions import questions_behind
-from crewlet.features.landing.checks.machine.row import Landing, Source
+from crewlet.features.landing.checks.machine.landing import Landing, LastTurn
 from crewlet.framework.feature import Host
 from crewlet.sources.native import TRACKER
 from crewlet.turns.context import event_of_log, log_of_event
@@ -20,33 +20,33 @@ from crewlet.turns.inquiries.rules import reply_id
 from crewlet.turns.messages.cancelled import has_cancelled, is_cancelled_work
 
 
-async def unsettled(host: Host, row: Landing) -> list[Channel]:
+async def unsettled(host: Host, landing: Landing) -> list[Channel]:
     """Return the questions that hold the merge: with no reply yet, or with an unread one.
 
     Closed channels are looked at only if no other holds the merge. A week's worth of them is
     stored, and each can cost a read.
     """
-    channels = await _channels_of(host, row.seat)
+    channels = await _channels_of(host, landing.seat)
     for states in (("open", "answered"), ("closed",)):
         group = (one for one in channels if one.state in states)
-        asked = [one for one in group if await _is_about(host, one, row.source)]
-        if found := [one for one in asked if await _is_unsettled(host, row, one)]:
+        asked = [one for one in group if await _is_about(host, one, landing.source)]
+        if found := [one for one in asked if await _is_unsettled(host, landing, one)]:
             return found
     return []
 
 
-async def missed(host: Host, row: Landing, log: LogState) -> Channel | None:
+async def missed(host: Host, landing: Landing, log: LogState) -> Channel | None:
     """Return a question whose reply the agent never saw, because the turn on it was given up.
 
     QA replies "Do not merge", the model's provider refuses that text, and the turn is abandoned.
     Dev claims the work in a later turn, from which the text is withheld. So a person must decide.
     """
-    later = (turn for turn in log.earlier if turn.at > row.source.began)
+    later = (turn for turn in log.earlier if turn.at > landing.source.began)
     ids = {id for turn in later for id in turn.event_ids if not log.was_answered(id)}
     ids.difference_update(log.event_ids)
-    for channel in await _channels_of(host, row.seat) if ids else ():
+    for channel in await _channels_of(host, landing.seat) if ids else ():
         reply = reply_id(channel.id)
-        if reply in ids and await host.ledger.has(row.seat, reply):  # else it is tried again
+        if reply in ids and await host.ledger.has(landing.seat, reply):  # else it is tried again
             return channel
     return None
 
@@ -56,7 +56,7 @@ async def checkouts_of_task(host: Host, seat: str, task: str) -> set[str]:
 
     A Python handler pushes half of a task and asks QA. The turn on QA's reply gets a new
     checkout, which is named after that reply. The task then has both."""
-    source = Source(conversation=task)
+    source = LastTurn(conversation=task)
     asked = [one for one in await _channels_of(host, seat) if await _is_about(host, one, source)]
     return {task, *(log_of_event(reply_id(one.id)) for one in asked)}
 
@@ -86,7 +86,7 @@ async def cancelled_asker(host: Host, task: str) -> str:
     return ""
 
 
-async def continues(host: Host, seat: str, cause: str, source: Source) -> bool:
+async def continues(host: Host, seat: str, cause: str, source: LastTurn) -> bool:
     """Whether the channel or suspended turn with the id `cause` belongs to the source's task.
 
     Dev gets a task by `crewlet send` and asks QA. That channel names no conversation, so only the
@@ -98,7 +98,7 @@ async def continues(host: Host, seat: str, cause: str, source: Source) -> bool:
     return origin is not None and origin.conversation == source.conversation
 
 
-def came_during(channel: Channel, source: Source) -> bool:
+def came_during(channel: Channel, source: LastTurn) -> bool:
     """Whether the reply is later than the start of the turn that has answered for the branch.
 
     QA replies while Dev's asking turn still runs its check. That turn has not read the reply."""
@@ -110,7 +110,7 @@ async def _channels_of(host: Host, seat: str) -> list[Channel]:
     return [one for one in channels if one.asker == seat]
 
 
-async def _is_about(host: Host, channel: Channel, source: Source) -> bool:
+async def _is_about(host: Host, channel: Channel, source: LastTurn) -> bool:
     """Whether the question was asked in the work of this `source`.
 
     For example, Dev's question on ENG-1 is about the branch of ENG-1, and holds no other.
@@ -120,15 +120,15 @@ async def _is_about(host: Host, channel: Channel, source: Source) -> bool:
     return not channel.asked_in and await continues(host, channel.asker, channel.id, source)
 
 
-async def _is_unsettled(host: Host, row: Landing, channel: Channel) -> bool:
+async def _is_unsettled(host: Host, landing: Landing, channel: Channel) -> bool:
     """Whether the question has no reply yet, or has one that the agent has yet to read."""
-    source = row.source
+    source = landing.source
     if channel.id in source.given_up:
         return False
     if channel.state == "open" or came_during(channel, source):
         return True
-    if channel.reply is None or not host.is_agent_or_program(row.seat):
+    if channel.reply is None or not host.is_agent_or_program(landing.seat):
         return False
     # Each reply gets a turn of its own, so an earlier one may wait behind the turn that answered.
     reply = reply_id(channel.id)
-    return reply not in source.origin.triggers and not await host.ledger.has(row.seat, reply)
+    return reply not in source.origin.triggers and not await host.ledger.has(landing.seat, reply)

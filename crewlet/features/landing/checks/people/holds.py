@@ -3,7 +3,8 @@
 Such a reason is a *hold*. This reads the branch's items from the tracker. It also finds the items
  that no longer ask for it.
 
-`row` is the branch's stored state, and a *position* is the place of a change in the tracker's log.
+`landing` is the branch's stored state, and a *position* is the place of a change in the tracker's
+log.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -15,13 +16,13 @@ from msgspec import Struct
 
 from crewlet.events.ids import named_id
 from crewlet.features.approvals.grammar import read_answer
-from crewlet.features.landing.checks.lineage.sources import Sources
+from crewlet.features.landing.checks.lineage.read_cache import ReadCache
 from crewlet.features.landing.checks.lineage.threads import comments_on
 from crewlet.features.landing.checks.machine import sentences
-from crewlet.features.landing.checks.machine.row import Hold, Item, Landing, new_landing
+from crewlet.features.landing.checks.machine.landing import Hold, Item, Landing, new_landing
 from crewlet.features.landing.checks.people import colleagues
 from crewlet.features.landing.checks.people.items import CLOSED, closer_of, is_work_of
-from crewlet.features.landing.checks.store import LandingStore
+from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.work.tracker.lookup import item_of, note_id, read_item
 from crewlet.features.work.tracker.queries import MAX_PAGE, ItemHistory, OneItem, Show, start_of
 from crewlet.features.work.tracker.reads.questions import HISTORY, SHOW
@@ -42,7 +43,7 @@ from crewlet.turns.messages.cancelled import has_cancelled
 TASK_FIELDS: Final = ("title", "body")
 
 
-class Record(Struct, frozen=True):
+class ItemRecord(Struct, frozen=True):
     """An item's history, and the item with its comments.
 
     `changes` are read first, so each comment among them is also in `item`.
@@ -52,7 +53,7 @@ class Record(Struct, frozen=True):
     item: Detail
 
 
-class Holds:
+class HoldFinder:
     """Reads the items of one seat. Methods raise LogRefusal, Rejected and StoreUnavailable.
 
     With `exact`, a read sees every confirmed write. Without, it is cheaper, but sees only the
@@ -64,13 +65,13 @@ class Holds:
         self._host = host
         self._seat = seat
         self._exact = exact
-        self.sources = Sources(host, exact=exact)
-        self._read = self.sources.read
+        self.reads = ReadCache(host, exact=exact)
+        self._read = self.reads.read
 
-    async def lost(self, row: Landing) -> tuple[str, ...]:
-        """Return the keys of the row's items that no longer ask for the seat's work."""
+    async def lost(self, landing: Landing) -> tuple[str, ...]:
+        """Return the keys of the landing's items that no longer ask for the seat's work."""
         lost = []
-        for known in row.items:
+        for known in landing.items:
             with suppress(Rejected):  # it was purged
                 item = await self.thread(known.key)
                 if item.id == known.id and is_work_of(item, self._seat):
@@ -78,16 +79,16 @@ class Holds:
             lost.append(known.key)
         return tuple(lost)
 
-    async def doubt(self, row: Landing) -> str:
+    async def doubt(self, landing: Landing) -> str:
         """Return why a person must decide whether the work is still wanted, or ''.
 
         Its task may have been stopped or its goal dropped, or an outsider may have asked for it.
         """
-        if await self._has_stopped_task(row):
+        if await self._has_stopped_task(landing):
             return sentences.TASK_STOPPED
-        if asker := await colleagues.cancelled_asker(self._host, row.source.conversation):
+        if asker := await colleagues.cancelled_asker(self._host, landing.source.conversation):
             return f"It was done for a task of {asker} that was cancelled, so a person decides."
-        for key in row.claims:
+        for key in landing.claims:
             item = await self._read(STANDING, OfSeat(key=key, seat=self._seat))
             if goal := _unwanted_goal(item):
                 return sentences.goal_dropped(key, goal.key)
@@ -112,17 +113,17 @@ class Holds:
         """Return the position of the last change to any item of the tracker, or 0."""
         return await self._read(LAST_ACT, Names())
 
-    async def _has_stopped_task(self, row: Landing) -> bool:
-        tasks = [named_id(row.seat, id) for id in row.tasks]
+    async def _has_stopped_task(self, landing: Landing) -> bool:
+        tasks = [named_id(landing.seat, id) for id in landing.tasks]
         for task in tasks:
-            worked = await self._host.ledger.with_result(row.seat, task)
+            worked = await self._host.ledger.with_result(landing.seat, task)
             if worked and worked.result and worked.result.outcome == STOPPED:
                 return True
-        return await has_cancelled(self._host.store, row.seat, tasks)  # this is kept for longer
+        return await has_cancelled(self._host.store, landing.seat, tasks)  # this is kept for longer
 
-    async def finished_goals(self, row: Landing) -> tuple[str, ...]:
+    async def finished_goals(self, landing: Landing) -> tuple[str, ...]:
         """Return the keys of the claimed items whose parts have done their work."""
-        return tuple([key for key in row.claims if await self._is_finished_goal(key)])
+        return tuple([key for key in landing.claims if await self._is_finished_goal(key)])
 
     async def _is_finished_goal(self, key: str) -> bool:
         """Whether all parts are closed, and someone other than this seat has marked one as done.
@@ -141,10 +142,10 @@ class Holds:
         """Return the item with its latest comments."""
         return await self._read(SHOW, Show(key=key))
 
-    async def record(self, key: str) -> Record:
+    async def record(self, key: str) -> ItemRecord:
         """Return all changes of the item, and the item with as many comments as one read gives."""
         changes = await self._changes(key, 0)
-        return Record(changes, await self._read(SHOW, Show(key=key, comments=MAX_PAGE)))
+        return ItemRecord(changes, await self._read(SHOW, Show(key=key, comments=MAX_PAGE)))
 
     async def comment_at(self, key: str, position: int) -> str:
         """Return the number of the comment at a position, or '' unless that is only a comment."""
@@ -156,16 +157,16 @@ class Holds:
         page = await self._read(HISTORY, ItemHistory(key=key, since=token(position - 1), limit=1))
         return {one.field: one for one in page.changes if start_of(one.position) == position}
 
-    async def first(self, row: Landing) -> Hold | None:
+    async def first(self, landing: Landing) -> Hold | None:
         """Return the first thing that the work must wait for, or None.
 
         The items are read last, so that the least time passes between that read and the merge.
         """
-        return await self._colleague(row) or await self.on_items(row)
+        return await self._colleague(landing) or await self.on_items(landing)
 
-    async def on_items(self, row: Landing) -> Hold | None:
+    async def on_items(self, landing: Landing) -> Hold | None:
         """Return the first hold on a claimed item: an open question, a blocker, or unread news."""
-        for known in (one for one in row.items if one.claim):
+        for known in (one for one in landing.items if one.claim):
             item = await self._read(SHOW, Show(key=known.key))
             if hold := next(_open_on(item, self._seat), None):
                 return hold
@@ -174,9 +175,9 @@ class Holds:
                 return Hold("unread", f"{self._seat} to read the news on {item.key}")
         return None
 
-    async def _colleague(self, row: Landing) -> Hold | None:
+    async def _colleague(self, landing: Landing) -> Hold | None:
         """Return a hold if a colleague's reply about the work is missing or still unread."""
-        channels = await colleagues.unsettled(self._host, row)
+        channels = await colleagues.unsettled(self._host, landing)
         return Hold("question", f"an answer from {channels[0].target}") if channels else None
 
     async def read_by(self, turn: Turn, item: Item, began: datetime) -> int:
@@ -213,9 +214,11 @@ class Holds:
 
     async def _for_the_node(self, item: Detail) -> set[int]:
         """Return the positions of the comments that are for the node, and so reach no turn."""
-        rows = await LandingStore(self._host.store).of_item(item.id)
-        own = [row for row in rows if row.seat == self._seat] or [new_landing("", self._seat, "")]
-        judged = [await comments_on(self.sources, row, item.key) for row in own]
+        landings = await LandingStore(self._host.store).of_item(item.id)
+        own = [landing for landing in landings if landing.seat == self._seat] or [
+            new_landing("", self._seat, "")
+        ]
+        judged = [await comments_on(self.reads, landing, item.key) for landing in own]
         return {one.position for posts, _ in judged for one in posts if one.handled != "words"}
 
     async def _unread(self, words: Sequence[int]) -> list[int]:

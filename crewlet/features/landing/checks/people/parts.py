@@ -12,9 +12,9 @@ from actors.admin import Refused
 from crewlet.agents.workspaces.repository import Repository
 from crewlet.features.landing.checks.git.combined import Span, combined
 from crewlet.features.landing.checks.git.diff import ALL_BYTES, FileDiff, PartsDiff
-from crewlet.features.landing.checks.machine.row import Landing
-from crewlet.features.landing.checks.repositories import place_of
-from crewlet.features.landing.checks.store import LandingStore
+from crewlet.features.landing.checks.git.repositories import canonical_url
+from crewlet.features.landing.checks.machine.landing import Landing
+from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.work.tracker.lookup import read_item
 from crewlet.framework.feature import Host
 from crewlet.framework.operation import SHOWN
@@ -29,14 +29,14 @@ async def diff_of_parts(host: Host, key: str, *, binary: bool) -> PartsDiff:
 
     Raises Refused, LogRefusal, StoreUnavailable, SeatBlocked, GitFailed and OSError.
     """
-    rows, keys, has_more = await _landings(host, key)
+    landings, keys, has_more = await _landings(host, key)
     by_repo = defaultdict[str, list[Landing]](list)
-    for row in sorted(rows, key=lambda row: row.changed_at):
-        by_repo[place_of(host, row.repo)].append(row)
+    for landing in sorted(landings, key=lambda landing: landing.changed_at):
+        by_repo[canonical_url(host, landing.repo)].append(landing)
     files: list[FileDiff] = []
     omitted = 0
-    for location, of_repo in by_repo.items():
-        repository = await _repository(host, location, of_repo)
+    for url, of_repo in by_repo.items():
+        repository = await _repository(host, url, of_repo)
         for diff in await combined(repository, await _spans(repository, of_repo), binary=binary):
             files += diff.files
             omitted += diff.more_files
@@ -51,7 +51,7 @@ async def _landings(host: Host, key: str) -> tuple[list[Landing], list[str], boo
 
     Return their branches, the keys of the items that have any, and whether parts were left out.
     """
-    rows: dict[str, Landing] = {}
+    landings: dict[str, Landing] = {}
     keys = []
     unread = deque([key])
     has_more = False
@@ -64,52 +64,52 @@ async def _landings(host: Host, key: str) -> tuple[list[Landing], list[str], boo
         unread += (part.key for part in item.children)
         has_more = has_more or item.child_count > len(item.children)
         found = await LandingStore(host.store).of_item(item.id)
-        if own := [row for row in found if _counts(row, item.state)]:
+        if own := [landing for landing in found if _counts(landing, item.state)]:
             keys.append(item.key)
-            rows |= {row.id: row for row in own}
-    return list(rows.values()), keys, has_more or bool(unread)
+            landings |= {landing.id: landing for landing in own}
+    return list(landings.values()), keys, has_more or bool(unread)
 
 
-def _counts(row: Landing, state: str) -> bool:
+def _counts(landing: Landing, state: str) -> bool:
     """Whether the branch belongs in the goal's diff. `state` is that of the branch's item.
 
     A merged branch does. An unmerged one does not if its item was dropped, or if a colleague of the
     assignee has made it on the side.
     """
-    is_wanted = row.state == "merged" or (state != "dropped" and not row.is_aside)
-    return bool(row.work.files) and is_wanted
+    is_wanted = landing.state == "merged" or (state != "dropped" and not landing.is_aside)
+    return bool(landing.work.files) and is_wanted
 
 
-async def _repository(host: Host, place: str, rows: Sequence[Landing]) -> Repository:
+async def _repository(host: Host, url: str, landings: Sequence[Landing]) -> Repository:
     """Return the node's clone of a repository, fetched if it lacks a commit of these branches.
 
-    `place` is the repository's location, as `place_of` spells it.
+    `url` is the repository's location, as `canonical_url` spells it.
     """
     specs = (one for one in host.company().workspaces.values() if one.repo)
-    spec = next((one for one in specs if place_of(host, one.repo) == place), None)
+    spec = next((one for one in specs if canonical_url(host, one.repo) == url), None)
     if spec is None or (workspaces := host.workspaces()) is None:
-        raise Refused("not_so", f"no seat has the repository of {rows[0].branch} now")
+        raise Refused("not_so", f"no seat has the repository of {landings[0].branch} now")
     repository = await workspaces.repository(spec)
-    for row in rows:
-        if not await repository.has((row.merge and row.merge.commit) or row.head):
+    for landing in landings:
+        if not await repository.has((landing.merge and landing.merge.commit) or landing.head):
             await repository.fetch()  # another node did the work, or the clone has expired
             break
     return repository
 
 
-async def _spans(repository: Repository, rows: Sequence[Landing]) -> list[Span]:
+async def _spans(repository: Repository, landings: Sequence[Landing]) -> list[Span]:
     """Return the commits before and after each change, with the merged changes first.
 
     An unmerged branch is left out if another contains it, as when a part builds on its blocker.
     """
     spans = []
-    for row in rows:
-        for earlier in row.merges:
+    for landing in landings:
+        for earlier in landing.merges:
             spans += await _of_merge(repository, earlier.head, earlier.commit)
-        if row.merge is not None:
-            on_base = await _of_merge(repository, row.head, row.merge.commit)
-            spans += on_base or [(row.work.start, row.head)]
-    unmerged = {row.head: row.work.start for row in rows if row.merge is None}
+        if landing.merge is not None:
+            on_base = await _of_merge(repository, landing.head, landing.merge.commit)
+            spans += on_base or [(landing.work.start, landing.head)]
+    unmerged = {landing.head: landing.work.start for landing in landings if landing.merge is None}
     # `--independent` prints those of the commits that are no ancestor of another.
     heads = await repository.git("merge-base", "--independent", *unmerged) if unmerged else ""
     return [*spans, *((start, head) for head, start in unmerged.items() if head in heads)]

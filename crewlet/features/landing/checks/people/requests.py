@@ -13,9 +13,9 @@ from crewlet.events.ids import derived_id, new_id
 from crewlet.features.approvals.wording import canonical, outcome
 from crewlet.features.landing.checks.machine import sentences
 from crewlet.features.landing.checks.machine.acts import Act
-from crewlet.features.landing.checks.machine.row import Landing
-from crewlet.features.landing.checks.marks.messages import person_named
-from crewlet.features.landing.checks.marks.recorder import Recorder
+from crewlet.features.landing.checks.machine.landing import Landing
+from crewlet.features.landing.checks.recording.messages import person_named
+from crewlet.features.landing.checks.recording.recorder import Recorder
 from crewlet.features.work.tracker.lookup import read_item
 from crewlet.framework.domains.seats import is_agent_or_program
 from crewlet.framework.feature import Host
@@ -42,46 +42,48 @@ def merge_of(run: Run | None) -> Publication | None:
     return publication_of(MERGE, run.request.arguments)
 
 
-async def ask(host: Host, row: Landing, fence: Fence | None) -> None:
-    """Open the row's request to merge, unless it already exists."""
-    if await host.runs.find(row.seat, row.request) is not None:
+async def ask(host: Host, landing: Landing, fence: Fence | None) -> None:
+    """Open the landing's request to merge, unless it already exists."""
+    if await host.runs.find(landing.seat, landing.request) is not None:
         return
     company = host.company()
-    request = replace(_request(row), title=await _title(host, row), agent_said=row.account)
-    await _save_origin(host, row)
+    request = replace(
+        _request(landing), title=await _title(host, landing), agent_said=landing.account
+    )
+    await _save_origin(host, landing)
     await host.runs.ask_person(
-        row.seat,
-        row.request,
-        replace(row.source.origin, node=host.node_id, epoch=fence.epoch if fence else 0),
+        landing.seat,
+        landing.request,
+        replace(landing.source.origin, node=host.node_id, epoch=fence.epoch if fence else 0),
         f"{MERGE} {request.arguments}",
         request,
-        of=company.approvers_of(row.seat),
+        of=company.approvers_of(landing.seat),
         within=timedelta(seconds=company.approvals.expire_s),
     )
 
 
-async def _title(host: Host, row: Landing) -> str:
-    """Return the keys and titles of the row's items, or of the item that it helps with."""
-    keys = filter(None, row.keys or [row.helps])
+async def _title(host: Host, landing: Landing) -> str:
+    """Return the keys and titles of the landing's items, or of the item that it helps with."""
+    keys = filter(None, landing.keys or [landing.helps])
     items = [await read_item(host.state_logs, key, stale=True) for key in keys]
     return "; ".join(f"{item.key}: {item.title}" for item in items if item is not None)
 
 
-def _request(row: Landing) -> Request:
-    """Return the request to merge the row's head. It has the form of a tool call to approve."""
+def _request(landing: Landing) -> Request:
+    """Return the request to merge the landing's head. It has the form of a tool call to approve."""
     asked = Publication(
-        branch=row.branch,
-        start=row.work.start,
-        commit=row.head,
+        branch=landing.branch,
+        start=landing.work.start,
+        commit=landing.head,
         files=(),
-        base=row.base,
-        check=row.check.text if row.check else "",
-        items=tuple(sorted(row.claims)),
-        earlier=max(row.requests - 1, 0),
-        landing=row.id,
-        words=sentences.quotes_of(row),
-    ).with_files(row.work.files)
-    asked = replace(asked, more_files=row.work.file_count - len(asked.files))
+        base=landing.base,
+        check=landing.check.text if landing.check else "",
+        items=tuple(sorted(landing.claims)),
+        earlier=max(landing.requests - 1, 0),
+        landing=landing.id,
+        words=sentences.quotes_of(landing),
+    ).with_files(landing.work.files)
+    asked = replace(asked, more_files=landing.work.file_count - len(asked.files))
     arguments = canonical(msgspec.json.encode(asked).decode())
     return Request(kind="approval", tool=MERGE, arguments=arguments)
 
@@ -89,7 +91,8 @@ def _request(row: Landing) -> Request:
 async def end(host: Host, seat: str, run_id: str, *, is_taken: bool) -> None:
     """End a request to merge. An open one is withdrawn.
 
-    One that a person has answered ends only if that answer `is_taken`, that is, applied to the row.
+    One that a person has answered ends only if that answer `is_taken`, that is, applied to the
+    landing.
     """
     if (run := await host.runs.find(seat, run_id)) is None:
         return
@@ -104,44 +107,52 @@ async def end(host: Host, seat: str, run_id: str, *, is_taken: bool) -> None:
 
 
 async def wake(
-    host: Host, row: Landing, verdict: Verdict | None, text: str = "", advice: str = ""
+    host: Host, landing: Landing, verdict: Verdict | None, text: str = "", advice: str = ""
 ) -> None:
     """Send the work back to its agent: with a person's `verdict`, a `text`, or the failed check.
 
     The message has the form of a long run's end, so it resumes the turn that did the work.
     """
-    request = replace(_request(row), verdict=verdict)
+    request = replace(_request(landing), verdict=verdict)
     if verdict is not None:
         text = outcome(request, verdict)
     elif not text:
-        assert row.check is not None
-        text = sentences.for_agent(row.check, row.base, in_turn=False, is_rebased=row.is_rebased)
-        advice = sentences.advice_for(row.check, row.base, is_rebased=row.is_rebased)
+        assert landing.check is not None
+        text = sentences.for_agent(
+            landing.check, landing.base, in_turn=False, is_rebased=landing.is_rebased
+        )
+        advice = sentences.advice_for(landing.check, landing.base, is_rebased=landing.is_rebased)
     company = host.company()
-    if is_agent_or_program(company, row.seat) and (spec := company.workspaces.get(row.seat)):
+    if is_agent_or_program(company, landing.seat) and (
+        spec := company.workspaces.get(landing.seat)
+    ):
         # Imported here, so that loading this module does not load the tracker.
         from crewlet.features.landing.checks.lineage.reader import read_consent
 
-        automerge = (await read_consent(host, row, exact=False)).automerge if spec.merges else ""
-        text = sentences.with_claim_rule(text, row, spec.merge, automerge)
-        advice = sentences.with_claim_rule(advice, row, spec.merge, automerge).strip()
+        automerge = (
+            (await read_consent(host, landing, exact=False)).automerge if spec.merges else ""
+        )
+        text = sentences.with_claim_rule(text, landing, spec.merge, automerge)
+        advice = sentences.with_claim_rule(advice, landing, spec.merge, automerge).strip()
     run = Run(
-        handle=row.seat,
-        run_id=f"landing-{row.id[:10]}",
-        origin=row.source.origin,
-        opened_at=row.changed_at,
+        handle=landing.seat,
+        run_id=f"landing-{landing.id[:10]}",
+        origin=landing.source.origin,
+        opened_at=landing.changed_at,
         state=RunState.COMPLETED,
         request=request,
     )
-    notice = RunNotice(derived_id(row.id, row.changed_at.isoformat()), row.changed_at, text)
-    await _save_origin(host, row)
+    notice = RunNotice(
+        derived_id(landing.id, landing.changed_at.isoformat()), landing.changed_at, text
+    )
+    await _save_origin(host, landing)
     event = ended(run, notice, advice)
     if verdict is not None:
-        await _mark_reason(host, row, verdict, event.id)
-    await host.queue.publish(topics.inbox(row.seat), event, within_s=PUBLISH_S)
+        await _record_reason(host, landing, verdict, event.id)
+    await host.queue.publish(topics.inbox(landing.seat), event, within_s=PUBLISH_S)
 
 
-async def _mark_reason(host: Host, row: Landing, verdict: Verdict, event_id: str) -> None:
+async def _record_reason(host: Host, landing: Landing, verdict: Verdict, event_id: str) -> None:
     """Store the reason for sending an item back as words, so that a later request quotes it.
 
     Otherwise a colleague could approve the next commit without seeing "not before Friday". A reason
@@ -152,14 +163,16 @@ async def _mark_reason(host: Host, row: Landing, verdict: Verdict, event_id: str
         return
     by = person_named(host.company(), verdict.by)
     reason = Act(effect="words", by=by, at=verdict.at, event_id=event_id, operation="run.answer")
-    for key in row.claims or row.keys:
-        await recorder.mark(row.seat, f"{TRACKER}:{key}", reason)
+    for key in landing.claims or landing.keys:
+        await recorder.record(landing.seat, f"{TRACKER}:{key}", reason)
 
 
-async def _save_origin(host: Host, row: Landing) -> None:
-    """Store the conversation of the row's turn, and whether only insiders took part in it.
+async def _save_origin(host: Host, landing: Landing) -> None:
+    """Store the conversation of the landing's turn, and whether only insiders took part in it.
 
     A turn that resumes the work reads that.
     """
-    origin = Origin(row.source.conversation, row.source.is_trusted)
-    await save_origin(host.store, row.seat, row.source.origin.turn_id, origin, host.clock.now())
+    origin = Origin(landing.source.conversation, landing.source.is_trusted)
+    await save_origin(
+        host.store, landing.seat, landing.source.origin.turn_id, origin, host.clock.now()
+    )

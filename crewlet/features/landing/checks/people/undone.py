@@ -8,9 +8,9 @@ from contextlib import suppress
 from typing import Final
 
 from crewlet.errors import StoreUnavailable
-from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.machine.undo import Target
-from crewlet.features.landing.checks.store import LandingStore
+from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.work.tracker.lookup import read_item
 from crewlet.features.work.tracker.records import NO_REASON, UndoStep
 from crewlet.framework.feature import Host
@@ -40,21 +40,21 @@ async def note_undone(host: Host, repo: str, targets: Sequence[Target], commit: 
     store = LandingStore(host.store)
     for one in targets:
         await store.add_undone(repo, one, host.clock.now())
-        for row in await store.of_item(one.id):
-            if row.undo is not None and one.merges:
-                for back in row.undo.targets:
+        for landing in await store.of_item(one.id):
+            if landing.undo is not None and one.merges:
+                for back in landing.undo.targets:
                     await _restore(host, back.key, commit, sorted(back.merges))
         await _note(host, _BY_NODE, one.key, "undone", " ".join(sorted(one.merges)), commit)
 
 
-async def after_merge(host: Host, row: Landing) -> None:
-    """Note what the row's merge has undone, and that its own items have work on the base again."""
-    if row.merge is None:
+async def after_merge(host: Host, landing: Landing) -> None:
+    """Note what the merge has undone, and that its own items have work on the base again."""
+    if landing.merge is None:
         return
-    if row.undo is not None and not row.merges:  # later work on its branch is no revert
-        await note_undone(host, row.repo, row.undo.targets, row.merge.commit)
-    for key in row.keys:
-        await _restore(host, key, row.merge.commit)
+    if landing.undo is not None and not landing.merges:  # later work on its branch is no revert
+        await note_undone(host, landing.repo, landing.undo.targets, landing.merge.commit)
+    for key in landing.keys:
+        await _restore(host, key, landing.merge.commit)
 
 
 async def _restore(host: Host, key: str, commit: str, merges: Sequence[str] = ()) -> None:

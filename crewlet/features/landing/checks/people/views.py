@@ -1,19 +1,19 @@
 """Describes an item's branches and their verdicts for `crewlet work show` and the dashboard.
 
-It reads their stored rows, and the records of older releases that have no row yet.
+It reads their stored landings, and the records of older releases that have no landing yet.
 """
 
 from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
+from crewlet.features.landing.checks.git.repositories import is_same_repo
 from crewlet.features.landing.checks.machine.acts import Act
 from crewlet.features.landing.checks.machine.evidence import ReadWords, Work
-from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.machine.sentences import not_quoted, quote_of
 from crewlet.features.landing.checks.people.items import CLOSED
-from crewlet.features.landing.checks.repositories import is_same_repo
-from crewlet.features.landing.checks.store import LandingStore
+from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.landing.checks.upgrade_work import is_newer, read_work
 from crewlet.framework.feature import Host
 
@@ -23,11 +23,11 @@ if TYPE_CHECKING:
 
 async def work_of(host: Host, item: Detail) -> list[Work]:
     """Return the item's branches, the latest change first. Raises StoreUnavailable."""
-    rows = await LandingStore(host.store).of_item(item.id)
-    found = {row.branch: view_of(host, row) for row in rows}
-    for row in rows:
-        if await _can_be_restored(host, row, item):
-            found[row.branch] = _with_choices(host, found[row.branch], is_mergeable=True)
+    landings = await LandingStore(host.store).of_item(item.id)
+    found = {landing.branch: view_of(host, landing) for landing in landings}
+    for landing in landings:
+        if await _can_be_restored(host, landing, item):
+            found[landing.branch] = _with_choices(host, found[landing.branch], is_mergeable=True)
     for key in item.all_keys:
         for work in await read_work(host.store, key):
             if is_newer(work, found.get(work.branch)):
@@ -36,18 +36,18 @@ async def work_of(host: Host, item: Detail) -> list[Work]:
     return [work for work in found.values() if work.files or work.unpushed or work.check]
 
 
-async def _can_be_restored(host: Host, row: Landing, item: Detail) -> bool:
+async def _can_be_restored(host: Host, landing: Landing, item: Detail) -> bool:
     """Whether a yes could bring back passed work that was withdrawn or sent back.
 
-    `row` may be only the item's old copy of a branch that has gone on without it. No yes merges
+    `landing` may be only the item's old copy of a branch that has gone on without it. No yes merges
     that.
     """
-    spec = host.company().workspaces.get(row.seat)
-    if not row.is_set_aside or item.state in CLOSED or spec is None:
+    spec = host.company().workspaces.get(landing.seat)
+    if not landing.is_set_aside or item.state in CLOSED or spec is None:
         return False
-    return is_same_repo(host, spec.repo, row.repo) and row == await LandingStore(host.store).get(
-        row.id
-    )
+    return is_same_repo(host, spec.repo, landing.repo) and landing == await LandingStore(
+        host.store
+    ).get(landing.id)
 
 
 async def help_on(host: Host, item: Detail) -> list[Work]:
@@ -56,34 +56,39 @@ async def help_on(host: Host, item: Detail) -> list[Work]:
     A yes on the item merges none of it.
     """
     store = LandingStore(host.store)
-    rows = {row.id: row for key in item.all_keys for row in await store.asked_on(key)}
+    landings = {
+        landing.id: landing for key in item.all_keys for landing in await store.asked_on(key)
+    }
     return [
-        replace(view_of(host, row), mergeable=False)
-        for row in sorted(rows.values(), key=lambda row: row.changed_at, reverse=True)
-        if row.has_edits or row.check
-        if all(one.id != item.id for one in row.items)
+        replace(view_of(host, landing), mergeable=False)
+        for landing in sorted(
+            landings.values(), key=lambda landing: landing.changed_at, reverse=True
+        )
+        if landing.has_edits or landing.check
+        if all(one.id != item.id for one in landing.items)
     ]
 
 
-def view_of(host: Host, row: Landing) -> Work:
-    """Return the row's work, with its state and what it waits for, as people are shown it."""
+def view_of(host: Host, landing: Landing) -> Work:
+    """Return the landing's work, with its state and what it waits for, as people are shown it."""
     work = replace(
-        row.work,
-        state=row.state,
-        base=row.base,
-        answer=row.account,
-        reason=row.reason,
+        landing.work,
+        state=landing.state,
+        base=landing.base,
+        answer=landing.account,
+        reason=landing.reason,
         words=tuple(
-            as_read(one, text=quote_of(one) if one.is_cut else "") for one in row.words or ()
+            as_read(one, text=quote_of(one) if one.is_cut else "") for one in landing.words or ()
         ),
-        not_quoted=not_quoted(row),
-        automerge=row.automerge,
-        waits_for=row.waits_for,
-        pull_request=row.pull.url if row.pull else "",
-        approved=row.state in ("approved", "submitted") and bool(row.approved_by),
+        not_quoted=not_quoted(landing),
+        automerge=landing.automerge,
+        waits_for=landing.waits_for,
+        pull_request=landing.pull.url if landing.pull else "",
+        approved=landing.state in ("approved", "submitted") and bool(landing.approved_by),
     )
-    needs_forge = row.hold is not None and row.hold.code == "review"  # a yes here would not help
-    return _with_choices(host, work, is_mergeable=row.is_mergeable and not needs_forge)
+    # A yes here would not help.
+    needs_forge = landing.hold is not None and landing.hold.code == "review"
+    return _with_choices(host, work, is_mergeable=landing.is_mergeable and not needs_forge)
 
 
 def as_read(act: Act, reader: str = "", *, text: str = "") -> ReadWords:

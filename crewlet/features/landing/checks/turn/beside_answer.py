@@ -1,21 +1,21 @@
 """Writes the lines that the node adds to an agent's answer after a check. No I/O.
 
 The lines give the check's result, what the turn has pushed, and the next step. In the functions,
-`row` is the branch's stored state, `found` is the check's result, and `pushed` is the finished line
-about the push.
+`landing` is the branch's stored state, `found` is the check's result, and `pushed` is the finished
+line about the push.
 """
 
 from crewlet.common.wording import CHECK_FAILED, argument
-from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.machine.verdict import NOT_CHECKED, Finding
 
 
-def whole(row: Landing, found: Finding, pushed: str) -> str:
+def whole(landing: Landing, found: Finding, pushed: str) -> str:
     """Return all the lines, for a person who sees only the answer, as in a terminal."""
-    return _lines(found.text, pushed, _next_step(row))
+    return _lines(found.text, pushed, _next_step(landing))
 
 
-def short(row: Landing, found: Finding, pushed: str) -> str:
+def short(landing: Landing, found: Finding, pushed: str) -> str:
     """Return a shorter form for a comment on the item, or '' if the whole form is needed there.
 
     It is enough when the node also posts a request to merge or a question about the failure, which
@@ -23,21 +23,21 @@ def short(row: Landing, found: Finding, pushed: str) -> str:
     otherwise. It still names the commit, because a goal's lead is given only the answers about a
     part's last commit.
     """
-    if row.state == "waiting" and found.reported == "passed":
+    if landing.state == "waiting" and found.reported == "passed":
         return f"Check passed on {found.head[:7]}."
-    if row.state == "waiting" and found.reported == NOT_CHECKED:
+    if landing.state == "waiting" and found.reported == NOT_CHECKED:
         return f"Not checked: no test ran on {found.head[:7]}."
-    is_left_to_person = row.state == "failed" and row.mender == "person"
+    is_left_to_person = landing.state == "failed" and landing.mender == "person"
     if is_left_to_person and found.verdict == "failed":
-        return _lines(f"{CHECK_FAILED} on {found.head[:7]}.", pushed, _next_step(row))
+        return _lines(f"{CHECK_FAILED} on {found.head[:7]}.", pushed, _next_step(landing))
     return ""
 
 
-def _next_step(row: Landing) -> str:
-    if row.state == "waiting":
-        return f"To merge it: crewlet approve {argument(row.request)}"
-    if row.state == "failed" and row.waits_for:
-        return f"It waits for {row.waits_for}, and is then checked again."
+def _next_step(landing: Landing) -> str:
+    if landing.state == "waiting":
+        return f"To merge it: crewlet approve {argument(landing.request)}"
+    if landing.state == "failed" and landing.waits_for:
+        return f"It waits for {landing.waits_for}, and is then checked again."
     return ""
 
 

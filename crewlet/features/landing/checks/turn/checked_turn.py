@@ -21,9 +21,9 @@ from crewlet.errors import CrewletError
 from crewlet.features.landing.checks import upgrade
 from crewlet.features.landing.checks.git.trial import Trials, workspaces_of
 from crewlet.features.landing.checks.git.work import work_on
-from crewlet.features.landing.checks.keeper import Keeper
 from crewlet.features.landing.checks.machine import inputs
-from crewlet.features.landing.checks.machine.row import Item, Landing
+from crewlet.features.landing.checks.machine.landing import Item, Landing
+from crewlet.features.landing.checks.merging.controller import LandingController
 from crewlet.features.landing.checks.turn.finish import asked_on_item
 from crewlet.features.landing.checks.turn.reading import note_reading
 from crewlet.features.landing.checks.turn.review import AnswerReview
@@ -41,9 +41,9 @@ log = structlog.get_logger(__name__)
 class CheckedTurn:
     """One attempt at a turn, with its checks. `call` runs the seat's handler."""
 
-    def __init__(self, keeper: Keeper, call: Call, spec: WorkspaceSpec) -> None:
-        self._keeper = keeper
-        self._host = keeper.host
+    def __init__(self, controller: LandingController, call: Call, spec: WorkspaceSpec) -> None:
+        self._controller = controller
+        self._host = controller.host
         self._call = call
         self._spec = spec
 
@@ -74,35 +74,38 @@ class CheckedTurn:
             if (branch := state_of(turn).branch) is not None:
                 await self._record(turn, branch)
             if isinstance(outcome, Suspend) and self._spec.check:
-                await note_reading(self._keeper, turn, (await agent_session(turn)).log)
+                await note_reading(self._controller, turn, (await agent_session(turn)).log)
         except (CrewletError, GitFailed, OSError) as error:
             log.warning("work_not_recorded", seat=turn.seat.handle, error=str(error))
         return outcome
 
     async def _record(self, turn: Turn, branch: Branch) -> None:
-        """Store in the branch's row what the turn has pushed, or has left unpushed."""
-        row = await self._row(turn, branch)
-        if self._spec.merges and not set(branch.starts) <= set(row.starts):  # the turn has fetched
-            row = await self._keeper.apply(row, inputs.Started(row.base, branch.starts))
-        if not (branch.head or branch.unpushed or row.work.unpushed):
+        """Store in the branch's landing what the turn has pushed, or has left unpushed."""
+        landing = await self._landing(turn, branch)
+        if self._spec.merges and not set(branch.starts) <= set(landing.starts):
+            # The turn has fetched.
+            landing = await self._controller.apply(
+                landing, inputs.Started(landing.base, branch.starts)
+            )
+        if not (branch.head or branch.unpushed or landing.work.unpushed):
             return
-        work = structs.replace(row.work, unpushed=branch.unpushed_and_why)
-        if branch.head != row.head:
+        work = structs.replace(landing.work, unpushed=branch.unpushed_and_why)
+        if branch.head != landing.head:
             repository = await workspaces_of(turn).repository(self._spec)
             work = await work_on(branch, turn.seat.handle, repository)
         key = item_of(turn)
         item = await read_item(self._host.state_logs, key, stale=True) if key else None
         items = (Item(key, item.id),) if item else ()
         # `has_outsider` was stored at the turn's start, but a merge since then has cleared it.
-        has_edited = bool(branch.unpushed) or branch.head not in ("", row.head)
+        has_edited = bool(branch.unpushed) or branch.head not in ("", landing.head)
         has_outsider = has_edited and lets_outsider_write(self._host.company(), turn, self._spec)
         if has_edited and (asked := asked_on_item(turn)):
-            await self._keeper.store.note_asked(asked, row.id)
-        await self._keeper.apply(row, inputs.Pushed(work, items, has_outsider=has_outsider))
+            await self._controller.store.note_asked(asked, landing.id)
+        await self._controller.apply(landing, inputs.Pushed(work, items, has_outsider=has_outsider))
 
-    async def _row(self, turn: Turn, branch: Branch) -> Landing:
+    async def _landing(self, turn: Turn, branch: Branch) -> Landing:
         return await upgrade.row_of_branch(
-            self._keeper, branch.name, item_of(turn), self._spec.repo
+            self._controller, branch.name, item_of(turn), self._spec.repo
         )
 
     async def _review(self, turn: Turn, log: ConversationLog) -> str:
@@ -114,8 +117,8 @@ class CheckedTurn:
             # The retry prepares the checkout anew, and holds the seat if that is the cause.
             raise Damaged(f"the work cannot be checked: {state.work}")
         try:
-            await note_reading(self._keeper, turn, log)
-            review = AnswerReview(self._keeper, turn, log, await self._row(turn, branch))
+            await note_reading(self._controller, turn, log)
+            review = AnswerReview(self._controller, turn, log, await self._landing(turn, branch))
             return await review.run(branch)
         except inputs.Stale as error:
             state.work = f"No verdict: {error}.\n{state.work}"

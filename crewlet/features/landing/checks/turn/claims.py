@@ -13,17 +13,17 @@ from crewlet.agents.conversation.memory.conversation_log import ConversationLog
 from crewlet.agents.turn_workspace import open_workspace
 from crewlet.company import Company
 from crewlet.company.sections.workspace import WorkspaceSpec
-from crewlet.features.landing.checks.by_hand import is_merged_or_deleted
 from crewlet.features.landing.checks.git.trial import named
-from crewlet.features.landing.checks.keeper import Keepers
 from crewlet.features.landing.checks.machine import sentences
 from crewlet.features.landing.checks.machine.evidence import Work
 from crewlet.features.landing.checks.machine.inputs import Stale, TakingBack
-from crewlet.features.landing.checks.machine.row import Move
+from crewlet.features.landing.checks.machine.landing import Move
 from crewlet.features.landing.checks.machine.verdict import NO_ITEM, CheckNote
+from crewlet.features.landing.checks.merging.by_hand import is_merged_or_deleted
+from crewlet.features.landing.checks.merging.controller import LandingControllers
 from crewlet.features.landing.checks.people.items import CLOSED, assigner_of, is_work_of, may_reopen
 from crewlet.features.landing.checks.people.views import work_of
-from crewlet.features.landing.checks.store import LandingStore
+from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.work.tracker.gate import StateGate
 from crewlet.features.work.tracker.lookup import item_of, read_item
 from crewlet.framework.feature import Host
@@ -80,28 +80,28 @@ class Claims(StateGate):
     async def _without_settled(self, item: Detail, handle: str, work: list[Work]) -> list[Work]:
         """Leave out the colleagues' branches that a person has merged or deleted with git."""
         theirs = [one.branch for one in work if _is_colleagues(one, handle)]
-        for row in await LandingStore(self._host.store).of_item(item.id) if theirs else ():
-            if row.branch in theirs and await is_merged_or_deleted(self._host, row):
-                work = [one for one in work if one.branch != row.branch]
+        for landing in await LandingStore(self._host.store).of_item(item.id) if theirs else ():
+            if landing.branch in theirs and await is_merged_or_deleted(self._host, landing):
+                work = [one for one in work if one.branch != landing.branch]
         return work
 
     async def moved_back(self, turn: Turn, key: str) -> None:
         """Note the agent's move on each of its branches for the item, not only on this turn's."""
         handle = turn.seat.handle
-        keepers = self._host.find(Keepers)
-        if keepers is None or handle not in _checked(self._host.company()):
+        controllers = self._host.find(LandingControllers)
+        if controllers is None or handle not in _checked(self._host.company()):
             return
-        keeper = keepers.of(handle, fence_of(turn))
+        controller = controllers.of(handle, fence_of(turn))
         item = await read_item(self._host.state_logs, key, stale=True)
         move = Move(
             key, handle, self._host.clock.now(), turn_key_of((await agent_session(turn)).log)
         )
-        for row in await keeper.store.of_item(item.id) if item else []:
+        for landing in await controller.store.of_item(item.id) if item else []:
             # A closed pull request can be reopened.
-            may_go_on = row.is_open or row.pull is not None
-            if row.seat == handle and may_go_on and row.is_stopped_by(key):
-                with suppress(Stale):  # a new assignee has taken the row
-                    await keeper.apply(row, TakingBack(move))
+            may_go_on = landing.is_open or landing.pull is not None
+            if landing.seat == handle and may_go_on and landing.is_stopped_by(key):
+                with suppress(Stale):  # a new assignee has taken the landing
+                    await controller.apply(landing, TakingBack(move))
 
     async def closed(self, key: str) -> str:
         item = await read_item(self._host.state_logs, key, stale=True)
@@ -141,7 +141,7 @@ class Claims(StateGate):
 
 
 def turn_key_of(log: ConversationLog) -> str:
-    """Return a key of the running turn, equal in all its attempts. Rows store it as `step`."""
+    """Return a key of the running turn, equal in all its attempts. Landings store it as `step`."""
     return f"{log.id}:{log.start}"
 
 

@@ -12,9 +12,9 @@ from crewlet.agents.turn_workspace import spec_of
 from crewlet.events.bodies import WorkItem
 from crewlet.features.landing.checks.machine import sentences
 from crewlet.features.landing.checks.machine.verdict import NO_ITEM
-from crewlet.features.landing.checks.marks.recorder import consent_at_start
 from crewlet.features.landing.checks.people.colleagues import item_behind
-from crewlet.features.landing.checks.store import LandingStore
+from crewlet.features.landing.checks.recording.recorder import consent_at_start
+from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.landing.checks.turn.claims import can_mend, has_checkout, note_claim
 from crewlet.features.work.tracker.lookup import item_of
 from crewlet.framework.feature import Host
@@ -56,9 +56,9 @@ async def helped_item(host: Host, turn: Turn) -> WorkItem | None:
         return None
     task = (await origin_of(host.store, turn)).conversation
     # The branch's stored state is tried first, because it outlasts the question's record.
-    for row in await LandingStore(host.store).help_for(task):
-        if row.helps and row.source.conversation == task:
-            return WorkItem(backend=TRACKER, id=row.helps)
+    for landing in await LandingStore(host.store).help_for(task):
+        if landing.helps and landing.source.conversation == task:
+            return WorkItem(backend=TRACKER, id=landing.helps)
     return await item_behind(host, task)
 
 

@@ -5,13 +5,13 @@ Otherwise a correction that a colleague asks for would start from the base, with
 
 from crewlet.agents.workspaces.service import Workspaces, branch_of, conversation_of
 from crewlet.company.sections.workspace import WorkspaceSpec
-from crewlet.features.landing.checks.keeper import Keeper
+from crewlet.features.landing.checks.merging.controller import LandingController
 from crewlet.turns.context import conversation_in
 from crewlet.turns.contract.turn import Turn, state_of
 
 
 async def find_help_branch(
-    keeper: Keeper, workspaces: Workspaces, turn: Turn, spec: WorkspaceSpec
+    controller: LandingController, workspaces: Workspaces, turn: Turn, spec: WorkspaceSpec
 ) -> None:
     """Set the turn's branch if it works for a colleague's item. Raises SeatBlocked.
 
@@ -22,8 +22,8 @@ async def find_help_branch(
     handle = turn.seat.handle
     task = conversation_of(turn)
     if (item := turn.work_item) is None:  # help that is sent back has lost its item
-        rows = await keeper.store.help_for(task)
-        sent_back = (row.branch for row in rows if row.seat == handle)
+        landings = await controller.store.help_for(task)
+        sent_back = (landing.branch for landing in landings if landing.seat == handle)
         state_of(turn).item_branch = next(sent_back, "")
     elif turn.delegation_chain and not await workspaces.has_begun(turn, spec, task):
         state_of(turn).item_branch = branch_of(handle, f"help:{item.id}")

@@ -10,11 +10,11 @@ from datetime import datetime
 from crewlet.agents.conversation.memory.conversation_log import ConversationLog
 from crewlet.agents.workspaces.service import conversation_of
 from crewlet.features.coding.tools.report import was_sent_back
-from crewlet.features.landing.checks.keeper import Keeper
 from crewlet.features.landing.checks.machine.inputs import Read, Stale
-from crewlet.features.landing.checks.machine.row import Item
-from crewlet.features.landing.checks.moves import take_moves
-from crewlet.features.landing.checks.people.holds import Holds
+from crewlet.features.landing.checks.machine.landing import Item
+from crewlet.features.landing.checks.merging.controller import LandingController
+from crewlet.features.landing.checks.merging.moves import take_moves
+from crewlet.features.landing.checks.people.holds import HoldFinder
 from crewlet.features.work.tracker.lookup import item_of, read_item
 from crewlet.framework.feature import Host
 from crewlet.turns.context import confirm
@@ -30,7 +30,7 @@ async def item_for(host: Host, turn: Turn, log: ConversationLog, key: str) -> tu
     """Return the item with how far the turn has read it, as a tuple that is empty without one."""
     if not key or (item := await read_item(host.state_logs, key, stale=True)) is None:
         return ()
-    holds = Holds(host, turn.seat.handle, exact=False)
+    holds = HoldFinder(host, turn.seat.handle, exact=False)
     return (Item(key, item.id, read=await holds.read_by(turn, Item(key, item.id), began(log))),)
 
 
@@ -44,23 +44,23 @@ async def heard_by(host: Host, turn: Turn, log: ConversationLog, key: str) -> tu
     return (len(log.state.event_ids) + was_sent_back(log), *(item.read for item in items))
 
 
-async def note_reading(keeper: Keeper, turn: Turn, log: ConversationLog) -> None:
+async def note_reading(controller: LandingController, turn: Turn, log: ConversationLog) -> None:
     """Store how far the turn has read its item, on each of the seat's branches for that item.
 
     That includes a branch that was made in a chat.
     """
     await confirm(turn)  # this also records which of people's notes the turn has read
-    holds = Holds(keeper.host, keeper.seat, exact=False)
-    for row in list(keeper.rows.values()):
-        if conversation_of(turn) in row.conversations:
+    holds = HoldFinder(controller.host, controller.seat, exact=False)
+    for landing in list(controller.landings.values()):
+        if conversation_of(turn) in landing.conversations:
             with suppress(Stale):
                 # Apply moves of the item back to `todo` or `doing` now. Once the item counts as
                 # read, they are no longer found.
-                await take_moves(keeper, row)
-        for item in (one for one in row.items if one.key == item_of(turn)):
+                await take_moves(controller, landing)
+        for item in (one for one in landing.items if one.key == item_of(turn)):
             read = await holds.read_by(turn, item, began(log))
             if read > item.read:
                 words = await holds.words(item.key, item.read)
                 had_words = any(one <= read for one in words)
-                with suppress(Stale):  # a new assignee has taken the row
-                    await keeper.apply(row, Read(item.key, read, had_words))
+                with suppress(Stale):  # a new assignee has taken the landing
+                    await controller.apply(landing, Read(item.key, read, had_words))

@@ -12,57 +12,72 @@ from crewlet.agents.workspaces.clone import HEADS
 from crewlet.agents.workspaces.repository import Repository
 from crewlet.agents.workspaces.service import origin_of
 from crewlet.company.sections.workspace import WorkspaceSpec
+from crewlet.features.landing.checks.git.repositories import is_same_repo
 from crewlet.features.landing.checks.git.reverting import applied, commit_as, merged, tree_of
 from crewlet.features.landing.checks.git.trial import workspaces_of
-from crewlet.features.landing.checks.keeper import Keeper
 from crewlet.features.landing.checks.machine import inputs, sentences
-from crewlet.features.landing.checks.machine.row import Item, Landing
-from crewlet.features.landing.checks.merges import Merge, change_of, merges_of, newest_first
+from crewlet.features.landing.checks.machine.landing import Item, Landing
+from crewlet.features.landing.checks.merging.controller import LandingController
+from crewlet.features.landing.checks.merging.history import (
+    Merge,
+    change_of,
+    merges_of,
+    newest_first,
+)
 from crewlet.features.landing.checks.people.items import CLOSED
-from crewlet.features.landing.checks.repositories import is_same_repo
 from crewlet.features.work.tracker.results import Detail, Undone
 from crewlet.turns.contract.branch import listed, shown
 from crewlet.turns.contract.turn import Turn, state_of
 
 
-async def reapply(keeper: Keeper, turn: Turn, spec: WorkspaceSpec, item: Detail) -> None:
+async def reapply(
+    controller: LandingController, turn: Turn, spec: WorkspaceSpec, item: Detail
+) -> None:
     """Tell the turn of its item's undo, and give the assignee of an open item that work again.
 
-    Raises as `Keeper` and `Repository`.
+    Raises as `LandingController` and `Repository`.
     """
     if not item.undone:
         return
     state = state_of(turn)
     state.taken_out = sentences.was_undone(item.key, item.undone)
-    found = await merges_of(keeper.host, [Item(item.key, item.id)])
+    found = await merges_of(controller.host, [Item(item.key, item.id)])
     undone = (one for one in found if one.commit in item.undone.merges)
-    if not (merges := [x for x in undone if is_same_repo(keeper.host, x.row.repo, spec.repo)]):
+    if not (
+        merges := [x for x in undone if is_same_repo(controller.host, x.landing.repo, spec.repo)]
+    ):
         return
-    if item.state in CLOSED or item.assignee != keeper.seat or not spec.merges:
+    if item.state in CLOSED or item.assignee != controller.seat or not spec.merges:
         state.taken_out += f" {sentences.NOT_REAPPLIED}"  # a push would reopen a closed item
         return
     repository = await workspaces_of(turn).repository(spec)
-    blank = await keeper.blank_row(spec.repo, state.item_branch, item.key)
+    blank = await controller.blank_landing(spec.repo, state.item_branch, item.key)
     with suppress(inputs.Stale):  # another seat has the branch
-        row = await keeper.apply(blank)
-        author = origin_of(turn.seat, repository.url, row.branch)
-        note = await _Reapplying(keeper, repository, row, author).run(merges, item.undone)
+        landing = await controller.apply(blank)
+        author = origin_of(turn.seat, repository.url, landing.branch)
+        note = await _Reapplying(controller, repository, landing, author).run(merges, item.undone)
         state.taken_out += f" {note}"
 
 
 class _Reapplying:
-    def __init__(self, keeper: Keeper, repository: Repository, row: Landing, author: Origin):
-        self._keeper = keeper
+    def __init__(
+        self,
+        controller: LandingController,
+        repository: Repository,
+        landing: Landing,
+        author: Origin,
+    ):
+        self._controller = controller
         self._repository = repository
-        self._row = row
+        self._landing = landing
         self._author = author
 
     async def run(self, merges: list[Merge], undone: Undone) -> str:
         """Push the work to the branch, unless it has begun anew since. Return what to tell."""
-        repository, row = self._repository, self._row
-        base_name = row.base or merges[-1].row.base
-        refs = await repository.fetch(base_name, row.branch)
-        base, tip = refs.get(HEADS + base_name, ""), refs.get(HEADS + row.branch, "")
+        repository, landing = self._repository, self._landing
+        base_name = landing.base or merges[-1].landing.base
+        refs = await repository.fetch(base_name, landing.branch)
+        base, tip = refs.get(HEADS + base_name, ""), refs.get(HEADS + landing.branch, "")
         merges = (await newest_first(repository, base, merges))[::-1] if base else []
         spans = [span for one in merges if (span := await change_of(repository, one, base))]
         if not spans or len(spans) < len(merges):
@@ -79,9 +94,9 @@ class _Reapplying:
         commit = head = await commit_as(repository, self._author, result.tree, [base], message)
         if has_later_work and not (head := await self._with_later_work(work, tip, commit)):
             return f"{sentences.NOT_REAPPLIED} {sentences.where_undone(spans)}"
-        await self._keeper.apply(row, inputs.Reapplied(commit))
-        await self._keeper.check_fence()
-        await repository.push(row.branch, tip, head)
+        await self._controller.apply(landing, inputs.Reapplied(commit))
+        await self._controller.check_fence()
+        await repository.push(landing.branch, tip, head)
         return sentences.reapplied(commit, listed([shown(path) for path in result.conflicts]))
 
     async def _with_later_work(self, work: MergedWork, tip: str, commit: str) -> str:
@@ -91,13 +106,13 @@ class _Reapplying:
         result = await merged(self._repository, tip, commit)
         if result.conflicts:
             return ""
-        message = f"Merge {commit[:12]} into {self._row.branch}"
+        message = f"Merge {commit[:12]} into {self._landing.branch}"
         return await commit_as(self._repository, self._author, result.tree, [tip, commit], message)
 
 
 def _message(merges: list[Merge]) -> str:
     """Return the commit's message. Its subject becomes the title of a pull request."""
-    work = merges[-1].row.work
+    work = merges[-1].landing.work
     subject = work.commits[0].subject if work.commits else work.branch
     name = subject.removeprefix('Reapply "').removesuffix('"') if "Reapply" in subject else subject
     lines = (f"This reapplies commit {one.commit}." for one in merges)

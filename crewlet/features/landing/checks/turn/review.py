@@ -3,7 +3,7 @@
 It stores what the turn has called finished (its *claims*), and has the branch checked. A failure,
 or a reminder to call new work finished, is new input for the same turn.
 
-`row` is the branch's stored state, and `note` is what this turn remembers across a crash.
+`landing` is the branch's stored state, and `note` is what this turn remembers across a crash.
 """
 
 from datetime import datetime
@@ -25,18 +25,18 @@ from crewlet.common.redaction import redacted_for_storage
 from crewlet.common.wording import CHECK_FAILED
 from crewlet.features.approvals.approvals import origin_of_request
 from crewlet.features.coding.tools.loss import loss_in
+from crewlet.features.landing.checks.git.repositories import is_same_repo
 from crewlet.features.landing.checks.git.trial import Ran, Tips
 from crewlet.features.landing.checks.judging.judge import unchanged
-from crewlet.features.landing.checks.keeper import Keeper
 from crewlet.features.landing.checks.lineage.reader import read_consent
 from crewlet.features.landing.checks.machine import inputs, retries, sentences
-from crewlet.features.landing.checks.machine.row import NEVER, Landing, Source
+from crewlet.features.landing.checks.machine.landing import NEVER, Landing, LastTurn
 from crewlet.features.landing.checks.machine.verdict import NO_ITEM, CheckNote, Finding
-from crewlet.features.landing.checks.marks.recorder import consent_at_start
-from crewlet.features.landing.checks.merge import Merger
+from crewlet.features.landing.checks.merging.controller import LandingController
+from crewlet.features.landing.checks.merging.merger import Merger
 from crewlet.features.landing.checks.people.colleagues import checkouts_of_task, missed
-from crewlet.features.landing.checks.people.holds import Holds
-from crewlet.features.landing.checks.repositories import is_same_repo
+from crewlet.features.landing.checks.people.holds import HoldFinder
+from crewlet.features.landing.checks.recording.recorder import consent_at_start
 from crewlet.features.landing.checks.turn import beside_answer
 from crewlet.features.landing.checks.turn.claims import can_mend, turn_key_of
 from crewlet.features.landing.checks.turn.reading import began, heard_by, item_for
@@ -56,22 +56,24 @@ CLAIM_AFTER_LOSS: Final = (
 class AnswerReview:
     """Handles one answer. Each step is safe to repeat. Methods raise as those of `Merger`."""
 
-    def __init__(self, keeper: Keeper, turn: Turn, log: ConversationLog, row: Landing) -> None:
+    def __init__(
+        self, controller: LandingController, turn: Turn, log: ConversationLog, landing: Landing
+    ) -> None:
         context = node_context(turn)
         assert context is not None
-        self._host = keeper.host
-        self._keeper = keeper
+        self._host = controller.host
+        self._controller = controller
         self._turn = turn
         self._log = log
         self._note = CheckNote.of(log)
         self._turn_key = turn_key_of(log)
-        self._is_rerun = row.source.step == self._turn_key
+        self._is_rerun = landing.source.step == self._turn_key
         self._can_mend = can_mend(self._host.company(), turn.seat.handle)
         self._automerge = consent_at_start(self._host, turn).automerge
         self._merger = Merger(
-            keeper,
+            controller,
             job_of(turn, is_trusted=log.state.insiders),
-            row,
+            landing,
             in_turn=True,
             report=partial(context.report, CHECK),
             on_ran=self._record_run,
@@ -79,8 +81,8 @@ class AnswerReview:
         )
 
     @property
-    def _row(self) -> Landing:
-        return self._merger.row
+    def _landing(self) -> Landing:
+        return self._merger.landing
 
     async def run(self, branch: Branch) -> str:
         """Store the claims and check the branch. Return the next message for the agent, or ''.
@@ -88,23 +90,24 @@ class AnswerReview:
         With '', the answer is accepted, even if the check has failed for good.
         """
         tips = await self._merger.fetch("")
-        if tips.head != self._row.head:
+        if tips.head != self._landing.head:
             work = await self._merger.work_at(tips, branch.unpushed)
             own = await item_for(self._host, self._turn, self._log, item_of(self._turn))
             await self._merger.apply(inputs.Pushed(work, own))
-        row = self._row
+        landing = self._landing
         is_rerun = self._is_rerun
-        if is_rerun and row.state == "merged" and row.check is not None:
-            return await self._accept(row.check)
+        if is_rerun and landing.state == "merged" and landing.check is not None:
+            return await self._accept(landing.check)
         if not is_rerun and not self._is_due():
             return ""
         # A rerun is the same turn again, as after a crash. Its work may have passed before.
-        has_passed = is_rerun and row.state not in ("pushed", "failed")
+        has_passed = is_rerun and landing.state not in ("pushed", "failed")
         if not has_passed and (ask_to_claim_again := await self._end_claims_after_loss()):
             return ask_to_claim_again
-        last_shown = self._note.found or (None if is_rerun else row.check)
-        if row.is_stopped():  # `automerge` may have come during the turn, and lets a claim count
-            self._automerge = (await read_consent(self._host, row, exact=False)).automerge
+        last_shown = self._note.found or (None if is_rerun else landing.check)
+        if landing.is_stopped():
+            # `automerge` may have come during the turn, and lets a claim count.
+            self._automerge = (await read_consent(self._host, landing, exact=False)).automerge
         await self._merger.apply(await self._answered(tips))
         self._note.is_answered = True
         found = await self._without_check(tips, branch.unpushed and branch.unpushed_and_why)
@@ -121,11 +124,15 @@ class AnswerReview:
 
     def _is_due(self) -> bool:
         """Whether this answer needs a verdict. One that only talks about checked work does not."""
-        row = self._row
-        if self._note.claims or ({NO_ITEM, *row.claims} & self._note.taken_back):
+        landing = self._landing
+        if self._note.claims or ({NO_ITEM, *landing.claims} & self._note.taken_back):
             return True
-        is_unjudged = row.check is None or row.state in ("pushed", "failed", "held") or row.in_turn
-        return bool(row.head) and is_unjudged
+        is_unjudged = (
+            landing.check is None
+            or landing.state in ("pushed", "failed", "held")
+            or landing.in_turn
+        )
+        return bool(landing.head) and is_unjudged
 
     # -- the claims ---------------------------------------------------------------------
 
@@ -150,14 +157,14 @@ class AnswerReview:
         turn = self._turn
         log = self._log
         company = self._host.company()
-        claims = dict.fromkeys(self._note.taken_back & self._row.claims.keys(), "")
+        claims = dict.fromkeys(self._note.taken_back & self._landing.claims.keys(), "")
         items = [
             replace(item, claim=claim)
             for key, claim in (claims | self._note.claims).items()
             for item in await item_for(self._host, turn, log, key)
         ]
-        source = Source(
-            origin=origin_of_request(turn, company, self._host.node_id, self._keeper.fence),
+        source = LastTurn(
+            origin=origin_of_request(turn, company, self._host.node_id, self._controller.fence),
             conversation=conversation_of(turn),
             step=self._turn_key,
             began=began(log),
@@ -192,11 +199,11 @@ class AnswerReview:
 
     async def _claim(self) -> inputs.Claiming:
         """Return what this answer does to the claim; `inputs.Answered` explains the values."""
-        row = self._row
+        landing = self._landing
         note = self._note
         if not self._can_mend and not self._merger.trials.spec.merges:
             return "new"
-        taken_back = {NO_ITEM, *row.claims} & note.taken_back
+        taken_back = {NO_ITEM, *landing.claims} & note.taken_back
         if taken_back - note.claims.keys():  # and not claimed again
             return "lapsed"
         for key, heard in note.heard.items():  # has the turn had news since it made the claim?
@@ -206,23 +213,23 @@ class AnswerReview:
             return "kept" if note.is_answered else "new"
         if not self._can_mend:
             # A handler without a model claims an item once, and other work with each new commit.
-            is_new_task = not row.claims and row.check is None
-            return "new" if row.claim or is_new_task else "kept"
+            is_new_task = not landing.claims and landing.check is None
+            return "new" if landing.claim or is_new_task else "kept"
         # Outside an item, any further message may have changed the task, so the claim ends.
-        return "lapsed" if row.is_claimed and not item_of(self._turn) else "kept"
+        return "lapsed" if landing.is_claimed and not item_of(self._turn) else "kept"
 
     async def _needs_person(self, tips: Tips) -> str:
         """Return why this turn's work may be merged only by a person's yes, or ''."""
-        if not self._row.work.files or self._row.state == "merged":
+        if not self._landing.work.files or self._landing.state == "merged":
             return ""
         if self._note.needs_person and not self._note.has_row:
             return self._note.needs_person
         if not self._log.state.insiders:
             return sentences.OUTSIDER
         if self._can_mend and self._note.set_back - self._note.claims.keys():
-            # The turn has made a claim and taken it back. The row knows of neither.
+            # The turn has made a claim and taken it back. The landing knows of neither.
             return sentences.STOPPED
-        if self._can_mend and (channel := await missed(self._host, self._row, self._log.state)):
+        if self._can_mend and (channel := await missed(self._host, self._landing, self._log.state)):
             return sentences.missed_reply_of(channel.target)
         repository = await self._merger.trials.repository()
         for blocker in state_of(self._turn).blockers:
@@ -230,7 +237,7 @@ class AnswerReview:
             is_included = head and await repository.contains(tips.head, head)
             if is_included and not await repository.contains(tips.base, head):
                 return f"It contains the unmerged work of {blocker.key}, so a person decides."
-        return await self._left_behind(tips) if self._row.made_for else await self._split_off()
+        return await self._left_behind(tips) if self._landing.made_for else await self._split_off()
 
     async def _split_off(self) -> str:
         """Return a reason to ask a person if another branch has a part of this task's work, or ''.
@@ -238,11 +245,15 @@ class AnswerReview:
         That happens to a handler without a model, which gets a new branch for each colleague's
         reply.
         """
-        row = self._row
-        others = [one for one in self._keeper.rows.values() if one.id != row.id and one.has_work]
+        landing = self._landing
+        others = [
+            one
+            for one in self._controller.landings.values()
+            if one.id != landing.id and one.has_work
+        ]
         if not others or not (task := await earlier_task(self._host.store, self._turn)):
             return ""
-        names = await checkouts_of_task(self._host, row.seat, task)
+        names = await checkouts_of_task(self._host, landing.seat, task)
         parts = [one.branch for one in others if one.source.conversation in names]
         return sentences.lacks_work_on(parts[0]) if parts else ""
 
@@ -251,11 +262,13 @@ class AnswerReview:
 
         On another node, the former assignee may have pushed only after the item was handed over.
         """
-        row = self._row
+        landing = self._landing
         repository = await self._merger.trials.repository()
-        for other in await self._keeper.store.of_item(row.made_for):
-            is_former = other.made_for == row.made_for and other.id != row.id and not other.is_aside
-            is_here = is_same_repo(self._host, other.repo, row.repo)
+        for other in await self._controller.store.of_item(landing.made_for):
+            is_former = (
+                other.made_for == landing.made_for and other.id != landing.id and not other.is_aside
+            )
+            is_here = is_same_repo(self._host, other.repo, landing.repo)
             if not (is_former and other.has_work and is_here):
                 continue
             head = (await repository.fetch(other.branch)).get(HEADS + other.branch)
@@ -268,41 +281,45 @@ class AnswerReview:
 
         If earlier news ended the claim, the turn's briefing has already said so.
         """
-        row = self._row
-        if row.is_claimed or row.approved_by or self._note.reminded or not self._can_mend:
+        landing = self._landing
+        if landing.is_claimed or landing.approved_by or self._note.reminded or not self._can_mend:
             return False
-        if row.is_stopped(self._automerge):  # no further claim would count
+        if landing.is_stopped(self._automerge):  # no further claim would count
             return False
-        was_claimed = row.claims or (row.claim and not row.needs_claim)
-        if not (self._note.claims or (was_claimed and row.check is None)):
+        was_claimed = landing.claims or (landing.claim and not landing.needs_claim)
+        if not (self._note.claims or (was_claimed and landing.check is None)):
             return False
-        return await Holds(self._host, row.seat, exact=False).first(row) is None
+        return await HoldFinder(self._host, landing.seat, exact=False).first(landing) is None
 
     async def _remind(self, passed: Finding) -> str:
         """Keep the pass in the note, and return the message that asks the agent to claim again."""
         self._note.reminded = True
         self._note.found = passed
         await self._stage_note()
-        return f"{sentences.NOT_POSTED} {sentences.claim_again(self._row)} Then answer again."
+        return f"{sentences.NOT_POSTED} {sentences.claim_again(self._landing)} Then answer again."
 
     # -- the verdict --------------------------------------------------------------------
 
     def _earlier_verdict(self) -> Finding | None:
         """Return the last verdict. A pass just before a reminder is only in the turn's note."""
         noted = self._note.found
-        return noted if noted is not None and noted.verdict == "passed" else self._row.check
+        return noted if noted is not None and noted.verdict == "passed" else self._landing.check
 
     async def _without_check(self, tips: Tips, unpushed: str) -> Finding | None:
         """Return the verdict if it is known without running the check, or else None."""
-        row = self._row
+        landing = self._landing
         spec = self._merger.trials.spec
-        is_put_forward = bool(row.claims) or (spec.merges and row.is_offered)
-        if unpushed and is_put_forward and not (row.state == "approved" and row.approved_by):
+        is_put_forward = bool(landing.claims) or (spec.merges and landing.is_offered)
+        if (
+            unpushed
+            and is_put_forward
+            and not (landing.state == "approved" and landing.approved_by)
+        ):
             text = f"{CHECK_FAILED}: the checkout has work that is not pushed ({unpushed})."
-            return Finding(verdict="failed", head=row.head, text=text, reason="unpushed")
-        if row.state == "merged" or not row.work.files or tips.head != row.head:
-            found = replace(unchanged(tips), head=row.head)
-            goals = await Holds(self._host, row.seat, exact=True).finished_goals(row)
+            return Finding(verdict="failed", head=landing.head, text=text, reason="unpushed")
+        if landing.state == "merged" or not landing.work.files or tips.head != landing.head:
+            found = replace(unchanged(tips), head=landing.head)
+            goals = await HoldFinder(self._host, landing.seat, exact=True).finished_goals(landing)
             await self._merger.apply(inputs.Unchanged(found, spec.merge, goals))
             return found
         earlier = self._note.found
@@ -325,10 +342,10 @@ class AnswerReview:
             note.found = found
             await self._stage_note()
             text = sentences.for_agent(
-                found, self._row.base, in_turn=True, is_rebased=self._row.is_rebased
+                found, self._landing.base, in_turn=True, is_rebased=self._landing.is_rebased
             )
             merge = self._merger.trials.spec.merge
-            return sentences.with_claim_rule(text, self._row, merge, self._automerge)
+            return sentences.with_claim_rule(text, self._landing, merge, self._automerge)
         if retries.needs_second_try(found, told):
             found = await self._merger.attempt(await self._merger.on_current_base(), found)
         if found.verdict == "failed":
@@ -339,23 +356,23 @@ class AnswerReview:
 
     async def _accept(self, found: Finding) -> str:
         """Accept the answer, and attach the verdict to it. Return '': nothing goes to the agent."""
-        row = self._row
+        landing = self._landing
         self._note.found = found
         await self._stage_note()
         state = state_of(self._turn)
         state.verdict = found.reported
-        kind, _, key = row.source.origin.conversation_identity.partition(":")
-        is_on_item = kind == TRACKER and key in row.keys
-        state.short_work = beside_answer.short(row, found, state.work) if is_on_item else ""
-        state.work = beside_answer.whole(row, found, state.work)
+        kind, _, key = landing.source.origin.conversation_identity.partition(":")
+        is_on_item = kind == TRACKER and key in landing.keys
+        state.short_work = beside_answer.short(landing, found, state.work) if is_on_item else ""
+        state.work = beside_answer.whole(landing, found, state.work)
         return ""
 
     async def _stage_note(self) -> None:
-        self._note.needs_person = self._row.needs_person
+        self._note.needs_person = self._landing.needs_person
         self._note.has_row = True
         await self._log.stage(self._note.row())
 
     async def _record_run(self, ran: Ran) -> None:
         check = self._merger.trials.spec.check
-        for row in call_rows(CHECK, check, ran.output, failed=bool(ran.failure)):
-            await self._log.stage(stored(row))
+        for landing in call_rows(CHECK, check, ran.output, failed=bool(ran.failure)):
+            await self._log.stage(stored(landing))

@@ -18,9 +18,9 @@ from crewlet.features.approvals.grammar import read_answer
 from crewlet.features.landing.checks.git.diff import diff_of
 from crewlet.features.landing.checks.git.trial import workspaces_of
 from crewlet.features.landing.checks.machine import sentences
-from crewlet.features.landing.checks.machine.row import Landing, Opinion
-from crewlet.features.landing.checks.people.holds import Holds
-from crewlet.features.landing.checks.store import LandingStore
+from crewlet.features.landing.checks.machine.landing import AgentReview, Landing
+from crewlet.features.landing.checks.people.holds import HoldFinder
+from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.work.tracker import reviews
 from crewlet.features.work.tracker.lookup import item_of, read_item
 from crewlet.features.work.tracker.queries import start_of
@@ -41,38 +41,44 @@ DIFF_CHARS: Final = 24_000
 
 async def prepare(host: Host, turn: Turn) -> bool:
     """If the turn is a reviewer's, give it a checkout of the commit, and return True."""
-    if (row := await _reviewed_row(host, turn.seat.handle, item_of(turn))) is None:
+    if (landing := await _reviewed_landing(host, turn.seat.handle, item_of(turn))) is None:
         return False
     state = state_of(turn)
-    state.reviews = row.head
-    state.item_branch = f"crewlet/{turn.seat.handle}/review-{row.head[:12]}"
+    state.reviews = landing.head
+    state.item_branch = f"crewlet/{turn.seat.handle}/review-{landing.head[:12]}"
     return True
 
 
-async def _reviewed_row(host: Host, handle: str, key: str) -> Landing | None:
+async def _reviewed_landing(host: Host, handle: str, key: str) -> Landing | None:
     """Return the item's branch that the seat `handle` reviews or has reviewed, or None.
 
     A finished review does not count if the seat has become the item's assignee.
     """
     if not key or (item := await read_item(host.state_logs, key, stale=True)) is None:
         return None
-    for row in await LandingStore(host.store).of_item(item.id):
-        is_its_reviewer = row.opinion is not None and row.opinion.reviewer == handle != row.seat
-        if is_its_reviewer and (row.open_review or item.assignee != handle):
-            return row
+    for landing in await LandingStore(host.store).of_item(item.id):
+        is_its_reviewer = (
+            landing.opinion is not None and landing.opinion.reviewer == handle != landing.seat
+        )
+        if is_its_reviewer and (landing.open_review or item.assignee != handle):
+            return landing
     return None
 
 
 async def told(host: Host, turn: Turn) -> Told:
     """Return the briefing of a reviewer's turn: its instructions, the answer and the diff."""
-    row = await _reviewed_row(host, turn.seat.handle, item_of(turn))
-    if row is None or row.head != state_of(turn).reviews or (opinion := row.open_review) is None:
+    landing = await _reviewed_landing(host, turn.seat.handle, item_of(turn))
+    if (
+        landing is None
+        or landing.head != state_of(turn).reviews
+        or (opinion := landing.open_review) is None
+    ):
         return Told()
-    item = await Holds(host, row.seat, exact=False).thread(opinion.key)
+    item = await HoldFinder(host, landing.seat, exact=False).thread(opinion.key)
     if (question := _question(opinion, item.comments)) is None or question.answered_in:
         return Told()
     repository = await workspaces_of(turn).repository(job_of(turn).spec)
-    diff = await diff_of(repository, row.work.start, row.head, binary=False)
+    diff = await diff_of(repository, landing.work.start, landing.head, binary=False)
     room = DIFF_CHARS
     patches: dict[str, str] = {}
     # The smallest patches get their share first, so that a huge one cannot crowd them out.
@@ -81,32 +87,35 @@ async def told(host: Host, turn: Turn) -> Told:
         patches[file.path] = cut(file.patch.decode(errors="replace"), share)
         room -= min(share, len(patches[file.path]))
     facts = await replaced_texts(host.state_logs, opinion.key)
-    facts += [f"The answer of {row.seat}:\n{row.answer}\n", f"The diff from {diff.start[:7]}:"]
+    facts += [
+        f"The answer of {landing.seat}:\n{landing.answer}\n",
+        f"The diff from {diff.start[:7]}:",
+    ]
     facts += [patches[file.path] for file in diff.files]
     if diff.more_files:
         facts.append(f"[{diff.more_files} more files are not shown]")
-    return Told(sentences.for_reviewer(row, opinion, question.number), "\n".join(facts))
+    return Told(sentences.for_reviewer(landing, opinion, question.number), "\n".join(facts))
 
 
 # -- its verdict -----------------------------------------------------------------------
 
 
-async def verdict_on(host: Host, row: Landing, asked: Opinion) -> Opinion | None:
+async def verdict_on(host: Host, landing: Landing, asked: AgentReview) -> AgentReview | None:
     """Return the review with its verdict, or None while the reviewer may still give one.
 
     An overdue review gets the verdict `none`. An exact read of the tracker is costly, so it only
     confirms what a cheap one has found.
     """
-    known = await Holds(host, row.seat, exact=False).thread(asked.key)
-    is_overdue = await _is_overdue(host, row, asked.reviewer)
+    known = await HoldFinder(host, landing.seat, exact=False).thread(asked.key)
+    is_overdue = await _is_overdue(host, landing, asked.reviewer)
     if verdict_in(known.comments, asked) is None and not is_overdue:
         return None
-    item = await Holds(host, row.seat, exact=True).thread(asked.key)
+    item = await HoldFinder(host, landing.seat, exact=True).thread(asked.key)
     given = verdict_in(item.comments, asked)
     return replace(asked, verdict="none") if given is None and is_overdue else given
 
 
-def verdict_in(comments: Sequence[CommentView], asked: Opinion) -> Opinion | None:
+def verdict_in(comments: Sequence[CommentView], asked: AgentReview) -> AgentReview | None:
     """Return the review with the verdict in these comments, or None if it is not answered.
 
     If a person answers in their own words, anything but a plain yes counts as a no.
@@ -126,18 +135,18 @@ def verdict_in(comments: Sequence[CommentView], asked: Opinion) -> Opinion | Non
     return replace(asked, verdict="yes" if is_yes else "no", by=answer.by, reason=reason)
 
 
-def _question(opinion: Opinion, comments: Sequence[CommentView]) -> CommentView | None:
+def _question(opinion: AgentReview, comments: Sequence[CommentView]) -> CommentView | None:
     """Return the latest comment that asks for a review of this opinion's commit."""
     asked = (one for one in reversed(comments) if reviews.is_review(one))
     return next((one for one in asked if one.options == reviews.options_for(opinion.commit)), None)
 
 
-async def _is_overdue(host: Host, row: Landing, reviewer: str) -> bool:
+async def _is_overdue(host: Host, landing: Landing, reviewer: str) -> bool:
     """Whether the review has taken too long, and the reviewer's mailbox is empty.
 
     A reviewer that is busy, paused or held still has the question in its mailbox, and may answer.
     """
-    waited_s = (host.clock.now() - row.changed_at).total_seconds()
+    waited_s = (host.clock.now() - landing.changed_at).total_seconds()
     if not 0 < host.company().approvals.stalled_after_s <= waited_s:
         return False
     boxes = await host.broker.list(topics.inbox(reviewer))
@@ -157,7 +166,7 @@ async def skip_needless(host: Host, work: PendingTurn) -> None:
         if source != TRACKER or POSITION not in facts:
             continue
         host.state_logs.raise_floor(Position.parse(facts[POSITION]))
-        items = Holds(host, seat, exact=False)
+        items = HoldFinder(host, seat, exact=False)
         item = await items.thread(key)
         number = await items.comment_at(key, start_of(facts[POSITION]))
         if why := _why_needless(item, seat, number, facts.get("reason") == FOLLOWED):

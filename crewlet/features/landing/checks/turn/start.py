@@ -17,15 +17,15 @@ from crewlet.agents.workspaces.service import branches_of, conversation_of
 from crewlet.company import Company
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.features.landing.checks import upgrade
-from crewlet.features.landing.checks.by_hand import squashed
 from crewlet.features.landing.checks.git.trial import workspaces_of
 from crewlet.features.landing.checks.judging.undoing import undone_by
-from crewlet.features.landing.checks.keeper import Keeper
 from crewlet.features.landing.checks.lineage.reader import read_consent
 from crewlet.features.landing.checks.machine import inputs, sentences
-from crewlet.features.landing.checks.machine.row import Item, Landing
-from crewlet.features.landing.checks.marks.recorder import Recorder
+from crewlet.features.landing.checks.machine.landing import Item, Landing
+from crewlet.features.landing.checks.merging.by_hand import squashed
+from crewlet.features.landing.checks.merging.controller import LandingController
 from crewlet.features.landing.checks.people.views import work_of
+from crewlet.features.landing.checks.recording.recorder import Recorder
 from crewlet.features.landing.checks.turn.ownership import Ownership
 from crewlet.features.landing.checks.turn.reapply import reapply
 from crewlet.features.work.tracker.lookup import item_of, read_item
@@ -37,22 +37,22 @@ from crewlet.turns.contract.turn import Turn, state_of
 from crewlet.turns.contract.workspace import Blocker, Workspace
 
 
-async def find_branches(keeper: Keeper, turn: Turn, spec: WorkspaceSpec) -> None:
+async def find_branches(controller: LandingController, turn: Turn, spec: WorkspaceSpec) -> None:
     """Give the turn the branch of its item, and those of that item's blockers."""
     state = state_of(turn)
-    state.merge_of = partial(_merge_of, keeper, turn, spec)
-    if (item := await _item(keeper, turn, spec)) is None:
+    state.merge_of = partial(_merge_of, controller, turn, spec)
+    if (item := await _item(controller, turn, spec)) is None:
         return
-    state.item_branch = await Ownership(keeper, turn, spec, item).branch()
-    await reapply(keeper, turn, spec, item)
+    state.item_branch = await Ownership(controller, turn, spec, item).branch()
+    await reapply(controller, turn, spec, item)
     for other in item.blocked_by:
-        if blocker := await read_item(keeper.host.state_logs, other.key, stale=True):
-            state.blockers.append(await _blocker(keeper, blocker))
-            state.blockers += await _help_on(keeper, blocker)
+        if blocker := await read_item(controller.host.state_logs, other.key, stale=True):
+            state.blockers.append(await _blocker(controller, blocker))
+            state.blockers += await _help_on(controller, blocker)
 
 
 async def _merge_of(
-    keeper: Keeper, turn: Turn, spec: WorkspaceSpec, branch: str, base: str
+    controller: LandingController, turn: Turn, spec: WorkspaceSpec, branch: str, base: str
 ) -> MergeRecord | None:
     """Return the record of the branch's merge, or None if it is not merged.
 
@@ -60,98 +60,113 @@ async def _merge_of(
     this turn begins before the node has noticed the squash.
     """
     with suppress(inputs.Stale):  # another seat has the branch
-        row = await upgrade.row_of_branch(keeper, branch, item_of(turn), spec.repo)
-        if spec.merges and row.work.verdict == "passed" and not row.has_pull:
+        landing = await upgrade.row_of_branch(controller, branch, item_of(turn), spec.repo)
+        if spec.merges and landing.work.verdict == "passed" and not landing.has_pull:
             repository = await workspaces_of(turn).repository(spec)
-            if found := await squashed(repository, row, base):
-                row = await keeper.apply(row, inputs.Merged(found, in_turn=False, has_news=True))
-        return row.merge
+            if found := await squashed(repository, landing, base):
+                landing = await controller.apply(
+                    landing, inputs.Merged(found, in_turn=False, has_news=True)
+                )
+        return landing.merge
     return None
 
 
-async def _blocker(keeper: Keeper, item: Detail) -> Blocker:
+async def _blocker(controller: LandingController, item: Detail) -> Blocker:
     """Describe a blocking item, with the unmerged branches that a checkout may build on.
 
     Merged work needs no branch, because it comes with the base. The branch of a pull request is
     left out too: the forge may squash it, and it would then be no ancestor of the base.
     """
-    rows = await keeper.store.of_item(item.id)
-    work = await work_of(keeper.host, item)
+    landings = await controller.store.of_item(item.id)
+    work = await work_of(controller.host, item)
     unmerged = (one for one in work if one.files and one.verdict != "merged")
     names = [one.branch for one in unmerged if not one.pull_request]
-    names += (row.branch for row in rows if not row.head)  # its turn may not have ended yet
-    if item.assignee and item.turns and not rows and not work:  # from a release without rows
+    # Its turn may not have ended yet.
+    names += (landing.branch for landing in landings if not landing.head)
+    if item.assignee and item.turns and not landings and not work:
+        # From a release without landings.
         names += branches_of(item.assignee, f"{TRACKER}:{item.key}")
-    starts = (start for row in rows if row.branch in names for start in row.starts)
+    starts = (start for landing in landings if landing.branch in names for start in landing.starts)
     return Blocker(item.key, item.state, tuple(names), tuple(starts))
 
 
-async def _help_on(keeper: Keeper, item: Detail) -> list[Blocker]:
+async def _help_on(controller: LandingController, item: Detail) -> list[Blocker]:
     """Return the unmerged branches that colleagues have made for the blocking item.
 
     A branch that is no longer open counts as dropped. No new checkout starts from it, and work that
     already contains it is not merged by itself.
     """
-    rows = await keeper.store.help_for(item.key)
+    landings = await controller.store.help_for(item.key)
     return [
-        Blocker(item.key, item.state if row.is_open else "dropped", (row.branch,), row.starts)
-        for row in rows
-        if row.work.is_unmerged
+        Blocker(
+            item.key,
+            item.state if landing.is_open else "dropped",
+            (landing.branch,),
+            landing.starts,
+        )
+        for landing in landings
+        if landing.work.is_unmerged
     ]
 
 
 @asynccontextmanager
-async def starting(keeper: Keeper, turn: Turn, spec: WorkspaceSpec) -> AsyncIterator[None]:
-    """Open the checkout for the block, and record in the branch's row how the turn starts.
+async def starting(
+    controller: LandingController, turn: Turn, spec: WorkspaceSpec
+) -> AsyncIterator[None]:
+    """Open the checkout for the block, and record in the branch's landing how the turn starts.
 
-    The row is written before the turn can push, so that a crash cannot lose these facts.
+    The landing is written before the turn can push, so that a crash cannot lose these facts.
     """
-    item = await _item(keeper, turn, spec)
+    item = await _item(controller, turn, spec)
     async with workspace_for(turn) as workspace:
         assert workspace is not None
         if item is not None or spec.merges:
             with suppress(inputs.Stale):  # another seat has the branch, so this one cannot push it
                 key = item_of(turn)
-                row = await upgrade.row_of_branch(keeper, workspace.branch, key, spec.repo)
+                landing = await upgrade.row_of_branch(controller, workspace.branch, key, spec.repo)
                 started = _started(turn, workspace, item)
                 if item is None:
-                    started = await _with_chat(keeper, turn, row, started)
-                has_outsider = lets_outsider_write(keeper.host.company(), turn, spec)
-                started = replace(started, has_outsider=has_outsider, place=conversation_of(turn))
-                await _note_consent(keeper, turn, await keeper.apply(row, started))
-                if row.state == "merged" and started.tip and not (item and item.undone):
-                    await _tell_if_taken_out(turn, spec, row, started.tip)
+                    started = await _with_chat(controller, turn, landing, started)
+                has_outsider = lets_outsider_write(controller.host.company(), turn, spec)
+                started = replace(
+                    started, has_outsider=has_outsider, conversation=conversation_of(turn)
+                )
+                await _note_consent(controller, turn, await controller.apply(landing, started))
+                if landing.state == "merged" and started.tip and not (item and item.undone):
+                    await _tell_if_taken_out(turn, spec, landing, started.tip)
         yield
         if state_of(turn).safety_stop and spec.merges:
             with suppress(inputs.Stale):
                 branch = workspace.branch
-                row = await upgrade.row_of_branch(keeper, branch, item_of(turn), spec.repo)
-                await keeper.apply(row, inputs.Flagged())
+                landing = await upgrade.row_of_branch(controller, branch, item_of(turn), spec.repo)
+                await controller.apply(landing, inputs.Flagged())
 
 
-async def _note_consent(keeper: Keeper, turn: Turn, row: Landing) -> None:
+async def _note_consent(controller: LandingController, turn: Turn, landing: Landing) -> None:
     """Read what people have done, which may end a yes, and of which the agent may be told."""
-    recorder = keeper.host.find(Recorder)
+    recorder = controller.host.find(Recorder)
     if recorder is None or (running := recorder.running.get(turn.turn_id)) is None:
         return
-    running.row = row
-    is_first_message = len(turn.events) == 1 and not recorder.has_marks(row.seat, row.chat)
+    running.landing = landing
+    is_first_message = len(turn.events) == 1 and not recorder.has_act_log(
+        landing.seat, landing.chat
+    )
     if conversation_in(turn):
-        await recorder.before_checkout(row.seat, conversation_in(turn))
-    if not (is_first_message and row.places == (row.chat,) and not row.items):
-        running.consent = await read_consent(keeper.host, row, exact=False)
+        await recorder.before_checkout(landing.seat, conversation_in(turn))
+    if not (is_first_message and landing.worked_in == (landing.chat,) and not landing.items):
+        running.consent = await read_consent(controller.host, landing, exact=False)
         if running.consent.acts:
-            await keeper.apply(row, inputs.Noted(running.consent))
+            await controller.apply(landing, inputs.ActsRead(running.consent))
 
 
 async def _with_chat(
-    keeper: Keeper, turn: Turn, row: Landing, started: inputs.Started
+    controller: LandingController, turn: Turn, landing: Landing, started: inputs.Started
 ) -> inputs.Started:
     """Add the turn's chat, and when the work was ordered there."""
     if not (chat := conversation_in(turn)):
         return started
-    recorder = keeper.host.find(Recorder)
-    asked_at = await recorder.task_time(turn) if recorder and not row.has_edits else None
+    recorder = controller.host.find(Recorder)
+    asked_at = await recorder.task_time(turn) if recorder and not landing.has_edits else None
     return replace(started, chat=chat, asked_at=asked_at)
 
 
@@ -166,13 +181,13 @@ def lets_outsider_write(company: Company, turn: Turn, spec: WorkspaceSpec) -> bo
     return has_tools and not from_insiders(turn.events, company, origin_was=True)
 
 
-async def _tell_if_taken_out(turn: Turn, spec: WorkspaceSpec, row: Landing, base: str) -> None:
+async def _tell_if_taken_out(turn: Turn, spec: WorkspaceSpec, landing: Landing, base: str) -> None:
     """Tell the agent if the base has undone its merged work since, as with `git revert`."""
     repository = await workspaces_of(turn).repository(spec)
     with suppress(GitFailed):  # a new clone lacks a branch that was squashed and deleted
-        undone = await undone_by(repository, row.work.start, row.head, base)
+        undone = await undone_by(repository, landing.work.start, landing.head, base)
         if paths := sorted(shown(path) for one in undone for path in one.paths):
-            state_of(turn).taken_out = sentences.work_taken_out(row, listed(paths))
+            state_of(turn).taken_out = sentences.work_taken_out(landing, listed(paths))
 
 
 def _started(turn: Turn, workspace: Workspace, item: Detail | None) -> inputs.Started:
@@ -191,10 +206,10 @@ def _started(turn: Turn, workspace: Workspace, item: Detail | None) -> inputs.St
     return replace(started, items=(Item(item_of(turn), item.id),), is_aside=is_aside)
 
 
-async def _item(keeper: Keeper, turn: Turn, spec: WorkspaceSpec) -> Detail | None:
+async def _item(controller: LandingController, turn: Turn, spec: WorkspaceSpec) -> Detail | None:
     """Return the turn's item.
 
     None without one, or if the seat has one checkout for all its work.
     """
     key = "" if spec.per == "seat" else item_of(turn)
-    return await read_item(keeper.host.state_logs, key, stale=True) if key else None
+    return await read_item(controller.host.state_logs, key, stale=True) if key else None

@@ -10,11 +10,11 @@ from typing import Final
 from msgspec.structs import replace
 
 from crewlet.features.landing.checks.machine.acts import Act
-from crewlet.features.landing.checks.marks.recorder import Recorder
+from crewlet.features.landing.checks.recording.recorder import Recorder
 from crewlet.features.landing.forge import issues
 from crewlet.features.landing.forge.intake.filing import author_of
 from crewlet.features.landing.forge.intake.round import Round
-from crewlet.features.landing.forge.links import Link, WrittenYes
+from crewlet.features.landing.forge.links import ForgeLink, WrittenYes
 from crewlet.features.landing.forge.posts import Wording, wordings_of
 from crewlet.features.landing.polling.deliveries import Delivery, seconds
 from crewlet.features.landing.polling.other_posts import ENTRY
@@ -45,7 +45,7 @@ class Edits:
         elif self._thread.number == link.pull and listed.get("state") == "open":
             await self._take_description(link.description)
 
-    async def _take_issue(self, link: Link) -> None:
+    async def _take_issue(self, link: ForgeLink) -> None:
         """Copy the new text of a writer's issue.
 
         The forge does not name the editor, and only for a writer's issue must that be a writer too.
@@ -105,7 +105,7 @@ class Edits:
                 text=f"(their yes on #{number} was edited or deleted)",
                 operation="forge.edit",
             )
-            await round.host.use(Recorder).mark_item(self._item.id, act)
+            await round.host.use(Recorder).record_on_item(self._item.id, act)
         await round.links.change(
             self._item.id,
             lambda link: replace(link, yeses=tuple(one for one in link.yeses if one not in lost)),

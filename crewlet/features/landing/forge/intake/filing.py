@@ -13,13 +13,13 @@ from msgspec.structs import replace
 
 from crewlet.agents.conversation.log_store import digest_of
 from crewlet.features.approvals.grammar import AUTOMERGE, read_comment
-from crewlet.features.landing.checks.machine.row import SetState
-from crewlet.features.landing.checks.store import LandingStore
+from crewlet.features.landing.checks.machine.landing import SetState
+from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.landing.forge import issues, missing_roles
 from crewlet.features.landing.forge.copying import number_of, sender_of
 from crewlet.features.landing.forge.intake import hand_over
 from crewlet.features.landing.forge.intake.round import Round
-from crewlet.features.landing.forge.links import Quoted, place_of
+from crewlet.features.landing.forge.links import Quoted, repository_key
 from crewlet.features.landing.forge.posts import post_of, wordings_of
 from crewlet.features.landing.forge.vendors.client import if_allowed, unless_refused
 from crewlet.features.landing.polling.deliveries import AT_ONCE_S, Delivery
@@ -67,13 +67,15 @@ class Filing:
         The hand-over then waits for the next poll. Otherwise the late news of the ending would
         close the item that the hand-over has just asked for.
         """
-        for row in await LandingStore(self._round.host.store).of_item(item.id):
-            if row.pull is None or not row.is_for_forge(self._company.workspaces.get(row.seat)):
+        for landing in await LandingStore(self._round.host.store).of_item(item.id):
+            if landing.pull is None or not landing.is_for_forge(
+                self._company.workspaces.get(landing.seat)
+            ):
                 continue
-            if row.pull.state == "merged":
-                has_ended = any(isinstance(one, SetState) for one in row.effects)
-            elif row.pull.state == "open":
-                found = await if_allowed(self._forge.pull(row.pull.number))
+            if landing.pull.state == "merged":
+                has_ended = any(isinstance(one, SetState) for one in landing.effects)
+            elif landing.pull.state == "open":
+                found = await if_allowed(self._forge.pull(landing.pull.number))
                 has_ended = found is not None and found.state != "open"
             else:
                 has_ended = False
@@ -169,7 +171,7 @@ class Filing:
         if item := await self._board.file(new, by, self._round.op_id(event)):
             for one in quoted:  # the quotes are a part of the task, but a no counts however early
                 if read_comment(fields.text(post_of(one), "body")).meaning == "no":
-                    await self._round.mark(one, {item.key: True})
+                    await self._round.record(one, {item.key: True})
             await self._link(event, item, issue, is_strangers=is_strangers)
             await self._say_unset(event, comments if is_strangers else [issue, *comments])
 
@@ -203,7 +205,7 @@ class Filing:
     ) -> None:
         """Store that the item belongs to the event's issue, in both directions."""
         number = number_of(event)
-        facts = {"place": place_of(self._address), "issue": number, "replies_to": number}
+        facts = {"repository": repository_key(self._address), "issue": number, "replies_to": number}
         facts |= {"handed_by": sender_of(event), "wording": issues.wording_of(issue)}
         await self._links.change(
             item.id, lambda link: replace(link, **facts, is_strangers=is_strangers)

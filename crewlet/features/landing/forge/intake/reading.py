@@ -16,8 +16,8 @@ import structlog
 from msgspec.structs import replace
 
 from crewlet.features.landing.checks.machine.inputs import Stale
-from crewlet.features.landing.checks.marks.mentions import keys_of
-from crewlet.features.landing.checks.store import LandingStore
+from crewlet.features.landing.checks.recording.mentions import keys_of
+from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.landing.forge import acts, issues, posts
 from crewlet.features.landing.forge.copying import MAX_COUNTED, sender_of
 from crewlet.features.landing.forge.description import commit_title
@@ -25,9 +25,9 @@ from crewlet.features.landing.forge.forges import Forges
 from crewlet.features.landing.forge.intake.edits import Edits
 from crewlet.features.landing.forge.intake.filing import ENDINGS, HAND_OVERS, Filing, has_quoted
 from crewlet.features.landing.forge.intake.round import Round
-from crewlet.features.landing.forge.links import Link
+from crewlet.features.landing.forge.links import ForgeLink
 from crewlet.features.landing.forge.people import ONLY_HOLDING
-from crewlet.features.landing.forge.posts import Wording, Wordings
+from crewlet.features.landing.forge.posts import PostDigests, Wording
 from crewlet.features.landing.forge.vendors.client import Forge
 from crewlet.features.landing.polling.cursors import Cursor
 from crewlet.features.landing.polling.deliveries import AT_ONCE_S, EDITED_AT, Delivery
@@ -195,7 +195,7 @@ class Intake:
         for one in written:
             if thread.is_news(one) and not _is_open(item):  # a copy names the other items itself
                 text = issues.words_of(posts.post_of(one))
-                await self._round.mark(one, keys_of(text, self._round.company))
+                await self._round.record(one, keys_of(text, self._round.company))
             thread.mark_done(one)
         return refusal
 
@@ -210,7 +210,7 @@ class Intake:
         quoted = link.quoted
         if quoted and has_quoted(await self._round.board.changes_after(item, quoted.after)):
             await self._links.settle_quoted(self._address, item.id, quoted)
-        taken: Wordings = {}
+        taken: PostDigests = {}
         if (known := await self._links.wordings(self._address, thread.number)) is None:
             known = _known_by_time(thread, written, link, self._round.ages.filed(item))
             taken |= known
@@ -256,8 +256,13 @@ class Intake:
         They are remembered among the thread's wordings, like posts, so that each is copied once.
         """
         round = self._round
-        rows = await LandingStore(round.host.store).of_item(item.id)
-        titles = {one for row in rows if row.pull for one in (row.pull.title, commit_title(row))}
+        landings = await LandingStore(round.host.store).of_item(item.id)
+        titles = {
+            one
+            for landing in landings
+            if landing.pull
+            for one in (landing.pull.title, commit_title(landing))
+        }
         vendor, filed_at = self._address.vendor, round.ages.filed(item)
         found = acts.words_among(vendor, thread.history, filed_at, self._seat_for, titles)
         known = (await self._links.wordings(self._address, thread.number) if found else None) or {}
@@ -278,8 +283,8 @@ class Intake:
 
 
 def _known_by_time(
-    thread: Thread, written: Sequence[Delivery], link: Link, filed_at: float
-) -> Wordings:
+    thread: Thread, written: Sequence[Delivery], link: ForgeLink, filed_at: float
+) -> PostDigests:
     """Work out which posts an item already has, for a thread without stored wordings.
 
     A link from before 0.6.0 has none. No migration can add them, as only the forge has the ids.
@@ -294,7 +299,7 @@ def _is_open(item: Detail | None) -> bool:
     return item is not None and item.state in OPEN_STATES
 
 
-def _counting(link: Link, one: Delivery) -> Link:
+def _counting(link: ForgeLink, one: Delivery) -> ForgeLink:
     """Note a stranger's post as omitted, so that the status comment can count it."""
     id = one.id.partition(EDITED_AT)[0]
     return replace(link, omitted=tuple(dict.fromkeys([*link.omitted, id]))[:MAX_COUNTED])

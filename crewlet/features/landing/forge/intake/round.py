@@ -4,13 +4,13 @@ from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime
 
 from crewlet.features.landing.checks.machine.acts import Act
-from crewlet.features.landing.checks.marks.mentions import mark_named
+from crewlet.features.landing.checks.recording.mentions import record_on_named
 from crewlet.features.landing.forge import missing_roles
 from crewlet.features.landing.forge.ages import Ages
 from crewlet.features.landing.forge.board import Board
 from crewlet.features.landing.forge.copying import Copying, number_of, sender_of
-from crewlet.features.landing.forge.forges import Forges, seats_by_place
-from crewlet.features.landing.forge.links import CURSORS, place_of
+from crewlet.features.landing.forge.forges import Forges, seats_by_repository
+from crewlet.features.landing.forge.links import CURSORS, repository_key
 from crewlet.features.landing.forge.ordering import most_ahead
 from crewlet.features.landing.forge.people import People
 from crewlet.features.landing.forge.posts import post_of
@@ -35,7 +35,7 @@ class Round:
         self.board = Board(host)
         self.company = host.company()
         self.people = People(self.company, forge, host.disabled)
-        self.seats = seats_by_place(self.company)[place_of(forge.address)]
+        self.seats = seats_by_repository(self.company)[repository_key(forge.address)]
         self.poller = RepositoryPoller(
             forge.api,
             forge.address.name,
@@ -68,7 +68,7 @@ class Round:
     async def copying(self, one: Delivery, item: Detail) -> Copying:
         return Copying(self._forges, self.forge, self.people, one, item, await self.forge.me())
 
-    async def mark(self, post: Delivery, keys: Mapping[str, bool]) -> None:
+    async def record(self, post: Delivery, keys: Mapping[str, bool]) -> None:
         """Store the post as words on these items, or as a no where the value is true.
 
         That is for a post of which they get no copy. It counts only from a person with a role.
@@ -82,7 +82,7 @@ class Round:
                 is_cut=True,
                 thread=number_of(post),
             )
-            await mark_named(self.host, keys, act)
+            await record_on_named(self.host, keys, act)
 
     async def is_writers(self, one: Delivery) -> bool:
         """Whether the sender may push or has a role. If that is unknown, tell an approver."""

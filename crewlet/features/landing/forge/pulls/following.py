@@ -5,15 +5,15 @@ from typing import Final
 from msgspec.structs import replace
 
 from crewlet.agents.workspaces.git import GitFailed
-from crewlet.features.landing.checks.lander import check_again, job_for
+from crewlet.features.landing.checks.background.lander import check_again, job_for
 from crewlet.features.landing.checks.machine import pull_inputs, queue
 from crewlet.features.landing.checks.machine.inputs import Stale
 from crewlet.features.landing.checks.machine.pull import Due, PullRequest
 from crewlet.features.landing.checks.machine.pull_rules import is_read
 from crewlet.features.landing.checks.machine.snapshot import head_of, pull_of
 from crewlet.features.landing.checks.machine.verdict import one_line
-from crewlet.features.landing.checks.merge import Merger
-from crewlet.features.landing.checks.moves import take_moves
+from crewlet.features.landing.checks.merging.merger import Merger
+from crewlet.features.landing.checks.merging.moves import take_moves
 from crewlet.features.landing.forge import description
 from crewlet.features.landing.forge.intake.lineage import read_again
 from crewlet.features.landing.forge.pulls import presenting, queueing, reading, reviewers
@@ -37,14 +37,14 @@ class Following:
     def __init__(self, visit: Visit) -> None:
         self._visit = visit
         self._forge = visit.forge
-        self._keeper = visit.keeper
+        self._controller = visit.controller
 
     async def run(self) -> None:
         """Read the pull request and do the due step, until nothing is due or nothing changes."""
         await close_twins(self._visit)
         for _ in range(STEPS):
             due = await self._read()
-            before = self._visit.row
+            before = self._visit.landing
             if due in ("check", "merge") and await queueing.is_overtaken(self._visit):
                 continue
             if due == "fetch":
@@ -53,20 +53,20 @@ class Following:
                 await self._check()
             elif due == "merge":
                 await self._merge()
-            if due in ("", "merge") or self._visit.row == before:
+            if due in ("", "merge") or self._visit.landing == before:
                 break
 
     # -- reading ------------------------------------------------------------------------
 
     async def _read(self) -> Due:
-        """Read the pull request, apply the result to its row, and return the step that is due."""
+        """Read the pull request, update its landing, and return the step that is due."""
         visit = self._visit
         await visit.apply()
         if visit.pull.state != "open":
             return ""
         # Work that may no longer merge leaves the forge's merge queue first, because the reads
         # below may fail.
-        must_leave = visit.is_in_turn or queue.must_leave(visit.row)
+        must_leave = visit.is_in_turn or queue.must_leave(visit.landing)
         if must_leave:
             await queueing.leave_forges_queue(visit)
         found = await self._forge.pull(visit.pull.number)
@@ -79,36 +79,38 @@ class Following:
         if found.state != "open":
             await self._end(found)
             return ""
-        is_judged = is_read(visit.row) and not visit.is_in_turn
+        is_judged = is_read(visit.landing) and not visit.is_in_turn
         await presenting.follow_title(visit, found)
         if is_judged:
             subjects = await visit.subjects()
             seen = await self._judge(found, exact=False)
-            must_leave_now = not must_leave and queue.must_leave(visit.row, seen)
+            must_leave_now = not must_leave and queue.must_leave(visit.landing, seen)
             if must_leave_now and await queueing.leave_forges_queue(visit):
                 seen = await self._judge(found, exact=False)
             await reviewers.request_review(visit, seen, subjects)
         return visit.pull.due if is_judged else ""
 
-    async def _judge(self, found: PullRequest, *, exact: bool) -> pull_inputs.Seen:
+    async def _judge(self, found: PullRequest, *, exact: bool) -> pull_inputs.PullSnapshot:
         """Read CI, reviews and items, and apply the rules. Return what was read.
 
-        Raises Stale if a turn or a person has changed the row meanwhile.
+        Raises Stale if a turn or a person has changed the landing meanwhile.
         """
         visit = self._visit
         subjects = await visit.subjects()
-        seen = await reading.read(visit.host, self._forge, visit.row, found, subjects, exact=exact)
-        seen = await queueing.placed(visit, seen)
-        await take_moves(self._keeper, visit.row, exact=exact)
-        async with self._keeper.alone(visit.row) as apply:
+        seen = await reading.read(
+            visit.host, self._forge, visit.landing, found, subjects, exact=exact
+        )
+        seen = await queueing.with_queue_position(visit, seen)
+        await take_moves(self._controller, visit.landing, exact=exact)
+        async with self._controller.locked(visit.landing) as apply:
             self._expect_unchanged()
-            visit.row = await apply(seen)
+            visit.landing = await apply(seen)
         return seen
 
     def _expect_unchanged(self) -> None:
-        """Raise Stale if the row has changed since this visit read it, or a turn has it."""
+        """Raise Stale if the landing has changed since this visit read it, or a turn has it."""
         visit = self._visit
-        if self._keeper.rows.get(visit.row.id) != visit.row or visit.is_in_turn:
+        if self._controller.landings.get(visit.landing.id) != visit.landing or visit.is_in_turn:
             raise Stale("a turn or a person has acted since the read")
 
     async def _is_dropped(self) -> bool:
@@ -120,7 +122,7 @@ class Following:
         for exact in (False, True):  # an exact read costs a write, so it only confirms
             if any(one.item.state != "dropped" for one in await visit.subjects(exact=exact)):
                 return False
-        return bool(visit.row.items)
+        return bool(visit.landing.items)
 
     async def _end(self, found: PullRequest) -> None:
         """Record that the pull request was merged or closed, and close its items.
@@ -129,84 +131,86 @@ class Following:
         """
         visit = self._visit
         by = Author(name=self._forge.address.vendor, role=OPERATOR, machine=True)
-        was_dropped = found.state == "closed" and visit.row.state == "withdrawn"
-        async with self._keeper.alone(visit.row) as apply:
+        was_dropped = found.state == "closed" and visit.landing.state == "withdrawn"
+        async with self._controller.locked(visit.landing) as apply:
             for one in await visit.subjects(exact=True):
                 if one.item.state in OPEN_STATES and not was_dropped:
                     change = UpdateItem(
                         key=one.item.key, state="done" if found.state == "merged" else "dropped"
                     )
                     await visit.board.write(UPDATE, change, by)
-            visit.row = await apply(None)
-            visit.row = await apply(await ending_of(visit, found))
+            visit.landing = await apply(None)
+            visit.landing = await apply(await ending_of(visit, found))
 
     # -- what may be due ----------------------------------------------------------------
 
     def _merger(self) -> Merger:
-        row = self._visit.row
-        job = job_for(self._keeper, row)
-        return Merger(self._keeper, job, row, in_turn=False, report=lambda _: None)
+        landing = self._visit.landing
+        job = job_for(self._controller, landing)
+        return Merger(self._controller, job, landing, in_turn=False, report=lambda _: None)
 
     async def _fetch(self) -> None:
-        """Fetch the branch and its base, compare them, and store the result in the row."""
+        """Fetch the branch and its base, compare them, and store the result in the landing."""
         visit = self._visit
         merger = self._merger()
-        tips = await merger.fetch(visit.row.base)
+        tips = await merger.fetch(visit.landing.base)
         if not tips.head or not tips.base:
             raise GitFailed(f"the branch {tips.base_name if tips.head else tips.branch} is gone")
         issues = [one.link.issue for one in await visit.subjects()]
         compared = await compare(
             await merger.trials.repository(), tips, visit.host.company(), issues
         )
-        work = visit.row.work if tips.head == visit.row.head else await merger.work_at(tips)
+        work = visit.landing.work if tips.head == visit.landing.head else await merger.work_at(tips)
         self._expect_unchanged()
-        await visit.apply(pull_inputs.Fetched(visit.row.head, work, compared))
+        await visit.apply(pull_inputs.Fetched(visit.landing.head, work, compared))
 
     async def _check(self) -> None:
         merger = self._merger()
         await check_again(self._visit.host, merger, await merger.on_current_base())
-        self._visit.row = merger.row
+        self._visit.landing = merger.landing
 
     async def _merge(self) -> None:
         """Read the lineage and the pull request once more, and merge if that is still due.
 
-        The row is locked from the last look at it until the forge has answered.
+        The landing is locked from the last look at it until the forge has answered.
         """
         visit = self._visit
         subjects = await visit.subjects()
         issues = [one.link.issue for one in subjects if one.link.issue]
         messages = await presenting.commit_messages(visit)
-        await read_again(visit.forges, visit.row)
+        await read_again(visit.forges, visit.landing)
         found = await self._forge.pull(visit.pull.number)
         if found.state != "open":
             return
         seen = await self._judge(found, exact=True)
         if visit.pull.due != "merge":
             return
-        row = visit.row
+        landing = visit.landing
         title = f"{found.title} (#{found.number})"
-        message = description.message_of(row, found.title, messages, issues)
-        async with self._keeper.alone(row) as apply:
+        message = description.message_of(landing, found.title, messages, issues)
+        async with self._controller.locked(landing) as apply:
             self._expect_unchanged()
-            await self._keeper.check_fence()
+            await self._controller.check_fence()
             result = await self._forge.merge(
-                found, title, message, waives_ci=bool(head_of(row).waiver)
+                found, title, message, waives_ci=bool(head_of(landing).waiver)
             )
             if result.outcome != "merged":
                 result = replace(result, reason=one_line(result.reason, REASON_CHARS))
-                visit.row = await apply(pull_inputs.Postponed(seen.at, result, seen))
+                visit.landing = await apply(pull_inputs.Postponed(seen.at, result, seen))
             elif (found := await self._forge.pull(found.number)).state == "merged":
-                visit.row = await apply(pull_inputs.Ended(replace(found, head=row.head), seen))
+                visit.landing = await apply(
+                    pull_inputs.Ended(replace(found, head=landing.head), seen)
+                )
                 visit.forges.news += 1  # this wakes the next pull request in the queue
-        if pull_of(visit.row).due == "update":
+        if pull_of(visit.landing).due == "update":
             await self._update()
 
     async def _update(self) -> None:
         """Update the branch: push to it the merge with the base that has passed the check."""
-        row = self._visit.row
+        landing = self._visit.landing
         repository = await self._merger().trials.repository()
-        if await repository.has(commit := head_of(row).update):
-            await repository.push(row.branch, row.head, commit)
+        if await repository.has(commit := head_of(landing).update):
+            await repository.push(landing.branch, landing.head, commit)
             await self._fetch()
         else:  # another node made that commit, so make and check it again
             await self._check()

@@ -12,17 +12,17 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from crewlet.features.landing.checks.lineage.places import roots_of
+from crewlet.features.landing.checks.lineage.ancestors import roots_of
 from crewlet.features.landing.checks.machine import pull_inputs
 from crewlet.features.landing.checks.machine.inputs import Stale
+from crewlet.features.landing.checks.machine.landing import ENDED, Item
 from crewlet.features.landing.checks.machine.pull import PullRequest
-from crewlet.features.landing.checks.machine.row import ENDED, Item
-from crewlet.features.landing.checks.marks.store import ORIGINS, key_of
+from crewlet.features.landing.checks.storage.acts import ORIGINS, key_of
 from crewlet.features.landing.forge import description
 from crewlet.features.landing.forge.bot_reviews import is_bot
 from crewlet.features.landing.forge.intake.reading import Intake
 from crewlet.features.landing.forge.issues import digest_of_body
-from crewlet.features.landing.forge.links import Link, place_of
+from crewlet.features.landing.forge.links import ForgeLink, repository_key
 from crewlet.features.landing.forge.markup import printable
 from crewlet.features.landing.forge.posts import Wording
 from crewlet.features.landing.forge.pulls.visit import Visit
@@ -42,8 +42,8 @@ async def open_once(visit: Visit) -> None:
     last = visit.pull.last_try
     if last is not None and (now - last).total_seconds() < times.SEARCH_AFTER_S:
         return
-    is_wanted = visit.row.state == "submitted" and not visit.is_in_turn
-    if is_wanted and not visit.row.items:
+    is_wanted = visit.landing.state == "submitted" and not visit.is_in_turn
+    if is_wanted and not visit.landing.items:
         await _file_item(visit)
     found = await _search(visit) if is_wanted or visit.pull.tries else None
     if found is None and is_wanted:
@@ -55,7 +55,7 @@ async def open_once(visit: Visit) -> None:
             await Intake(visit.forges, visit.forge).catch_up([found.number])
             await _point_to_successor(visit, found)
         await visit.apply(pull_inputs.Opened(found))
-    elif visit.row.state in ENDED:
+    elif visit.landing.state in ENDED:
         await visit.apply(pull_inputs.Left())
 
 
@@ -64,14 +64,16 @@ async def close_twins(visit: Visit) -> None:
     if visit.pull.tries < 2:
         return
     for one in await _of_branch(visit):
-        is_twin = one.number != visit.pull.number and description.marker_of(visit.row) in one.body
+        is_twin = (
+            one.number != visit.pull.number and description.marker_of(visit.landing) in one.body
+        )
         if is_twin and one.state == "open":
             await visit.forge.edit_pull(one.number, state="closed")
 
 
 async def _of_branch(visit: Visit) -> list[PullRequest]:
     since = visit.pull.first_try or visit.host.clock.now()
-    return await visit.forge.pulls_of(visit.row.branch, since)
+    return await visit.forge.pulls_of(visit.landing.branch, since)
 
 
 async def _search(visit: Visit) -> PullRequest | None:
@@ -79,7 +81,7 @@ async def _search(visit: Visit) -> PullRequest | None:
 
     A person may have opened one, or may have closed the node's before the node knew of it.
     """
-    marker = description.marker_of(visit.row)
+    marker = description.marker_of(visit.landing)
     found = [
         one
         for one in await _of_branch(visit)
@@ -98,7 +100,7 @@ async def _reopen(visit: Visit) -> PullRequest | None:
     if not (number := visit.pull.number):
         return None
     try:
-        if not (await visit.forge.pull(number)).shows(visit.row.head):
+        if not (await visit.forge.pull(number)).shows(visit.landing.head):
             return None
         await visit.forge.edit_pull(number, state="open")
     except PostFailed as failure:
@@ -111,20 +113,20 @@ async def _reopen(visit: Visit) -> PullRequest | None:
 
 async def _open(visit: Visit) -> PullRequest:
     subjects = await visit.subjects(exact=True)
-    title = description.commit_title(visit.row) or description.title_of(subjects)
-    title = title or visit.row.branch[:MAX_TITLE]
+    title = description.commit_title(visit.landing) or description.title_of(subjects)
+    title = title or visit.landing.branch[:MAX_TITLE]
     await visit.apply(pull_inputs.Opening(visit.host.clock.now(), title))
-    row = visit.row
-    body = description.body_of(row, subjects)
+    landing = visit.landing
+    body = description.body_of(landing, subjects)
     await _note_description(visit, body)
-    return await visit.forge.open_pull(row.branch, row.base, title, body)
+    return await visit.forge.open_pull(landing.branch, landing.base, title, body)
 
 
 async def _note_description(visit: Visit, body: str) -> None:
     """Store which description the node has written, so that a later edit is noticed."""
     now = visit.host.clock.now() + visit.forge.api.skew
     written = Wording(digest_of_body(body), now.timestamp())
-    for item in visit.row.items:
+    for item in visit.landing.items:
         await visit.forges.links.change(item.id, lambda link: replace(link, description=written))
 
 
@@ -143,7 +145,7 @@ async def _describe_adopted(visit: Visit, found: PullRequest) -> None:
         # The node has opened it and missed the reply. A person may have edited the body since.
         return
     if found.state == "open" and description.START not in found.body:
-        body = description.body_of(visit.row, await visit.subjects(), found.body)
+        body = description.body_of(visit.landing, await visit.subjects(), found.body)
         is_written = await unless_refused(visit.forge.edit_pull(found.number, body=body))
         await _note_description(visit, body if is_written else found.body)
 
@@ -153,16 +155,16 @@ async def _link(visit: Visit, found: PullRequest) -> None:
     address = visit.forge.address
     for item in reversed([one.item for one in await visit.subjects(exact=True)]):
         await visit.forges.links.change(
-            item.id, partial(_with_pull, place_of(address), found.number)
+            item.id, partial(_with_pull, repository_key(address), found.number)
         )
         await visit.forges.links.attach(address, found.number, item.key)
         change = UpdateItem(key=item.key, references=ListEdit(add=(found.url,)))
         await visit.board.write(UPDATE, change, _node(visit))
 
 
-def _with_pull(place: str, number: int, link: Link) -> Link:
-    if link.place != place:
-        link = replace(link, place=place, issue=0, replies_to=0)
+def _with_pull(repository: str, number: int, link: ForgeLink) -> ForgeLink:
+    if link.repository != repository:
+        link = replace(link, repository=repository, issue=0, replies_to=0)
     if link.replies_to and link.pull not in (0, number):
         # A new pull request has replaced the earlier one, so the agent's replies move to it.
         link = replace(link, replies_to=number)
@@ -171,25 +173,27 @@ def _with_pull(place: str, number: int, link: Link) -> Link:
 
 async def _file_item(visit: Visit) -> None:
     """File an item for work that has none, so that reviews and failures can reach the agent."""
-    row = visit.row
-    subject = next((one.subject for one in row.work.commits), "")
-    place = f"for {row.helps}" if row.helps else f"in {row.source.conversation}"
+    landing = visit.landing
+    subject = next((one.subject for one in landing.work.commits), "")
+    where = f"for {landing.helps}" if landing.helps else f"in {landing.source.conversation}"
     new = CreateItem(
-        title=(subject or row.branch)[:MAX_TITLE],
-        body=printable(f"{row.seat} did this {place}.\n\n{row.answer}"),
-        project=visit.host.company().project_of(row.seat),
-        assignee=row.seat,
+        title=(subject or landing.branch)[:MAX_TITLE],
+        body=printable(f"{landing.seat} did this {where}.\n\n{landing.answer}"),
+        project=visit.host.company().project_of(landing.seat),
+        assignee=landing.seat,
         state="review",
-        references=(row.branch,),
+        references=(landing.branch,),
     )
-    op_id = visit.board.op_id(row.source.began, row.id, row.source.step)
+    op_id = visit.board.op_id(landing.source.began, landing.id, landing.source.step)
     # Record the conversation that the item comes from, so that objections there still count.
-    origin = next(one for one in roots_of(row) if one.conversation == row.source.conversation)
+    origin = next(
+        one for one in roots_of(landing) if one.conversation == landing.source.conversation
+    )
     await ORIGINS.put(visit.host.store, key_of(_node(visit).turn), origin)
     if (item := await visit.board.file(new, _node(visit), op_id)) is None:
         raise Stale("its item was purged")
     # The colleague's item had an outsider's text, so the new item gets the same limit on tools.
-    if row.helps and not row.source.is_trusted:
+    if landing.helps and not landing.source.is_trusted:
         await visit.forges.links.change(item.id, lambda link: replace(link, has_guest=True))
     await visit.apply(pull_inputs.Filed(Item(item.key, item.id, claim="done")))
 
@@ -199,5 +203,7 @@ def _node(visit: Visit) -> Author:
 
     It names the seat and a turn, so the change neither wakes that seat nor counts as a person's.
     """
-    row = visit.row
-    return Author(name=NODE, role=SYSTEM, seat=row.seat, turn=row.source.origin.turn_id or row.id)
+    landing = visit.landing
+    return Author(
+        name=NODE, role=SYSTEM, seat=landing.seat, turn=landing.source.origin.turn_id or landing.id
+    )

@@ -8,7 +8,7 @@ from typing import Final
 
 from crewlet.features.landing.checks.machine.pull import PullRequest
 from crewlet.features.landing.checks.machine.pull_inputs import Titled
-from crewlet.features.landing.checks.merge import Merger
+from crewlet.features.landing.checks.merging.merger import Merger
 from crewlet.features.landing.forge import description
 from crewlet.features.landing.forge.pulls.comparison import compare
 from crewlet.features.landing.forge.pulls.visit import Visit
@@ -26,7 +26,7 @@ async def follow_title(visit: Visit, found: PullRequest) -> None:
 
     `found` has the title on the forge, and `visit.pull.title` the one that the node has last set.
     """
-    title = description.commit_title(visit.row)
+    title = description.commit_title(visit.landing)
     last = visit.pull.title
     if not (last and title) or title == last or found.title not in (last, title):
         return
@@ -37,7 +37,7 @@ async def follow_title(visit: Visit, found: PullRequest) -> None:
 
 async def commit_messages(visit: Visit) -> list[str]:
     """Return the messages of the checked commits, the oldest first."""
-    commits = visit.row.work.commits
+    commits = visit.landing.work.commits
     texts = await visit.forge.commit_messages(visit.pull.number) if commits else {}
     return [texts[one.id] for one in commits if one.id in texts]
 
@@ -47,7 +47,7 @@ async def give_up(visit: Visit, found: PullRequest, new_merger: Callable[[], Mer
     compared = visit.pull.compared
     if compared.head != found.head:
         merger = new_merger()
-        tips = await merger.fetch(visit.row.base)
+        tips = await merger.fetch(visit.landing.base)
         if tips.head and tips.base:
             compared = await compare(
                 await merger.trials.repository(), tips, visit.host.company(), ()

@@ -4,7 +4,7 @@ There are two queues. The fleet keeps one for each base, and a pull request's *p
 position in that. A forge may also have a merge queue of its own, which a pull request enters when
 it is merged there. This module reads the first, and takes a pull request out of the second.
 
-A `Visit` is one look of the node at a pull request, and `Seen` is what that look has found.
+A `Visit` is one look of the node at a pull request, and `PullSnapshot` is what that look has found.
 """
 
 from contextlib import suppress
@@ -14,24 +14,26 @@ from typing import Final
 from msgspec.structs import replace
 
 from crewlet.features.landing.checks.machine import queue
-from crewlet.features.landing.checks.machine.pull_inputs import Dequeued, Seen
-from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.machine.landing import Landing
+from crewlet.features.landing.checks.machine.pull_inputs import Dequeued, PullSnapshot
 from crewlet.features.landing.checks.machine.snapshot import head_of, pull_of
 from crewlet.features.landing.checks.machine.verdict import one_line
-from crewlet.features.landing.forge.forges import seats_by_place
-from crewlet.features.landing.forge.links import place_of
+from crewlet.features.landing.forge.forges import seats_by_repository
+from crewlet.features.landing.forge.links import repository_key
 from crewlet.features.landing.forge.pulls.visit import Visit
 from crewlet.features.outbound.failure import PostFailed
 
 FAILURE_CHARS: Final = 300
 
 
-async def placed(visit: Visit, seen: Seen) -> Seen:
+async def with_queue_position(visit: Visit, seen: PullSnapshot) -> PullSnapshot:
     """Return a copy of `seen` that says whether another pull request is ahead in our queue.
 
     The other branches are read only if this one has a place or is otherwise ready to merge.
     """
-    is_in_queue = _is_in_queue(visit.row) or _is_in_queue(queue.after_reading(visit.row, seen))
+    is_in_queue = _is_in_queue(visit.landing) or _is_in_queue(
+        queue.after_reading(visit.landing, seen)
+    )
     if not is_in_queue:
         return seen
     waits_in_queue = await _is_another_ahead(visit)
@@ -43,7 +45,7 @@ async def is_overtaken(visit: Visit) -> bool:
 
     Two may both have found the queue empty. Once both places are stored, the earlier one wins.
     """
-    return _is_in_queue(visit.row) and await _is_another_ahead(visit)
+    return _is_in_queue(visit.landing) and await _is_another_ahead(visit)
 
 
 async def leave_forges_queue(visit: Visit) -> bool:
@@ -52,7 +54,7 @@ async def leave_forges_queue(visit: Visit) -> bool:
     If the call fails, people are told, and no error is raised. If the forge had already removed it,
     the next read finds out why, and stops the merge.
     """
-    head = head_of(visit.row)
+    head = head_of(visit.landing)
     if head.queued_since is None:
         return False
     number = visit.pull.number
@@ -62,7 +64,7 @@ async def leave_forges_queue(visit: Visit) -> bool:
         await visit.apply(Dequeued(one_line(str(failure), FAILURE_CHARS)))
         marker = f"queued-{head.queued_since.timestamp():.0f}"
         with suppress(PostFailed):  # the person also learns it from the item
-            await visit.forge.comment_once(number, queue.still_in_queue(visit.row), marker)
+            await visit.forge.comment_once(number, queue.still_in_queue(visit.landing), marker)
         return False
     if not (has_left or await _has_never_entered(visit, head.queued_since)):
         return False
@@ -76,13 +78,13 @@ async def _has_never_entered(visit: Visit, since: datetime) -> bool:
     The forge then never reports that the pull request has left, so the node would wait for ever.
     """
     number = visit.pull.number
-    if await visit.forge.left_queue(number, head_of(visit.row).queue_request, since):
+    if await visit.forge.left_queue(number, head_of(visit.landing).queue_request, since):
         return False
     return (await visit.forge.pull(number)).state == "open"
 
 
-def _is_in_queue(row: Landing) -> bool:
-    return head_of(row).place is not None or pull_of(row).due == "merge"
+def _is_in_queue(landing: Landing) -> bool:
+    return head_of(landing).queue_entry is not None or pull_of(landing).due == "merge"
 
 
 async def _is_another_ahead(visit: Visit) -> bool:
@@ -90,7 +92,7 @@ async def _is_another_ahead(visit: Visit) -> bool:
 
     Seats are matched by the repository's address on the forge, because their URLs may differ.
     """
-    seats = seats_by_place(visit.host.company())[place_of(visit.forge.address)]
-    rows = [row for seat in seats for row in await visit.keeper.store.open(seat)]
-    of_base = (row for row in rows if row.base == visit.row.base)
-    return queue.waits_in_queue(visit.row, of_base, visit.host.clock.now())
+    seats = seats_by_repository(visit.host.company())[repository_key(visit.forge.address)]
+    landings = [landing for seat in seats for landing in await visit.controller.store.open(seat)]
+    of_base = (landing for landing in landings if landing.base == visit.landing.base)
+    return queue.waits_in_queue(visit.landing, of_base, visit.host.clock.now())

@@ -1,4 +1,4 @@
-"""Reads an open pull request's CI, reviews and items into one `Seen`, the input of the rules."""
+"""Reads an open pull request's CI, reviews and items into a `PullSnapshot` for the rules."""
 
 from collections.abc import Sequence
 from typing import Final
@@ -9,13 +9,13 @@ from crewlet.features.approvals.names import own_names
 from crewlet.features.landing.checks.lineage.reader import consent_from
 from crewlet.features.landing.checks.machine import retries
 from crewlet.features.landing.checks.machine.inputs import Stale
+from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.machine.pull import Job, PullRequest, Review
-from crewlet.features.landing.checks.machine.pull_inputs import Seen
-from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.machine.pull_inputs import PullSnapshot
 from crewlet.features.landing.checks.machine.snapshot import head_of, pull_of
 from crewlet.features.landing.checks.machine.verdict import one_line
-from crewlet.features.landing.checks.merge import settings_of
-from crewlet.features.landing.checks.people.holds import Holds
+from crewlet.features.landing.checks.merging.merger import settings_of
+from crewlet.features.landing.checks.people.holds import HoldFinder
 from crewlet.features.landing.checks.turn.claims import can_mend
 from crewlet.features.landing.forge import bot_reviews, ordering
 from crewlet.features.landing.forge.bot_reviews import is_bot
@@ -38,47 +38,51 @@ _AWAITS_CI: Final = ("submitted", "waiting", "declined")
 async def read(
     host: Host,
     forge: Forge,
-    row: Landing,
+    landing: Landing,
     found: PullRequest,
     subjects: Sequence[Subject],
     *,
     exact: bool,
-) -> Seen:
+) -> PullSnapshot:
     """Read the pull request from the forge, then its items. With `exact`, no write is missed."""
     jobs = await forge.jobs(found.head)
     own_reviews = await forge.all_reviews(found.number)
-    listed = [*await forge.objections_on(pull_of(row).replaced), *own_reviews]
+    listed = [*await forge.objections_on(pull_of(landing).replaced), *own_reviews]
     people = await _people(host, forge, exact=exact and bool(listed))
     verdicts = forge.verdicts_in(listed)  # each reviewer's latest approval or request for changes
     reviews = await _reviews(people, verdicts)
-    past_approvals = await _past_approvals(people, row, listed, verdicts)
-    bots = await bot_reviews.read(forge, people, row, own_reviews)
+    past_approvals = await _past_approvals(people, landing, listed, verdicts)
+    bots = await bot_reviews.read(forge, people, landing, own_reviews)
     if bots:
         await bot_reviews.limit_tools(Links(host.store), subjects)
-    protection = await forge.protection(row.base)
-    is_rebased = await forge.is_rebased(row.base)
-    left_queue = await _left_queue(forge, row, found)
-    base = await forge.tip(row.base)
+    protection = await forge.protection(landing.base)
+    is_rebased = await forge.is_rebased(landing.base)
+    left_queue = await _left_queue(forge, landing, found)
+    base = await forge.tip(landing.base)
     red = [job for job in jobs if job.state == "red"]
     base_jobs = await forge.base_jobs(base) if red or not jobs else []
-    goes_back = _has_failed_anew(jobs, base_jobs) and row.state in _AWAITS_CI and not found.is_draft
+    goes_back = (
+        _has_failed_anew(jobs, base_jobs) and landing.state in _AWAITS_CI and not found.is_draft
+    )
     logs = [await _log(forge, job, found.head) for job in red[:MAX_LOGS] if goes_back]
-    names = own_names(host.company(), row.seat, await forge.me()) if reviews else ()
+    names = own_names(host.company(), landing.seat, await forge.me()) if reviews else ()
     ahead = await ordering.ahead_of(forge.api.skew, subjects, Links(host.store))
-    holds = Holds(host, row.seat, exact=exact)
-    await holds.sources.read_items(row)
-    if await holds.lost(row):
+    holds = HoldFinder(host, landing.seat, exact=exact)
+    await holds.reads.read_items(landing)
+    if await holds.lost(landing):
         raise Stale("its item was closed or reassigned")
-    is_paused = await host.is_paused(row.seat)
-    doubt = _doubt(subjects) or await holds.doubt(row)
-    hold = await holds.on_items(row)
-    consent = await consent_from(holds.sources, row)
-    if (spec := host.company().workspaces.get(row.seat)) is None:
+    is_paused = await host.is_paused(landing.seat)
+    doubt = _doubt(subjects) or await holds.doubt(landing)
+    hold = await holds.on_items(landing)
+    consent = await consent_from(holds.reads, landing)
+    if (spec := host.company().workspaces.get(landing.seat)) is None:
         raise Stale("the seat's `workspace` was changed")
     now, settings = host.clock.now(), settings_of(spec)
-    is_checked = row.check and retries.still_holds(row.check, row.head, base, settings, now)
-    has_mender = can_mend(host.company(), row.seat) and not row.is_nodes_revert
-    seen = Seen(
+    is_checked = landing.check and retries.still_holds(
+        landing.check, landing.head, base, settings, now
+    )
+    has_mender = can_mend(host.company(), landing.seat) and not landing.is_nodes_revert
+    seen = PullSnapshot(
         at=now,
         found=found,
         base=base,
@@ -93,9 +97,9 @@ async def read(
         doubt=doubt,
         consent=consent,
         retries=spec.check_retries if has_mender else 0,
-        has_new_settings=row.check is not None and row.check.settings != settings,
+        has_new_settings=landing.check is not None and landing.check.settings != settings,
         bots=bots,
-        approvals=await _approvals(people, row, verdicts),
+        approvals=await _approvals(people, landing, verdicts),
         required_approvals=protection.required_approvals,
         demands=protection.demands,
         is_rebased=is_rebased,
@@ -148,7 +152,7 @@ async def _reviews(people: People, reviews: Sequence[Review]) -> tuple[Review, .
 
 
 async def _past_approvals(
-    people: People, row: Landing, listed: Sequence[Payload], verdicts: Sequence[Review]
+    people: People, landing: Landing, listed: Sequence[Payload], verdicts: Sequence[Review]
 ) -> tuple[Review, ...]:
     """Return the approvals that were used before, or that have ended, as by a dismissal.
 
@@ -160,7 +164,7 @@ async def _past_approvals(
         review = review_of(one)
         has_ended = is_dismissed(one) or review.by not in approving
         may_be_approval = one.get("state") in ("APPROVED", "DISMISSED")
-        if review.id in pull_of(row).used_reviews or (
+        if review.id in pull_of(landing).used_reviews or (
             may_be_approval and await _counts_no_more(people, review.by, has_ended=has_ended)
         ):
             found.append(review)
@@ -177,19 +181,19 @@ async def _counts_no_more(people: People, login: str, *, has_ended: bool) -> boo
     return has_ended and await people.standing(login) == "writer"
 
 
-async def _approvals(people: People, row: Landing, reviews: Sequence[Review]) -> int:
+async def _approvals(people: People, landing: Landing, reviews: Sequence[Review]) -> int:
     """Count the approvals that the branch's protection may accept.
 
     A doubtful approval is counted. That is safe: if it does not count, the forge refuses the merge.
     """
-    logins = [one.by for one in reviews if pull_of(row).may_count(one)]
+    logins = [one.by for one in reviews if pull_of(landing).may_count(one)]
     uncounted = ("stranger", "triager")
     return sum([is_bot(by) or await people.standing(by) not in uncounted for by in logins])
 
 
-async def _left_queue(forge: Forge, row: Landing, found: PullRequest) -> str:
+async def _left_queue(forge: Forge, landing: Landing, found: PullRequest) -> str:
     """Return why the pull request has left the forge's merge queue unmerged, or ''."""
-    head = head_of(row)
+    head = head_of(landing)
     if head.queued_since is None:
         return ""
     why = await forge.left_queue(found.number, head.queue_request, head.queued_since)

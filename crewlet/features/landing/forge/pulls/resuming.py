@@ -6,10 +6,10 @@ wakes the agent, and is followed too, so that a yes merges it.
 
 from contextlib import suppress
 
-from crewlet.features.landing.checks.keeper import Keepers
 from crewlet.features.landing.checks.machine.inputs import Stale
 from crewlet.features.landing.checks.machine.pull_inputs import Reopened
-from crewlet.features.landing.checks.people.holds import Holds
+from crewlet.features.landing.checks.merging.controller import LandingControllers
+from crewlet.features.landing.checks.people.holds import HoldFinder
 from crewlet.features.landing.forge.board import Board
 from crewlet.features.landing.forge.forges import Forges
 from crewlet.features.outbound.failure import PostFailed
@@ -31,20 +31,20 @@ async def resume(forges: Forges, work: PendingTurn, event: Notification) -> str:
     item = await Board(forges.host).item(key)
     if item is None or item.state not in OPEN_STATES:
         return ""
-    keepers = forges.host.find(Keepers)
-    assert keepers is not None
-    keeper = keepers.of(seat, work.partition.fence)
-    for row in await keeper.store.of_item(item.id):
-        if row.pull is None or row.pull.state != "closed" or row.keys != (key,):
+    controllers = forges.host.find(LandingControllers)
+    assert controllers is not None
+    controller = controllers.of(seat, work.partition.fence)
+    for landing in await controller.store.of_item(item.id):
+        if landing.pull is None or landing.pull.state != "closed" or landing.keys != (key,):
             continue
-        if row.seat != seat or row.state != "withdrawn":
+        if landing.seat != seat or landing.state != "withdrawn":
             continue
-        words = await Holds(forges.host, seat, exact=True).words(key, row.items[0].read)
+        words = await HoldFinder(forges.host, seat, exact=True).words(key, landing.items[0].read)
         has_news = bool(words) or not _only_reopens(item, event)
         with suppress(PostFailed, Stale):  # after these errors, the event wakes the agent
             async with forges.of(seat) as forge:
-                found = await forge.pull(row.pull.number)
-            resumed = await keeper.apply(row, Reopened(found, has_news))
+                found = await forge.pull(landing.pull.number)
+            resumed = await controller.apply(landing, Reopened(found, has_news))
             return "its pull request goes on unchanged" if resumed.is_claimed else ""
     return ""
 

@@ -5,9 +5,9 @@ from itertools import filterfalse
 
 from msgspec import Struct
 
+from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.machine.pull import ReviewRequest
-from crewlet.features.landing.checks.machine.pull_inputs import Requested, Seen
-from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.machine.pull_inputs import PullSnapshot, Requested
 from crewlet.features.landing.checks.machine.snapshot import head_of, pull_of
 from crewlet.features.landing.forge.description import Subject
 from crewlet.features.landing.forge.people import People
@@ -22,17 +22,24 @@ class Wanted(Struct, frozen=True):
     each: bool = False
 
 
-def is_persons_turn(row: Landing, seen: Seen) -> bool:
+def is_persons_turn(landing: Landing, seen: PullSnapshot) -> bool:
     """Whether the pull request waits only for a person: it is current, green and no draft."""
-    waits = row.state == "submitted" and row.hold is not None and row.hold.code == "review"
-    is_green = head_of(row).green_since is not None or bool(row.yes and row.yes.waives)
-    is_current = seen.found.head == row.head and seen.found.base == row.base
-    return (waits or row.state == "waiting") and is_green and is_current and not seen.found.is_draft
+    waits = (
+        landing.state == "submitted" and landing.hold is not None and landing.hold.code == "review"
+    )
+    is_green = head_of(landing).green_since is not None or bool(landing.yes and landing.yes.waives)
+    is_current = seen.found.head == landing.head and seen.found.base == landing.base
+    return (
+        (waits or landing.state == "waiting")
+        and is_green
+        and is_current
+        and not seen.found.is_draft
+    )
 
 
 def wanted_for(
-    row: Landing,
-    seen: Seen,
+    landing: Landing,
+    seen: PullSnapshot,
     candidates: Sequence[str],
     read: Collection[int | None],
     objectors: Sequence[str] = (),
@@ -46,38 +53,38 @@ def wanted_for(
     reviews = [one for one in seen.reviews if not one.is_agents]
     if objections := [one for one in reviews if not one.approves]:
         # Ask again only those whose request for changes has had a new commit, or was read.
-        answered = [one.by for one in objections if one.commit != row.head or one.id in read]
+        answered = [one.by for one in objections if one.commit != landing.head or one.id in read]
         return Wanted(tuple(answered), each=True) if answered else None
-    pull = pull_of(row)
+    pull = pull_of(landing)
     # Do not ask anyone who has approved, even an earlier commit. The branch's protection may still
     # count that approval, and on Gitea a new request would void it.
     approvers = [one.by for one in reviews if pull.may_count(one)]
     unfit = {login.casefold() for login in ("", seen.found.author, *approvers)}
     has_unfit_objector = any(one.casefold() in unfit for one in objectors)
     # With `needs_approver`, no review can be the yes. It takes an approver's command or comment.
-    needs_approver = row.needs_approver or has_unfit_objector or pull.objections.needs_approver
-    lacks_yes = row.state == "waiting" and not (head_of(row).waiver or needs_approver)
+    needs_approver = landing.needs_approver or has_unfit_objector or pull.objections.needs_approver
+    lacks_yes = landing.state == "waiting" and not (head_of(landing).waiver or needs_approver)
     if not (lacks_yes or pull.lacks_approval or (pull.merge == "off" and not reviews)):
         return None
-    if objectors and not (needs_approver or row.approved_by):
+    if objectors and not (needs_approver or landing.approved_by):
         return Wanted(tuple(objectors), each=True)
     return Wanted(tuple(one for one in dict.fromkeys(candidates) if one.casefold() not in unfit))
 
 
-async def request_review(visit: Visit, seen: Seen, subjects: Sequence[Subject]) -> None:
+async def request_review(visit: Visit, seen: PullSnapshot, subjects: Sequence[Subject]) -> None:
     """Ask for the reviews that are wanted, unless the same request was already made.
 
     `subjects` must be read before `seen`. Then each review that they list has either been read by
     the agent, or shows in `seen` as a hold.
     """
-    row = visit.row
-    if not is_persons_turn(row, seen):
+    landing = visit.landing
+    if not is_persons_turn(landing, seen):
         return
     read = {copy.review for one in subjects for copy in one.link.copies}
     people = People(visit.host.company(), visit.forge, visit.host.disabled)
     logins = map(people.login_of, visit.pull.objections.reviewers)
     objectors = ["" if people.is_disabled(one) else one for one in logins]
-    wanted = wanted_for(row, seen, _candidates(visit, subjects), read, objectors)
+    wanted = wanted_for(landing, seen, _candidates(visit, subjects), read, objectors)
     made = visit.pull.review_request  # the node's last request for reviews, or None
     if wanted is None:
         if made is not None:
@@ -85,21 +92,21 @@ async def request_review(visit: Visit, seen: Seen, subjects: Sequence[Subject]) 
         return
     wanted = Wanted(tuple(filterfalse(people.is_disabled, wanted.logins)), wanted.each)
     after = max((one.id for one in seen.reviews if one.by in wanted.logins), default=0)
-    if made and (made.commit, made.after, made.tried) == (row.head, after, wanted.logins):
+    if made and (made.commit, made.after, made.tried) == (landing.head, after, wanted.logins):
         return
-    is_open = made is not None and made.commit == row.head and after <= made.after
+    is_open = made is not None and made.commit == landing.head and after <= made.after
     if made and is_open and wanted.each and set(wanted.logins) < set(made.asked):
         # All of them were asked already. On Gitea, asking again would void a review just given.
         asked = wanted.logins
     else:
         asked = await _ask(visit, wanted, after)
-    await visit.apply(Requested(ReviewRequest(row.head, after, wanted.logins, asked)))
+    await visit.apply(Requested(ReviewRequest(landing.head, after, wanted.logins, asked)))
 
 
 def _candidates(visit: Visit, subjects: Sequence[Subject]) -> list[str]:
     """Return the logins of those who handed the issues to the agent, and then the approvers'."""
     company = visit.host.company()
-    approvers = filter(None, map(company.seat, company.approvers_of(visit.row.seat)))
+    approvers = filter(None, map(company.seat, company.approvers_of(visit.landing.seat)))
     logins = (seat.account(f"{visit.forge.address.vendor}_login") for seat in approvers)
     return [*(one.link.handed_by for one in subjects), *logins]
 

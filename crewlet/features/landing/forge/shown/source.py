@@ -114,7 +114,7 @@ class _Source:
                 language = _LANGUAGE.findall(token.info)[0]
                 self._put(start, start + 1, BLOCK + escape(opening + language))
             case "code_block" if parent.type == "table_close" and self._lines[start - 1].strip():
-                raise _DoubtError  # Gitea takes it for a row
+                raise _DoubtError  # Gitea takes it for a landing
             case "definition" if parent.type == "footnote_open":
                 raise _DoubtError
             case "definition":
@@ -133,7 +133,7 @@ class _Source:
         self._html[start:end] = [f"{html}\n", *[""] * (end - start - 1)]
 
     def _cells(self, index: int) -> Iterator[str]:
-        """Yield the cells of the table row that opens at the token `index`.
+        """Yield the cells of the table landing that opens at the token `index`.
 
         The parser has dropped the cells beyond the header's width, as a forge does.
         """
@@ -150,11 +150,11 @@ class _Source:
         if self._may_be_gitea and parent.type == "heading_open" and text.endswith("}"):
             text = _ATTRIBUTES.sub("", text)
         pairs = zip(self._lines[start:end], token.content.split("\n"), strict=False)
-        marks = (escape(line[: max(0, line.rfind(part))]) for line, part in pairs)
+        prefixes = (escape(line[: max(0, line.rfind(part))]) for line, part in pairs)
 
         def marked(found: re.Match[str]) -> str:
-            mark = next(marks, "")
-            return found[0] if found[0] == "\r" else found[0] + mark
+            prefix = next(prefixes, "")
+            return found[0] if found[0] == "\r" else found[0] + prefix
 
         return re.sub(r"\A|[\r\n]", marked, self._inline(text))
 

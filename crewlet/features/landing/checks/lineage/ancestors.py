@@ -22,18 +22,18 @@ from msgspec.structs import replace
 
 from crewlet.broker.coordination.unreadable import UnreadableRow
 from crewlet.features.landing.checks.lineage import upgrade
-from crewlet.features.landing.checks.lineage.sources import Sources
+from crewlet.features.landing.checks.lineage.read_cache import ReadCache
 from crewlet.features.landing.checks.machine.acts import Act
-from crewlet.features.landing.checks.machine.consent import Link, item_place
-from crewlet.features.landing.checks.machine.row import NEVER, Landing
-from crewlet.features.landing.checks.marks.store import ORIGINS, Origin, key_of, was_asked
+from crewlet.features.landing.checks.machine.consent import Edge, name_of_item
+from crewlet.features.landing.checks.machine.landing import NEVER, Landing
+from crewlet.features.landing.checks.storage.acts import ORIGINS, Origin, key_of, was_asked
 from crewlet.features.work.tracker.reads.trail import Traced
 from crewlet.framework.domains.seats import is_person
 from crewlet.sources.native import TRACKER
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.turns.context import event_of_log
 
-MAX_PLACES: Final = 50
+MAX_ANCESTORS: Final = 50
 """The most places that one walk follows. Beyond that, a person decides."""
 
 type Relation = Literal["own", "goal", "origin"]
@@ -47,7 +47,7 @@ type Relation = Literal["own", "goal", "origin"]
 _NEAREST_FIRST: Final[tuple[Relation, ...]] = ("own", "goal", "origin")
 
 
-class ItemPlace(Struct, frozen=True):
+class AncestorItem(Struct, frozen=True):
     """An item in the lineage.
 
     `task` is a position in the tracker's log. The item's changes up to there are the order for the
@@ -60,7 +60,7 @@ class ItemPlace(Struct, frozen=True):
 
     @property
     def name(self) -> str:
-        return item_place(self.item.id)
+        return name_of_item(self.item.id)
 
     @property
     def where(self) -> str:
@@ -73,7 +73,7 @@ class ItemPlace(Struct, frozen=True):
         return any(act.at <= one.at for one in self.item.assignments if one.position == self.task)
 
 
-class ConversationPlace(Struct, frozen=True):
+class AncestorConversation(Struct, frozen=True):
     """A seat's conversation in the lineage, or a task that has no conversation.
 
     Messages up to `since` are the order for the work, and only later ones can be objections.
@@ -95,28 +95,28 @@ class ConversationPlace(Struct, frozen=True):
         return f"conversation {self.seat} {self.conversation}"
 
 
-def roots_of(row: Landing) -> list[Origin]:
+def roots_of(landing: Landing) -> list[Origin]:
     """Return the places where the walk begins: the branch's own items and conversations."""
-    source = row.source
-    names = list(row.places or (row.chat,))
-    if row.has_edits:
+    source = landing.source
+    names = list(landing.worked_in or (landing.chat,))
+    if landing.has_edits:
         names.append(source.conversation)
-    names += (f"{TRACKER}:{key}" for key in (*row.keys, row.helps) if key)
+    names += (f"{TRACKER}:{key}" for key in (*landing.keys, landing.helps) if key)
     return [
         Origin(
-            seat=row.seat,
+            seat=landing.seat,
             conversation=name,
-            at=row.changed_at,
+            at=landing.changed_at,
             # A task outside any conversation has no message that counts as the order.
-            since=NEVER if event_of_log(name) else row.asked_at,
-            was_asked=name == source.conversation and was_asked(row.seat, source.origin.chain),
+            since=NEVER if event_of_log(name) else landing.asked_at,
+            was_asked=name == source.conversation and was_asked(landing.seat, source.origin.chain),
         )
         for name in dict.fromkeys(names)
         if name
     ]
 
 
-class Places:
+class Ancestors:
     """Collects the places of one lineage in `items` and `conversations`, by their names.
 
     `links` lead from each place to those that it descends from.
@@ -124,13 +124,13 @@ class Places:
     Methods raise LogRefusal and StoreUnavailable.
     """
 
-    def __init__(self, sources: Sources) -> None:
-        self.items: dict[str, ItemPlace] = {}
-        self.conversations: dict[str, ConversationPlace] = {}
-        self.links: dict[str, set[Link]] = defaultdict(set)
+    def __init__(self, reads: ReadCache) -> None:
+        self.items: dict[str, AncestorItem] = {}
+        self.conversations: dict[str, AncestorConversation] = {}
+        self.links: dict[str, set[Edge]] = defaultdict(set)
         self.gaps: list[str] = []
-        self._sources = sources
-        self._host = sources.host
+        self._reads = reads
+        self._host = reads.host
 
     async def walk(self, roots: Iterable[Origin]) -> tuple[str, ...]:
         """Walk back from each root, and return the names of the roots' places."""
@@ -146,7 +146,7 @@ class Places:
         """
         is_item = origin.conversation.startswith(f"{TRACKER}:")
         to = await self._follow(origin, "origin", seen, position)
-        self.links[name].add(Link(to, carries_yes=is_filing and not is_item))
+        self.links[name].add(Edge(to, carries_yes=is_filing and not is_item))
 
     async def _follow(
         self, origin: Origin, relation: Relation, seen: set[str], filed: int = 0
@@ -156,18 +156,18 @@ class Places:
         If the walk comes from an item that a turn here has filed or changed, `filed` is the
         position of that write. Otherwise it is 0. Return the place's name, or '' after a gap.
         """
-        if len(seen) >= MAX_PLACES:
-            self.gaps.append(f"more than {MAX_PLACES} items and conversations that lead to it")
+        if len(seen) >= MAX_ANCESTORS:
+            self.gaps.append(f"more than {MAX_ANCESTORS} items and conversations that lead to it")
             return ""
         kind, _, key = origin.conversation.partition(":")
         if kind == TRACKER:
             return await self._follow_item(key, relation, seen, filed)
-        place = self._add_conversation(origin, relation)
-        if place.name not in seen:
-            seen.add(place.name)
+        ancestor = self._add_conversation(origin, relation)
+        if ancestor.name not in seen:
+            seen.add(ancestor.name)
             if event_of_log(origin.conversation) is not None:
-                await self._follow_question(origin, place.name, seen)
-        return place.name
+                await self._follow_question(origin, ancestor.name, seen)
+        return ancestor.name
 
     async def _follow_question(self, origin: Origin, name: str, seen: set[str]) -> None:
         """If the task `name` is a colleague's question, walk on to where that was asked."""
@@ -182,29 +182,31 @@ class Places:
     async def _follow_item(self, key: str, relation: Relation, seen: set[str], filed: int) -> str:
         """Add the item and the goals above it, and walk on to where each was filed."""
         try:
-            trail = await self._sources.trail(key)
+            trail = await self._reads.trail(key)
         except Rejected:
             self.gaps.append(f"{key}, which was purged")
             return ""
         first = trail[0]
         for item in trail:
             is_goal = item is not first
-            place = ItemPlace(
+            ancestor = AncestorItem(
                 item,
                 "goal" if is_goal and relation == "own" else relation,
                 self.end_of_task(item, first.filing.position if is_goal else filed),
             )
-            self._add_item(place)
-            if place.name not in seen:
-                seen.add(place.name)
-                self.links[place.name] |= {
-                    Link(item_place(one.goal), True, one.since, one.until) for one in item.goals
+            self._add_item(ancestor)
+            if ancestor.name not in seen:
+                seen.add(ancestor.name)
+                self.links[ancestor.name] |= {
+                    Edge(name_of_item(one.goal), True, one.since, one.until) for one in item.goals
                 }
                 await self._follow_filing(item, seen)
                 for write in item.writes:  # a turn on the item itself stores no origin for these
                     if origin := await self._stored(write.turn):
-                        await self._link(place.name, origin, seen, write.position, is_filing=False)
-        return item_place(first.id)
+                        await self._link(
+                            ancestor.name, origin, seen, write.position, is_filing=False
+                        )
+        return name_of_item(first.id)
 
     async def _follow_filing(self, item: Traced, seen: set[str]) -> None:
         if item.purged_goal:
@@ -213,7 +215,7 @@ class Places:
             return
         if origin := await self._stored(item.filing.turn) or upgrade.filer_of(item):
             await self._link(
-                item_place(item.id), origin, seen, item.filing.position, is_filing=True
+                name_of_item(item.id), origin, seen, item.filing.position, is_filing=True
             )
         else:
             self.gaps.append(f"the conversation in which {item.filing.by} has filed {item.key}")
@@ -235,24 +237,26 @@ class Places:
 
     async def _stored(self, name: str) -> Origin | None:
         try:
-            return await self._sources.row(ORIGINS, key_of(name))
+            return await self._reads.row(ORIGINS, key_of(name))
         except UnreadableRow:
             self.gaps.append("the stored record of its origin")
             return None
 
-    def _add_item(self, place: ItemPlace) -> None:
+    def _add_item(self, ancestor: AncestorItem) -> None:
         """Add the item. If two walks reach it, keep the nearer relation and the earlier `task`."""
-        known = self.items.get(place.name, place)
-        relation = min(known.relation, place.relation, key=_NEAREST_FIRST.index)
-        self.items[place.name] = ItemPlace(place.item, relation, min(known.task, place.task))
+        known = self.items.get(ancestor.name, ancestor)
+        relation = min(known.relation, ancestor.relation, key=_NEAREST_FIRST.index)
+        self.items[ancestor.name] = AncestorItem(
+            ancestor.item, relation, min(known.task, ancestor.task)
+        )
 
-    def _add_conversation(self, origin: Origin, relation: Relation) -> ConversationPlace:
+    def _add_conversation(self, origin: Origin, relation: Relation) -> AncestorConversation:
         """Add the conversation, merged with what an earlier walk has found of it, and return it."""
-        place = ConversationPlace(origin.seat, origin.conversation, origin.since)
-        known = self.conversations.get(place.name, place)
+        ancestor = AncestorConversation(origin.seat, origin.conversation, origin.since)
+        known = self.conversations.get(ancestor.name, ancestor)
         messages = (*known.messages, *((id, origin.at) for id in origin.messages))
         is_origin = known.is_origin or relation == "origin"
-        since = min(known.since, place.since)
-        place = replace(place, since=since, messages=messages, is_origin=is_origin)
-        self.conversations[place.name] = place
-        return place
+        since = min(known.since, ancestor.since)
+        ancestor = replace(ancestor, since=since, messages=messages, is_origin=is_origin)
+        self.conversations[ancestor.name] = ancestor
+        return ancestor

@@ -21,7 +21,7 @@ from datetime import UTC, datetime
 from itertools import takewhile
 from typing import Final, Literal
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 from crewlet.agents.conversation.log_store import digest_of
 from crewlet.company.sections.workspace import WorkspaceSpec
@@ -106,7 +106,7 @@ class Pass(Struct, frozen=True, kw_only=True, omit_defaults=True):
     shown_at: datetime | None = None
 
 
-class Taken(Struct, frozen=True, array_like=True):
+class HandledComment(Struct, frozen=True, array_like=True):
     """What a handled command or courtesy has done. `position` and `event_id` name the comment."""
 
     position: int
@@ -117,7 +117,7 @@ class Taken(Struct, frozen=True, array_like=True):
 class Move(Struct, frozen=True, omit_defaults=True):
     """A move of the item `key` back to `todo` or `doing`.
 
-    If the seat itself made it, `step` identifies that turn, as in `Source`.
+    If the seat itself made it, `step` identifies that turn, as in `LastTurn`.
     """
 
     key: str
@@ -127,7 +127,7 @@ class Move(Struct, frozen=True, omit_defaults=True):
     is_persons: bool = False
 
 
-class Opinion(Struct, frozen=True, kw_only=True, omit_defaults=True):
+class AgentReview(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The review of `commit` by the seat's `reviewer`, an agent that is asked on the item `key`.
 
     `verdict` is empty while the review is open. `by` is the reviewer, or a person who answered for
@@ -142,7 +142,7 @@ class Opinion(Struct, frozen=True, kw_only=True, omit_defaults=True):
     reason: str = ""
 
 
-class Source(Struct, frozen=True, kw_only=True):
+class LastTurn(Struct, frozen=True, kw_only=True):
     """The last turn that answered for the branch.
 
     - `conversation` names its item, conversation or task.
@@ -150,7 +150,7 @@ class Source(Struct, frozen=True, kw_only=True):
     - `is_trusted`: no outsider's message woke it.
     - `posts`: its answer is posted in its conversation.
     - `sent_back` counts the failed checks that it was sent.
-    - `verdict` is the text of its own verdict, if the row's `check` is about other work.
+    - `verdict` is the text of its own verdict, if the landing's `check` is about other work.
     - `given_up` has its questions to colleagues whose reply no turn has taken up. A person then
       decides.
     """
@@ -186,11 +186,11 @@ class AskForHelp(Struct, frozen=True, tag=True, omit_defaults=True):
 
 
 class AskReviewer(Struct, frozen=True, tag=True):
-    opinion: Opinion
+    opinion: AgentReview
 
 
 class EndReview(Struct, frozen=True, tag=True):
-    opinion: Opinion
+    opinion: AgentReview
 
 
 class CloseQuestion(Struct, frozen=True, tag=True):
@@ -276,7 +276,7 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The key of the item for which a colleague has asked for this work. It is not in `items`."""
     undo: Undo | None = None
     """The command for which the node has begun the branch, with a revert."""
-    source: Source = Source()
+    source: LastTurn = LastTurn()
     answer: str = ""
     """The start of the agent's last answer."""
     description: str = ""
@@ -286,13 +286,13 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     claim: str = ""
     """The commit that the agent has called finished. News for the agent clears it."""
     passed: Pass | None = None
-    taken: tuple[Taken, ...] = ()
+    taken: tuple[HandledComment, ...] = ()
     """What the latest commands and courtesy in comments have done. That never changes."""
     chat: str = ""
     """The conversation in which the work began, or '' if it began on an item."""
     asked_at: datetime = NEVER
     """The time of the message in `chat` that ordered the work."""
-    places: tuple[str, ...] = ()
+    worked_in: tuple[str, ...] = field(default=(), name="places")
     """The conversations whose turns have had its checkout, since the unmerged work began."""
     words: tuple[Act, ...] | None = None
     """The objections that its request quotes, or that the next one will. No rule reads them."""
@@ -307,7 +307,7 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     yes: Act | None = None
     """The yes by which the work is on its way to the merge."""
     acts: tuple[Act, ...] = ()
-    """The yeses, noes and stops that only this row records, in the order in which it got them."""
+    """The yeses, noes and stops that are stored only here, in the order of their arrival."""
     refused: tuple[str, ...] = ()
     """The commits that a person has refused, and those with the same change."""
     moves: tuple[Move, ...] = ()
@@ -343,13 +343,13 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
     outdated: tuple[str, ...] = ()
     """Recent requests that miss a later objection. No yes to one of them counts."""
     answered: str = ""
-    """The id of the last request whose answer has been applied to this row."""
+    """The id of the last request whose answer has been applied to this landing."""
     send_backs: int = 0
     """How often a person has sent the work back with a reason."""
     in_turn: bool = False
     """The turn that checked the work merges it too, and not the lander."""
 
-    opinion: Opinion | None = None
+    opinion: AgentReview | None = None
     rejections: int = 0
     """How often a review has sent the work back."""
 
@@ -554,7 +554,7 @@ class Landing(Struct, frozen=True, kw_only=True, omit_defaults=True):
         return bool(self.request) or (self.pull is not None and self.pull.state == "open")
 
     @property
-    def open_review(self) -> Opinion | None:
+    def open_review(self) -> AgentReview | None:
         return None if self.opinion is None or self.opinion.verdict else self.opinion
 
     @property

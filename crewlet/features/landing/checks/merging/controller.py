@@ -1,7 +1,8 @@
-"""`Keeper` is the only writer of a seat's landings, the stored states of its branches.
+"""`LandingController` is the only writer of a seat's landings, the stored states of its branches.
 
-For each input it runs the rules (machine/), stores the new row, and then carries out the row's
-effects. The seat's turns and its lander share one keeper, so two inputs to a branch never overlap.
+For each input it runs the rules (machine/), stores the new landing, and then carries out the
+landing's effects. The seat's turns and its lander share one controller, so two inputs to a branch
+never overlap.
 """
 
 import asyncio
@@ -17,93 +18,93 @@ from actors.fleet.lease import Fence, Fenced
 from crewlet.broker.coordination.store import LEASES, Conflict, lease_key
 from crewlet.broker.coordination.unreadable import UnreadableRow
 from crewlet.errors import StoreUnavailable
-from crewlet.features.landing.checks.bases import Base, Bases
-from crewlet.features.landing.checks.effects import carry_out
+from crewlet.features.landing.checks.git.repositories import is_same_repo
 from crewlet.features.landing.checks.machine import rules
 from crewlet.features.landing.checks.machine.inputs import Input, Moved, Stale
-from crewlet.features.landing.checks.machine.row import NEVER, Landing, new_landing
+from crewlet.features.landing.checks.machine.landing import NEVER, Landing, new_landing
 from crewlet.features.landing.checks.machine.transitions import stamped
-from crewlet.features.landing.checks.repositories import is_same_repo
-from crewlet.features.landing.checks.store import LandingStore
+from crewlet.features.landing.checks.merging.base_lock import BaseLock, BaseLocks
+from crewlet.features.landing.checks.merging.effects import carry_out
+from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.work.tracker.lookup import read_item
 from crewlet.framework.feature import Host
 
 type Apply = Callable[[Input | None], Awaitable[Landing]]
 
 
-class Keeper:
+class LandingController:
     """The only writer of a seat's landings, while the node holds the seat's lease (`fence`).
 
-    - `rows` has the open landings, by id.
+    - `landings` has the open landings, by id.
     - `doing` has a phrase for what the lander is doing with each.
-    - `unmerged` has those with passed work and no open item, for leftovers.py.
+    - `unmerged` has those with passed work and no open item, for background/leftovers.py.
     - `changed` wakes the lander.
 
-    Methods raise Stale and Fenced. After any other error, a row may be stored with effects that
-    were not carried out. The next call for that row carries them out.
+    Methods raise Stale and Fenced. After any other error, a landing may be stored with effects that
+    were not carried out. The next call for that landing carries them out.
     """
 
-    def __init__(self, host: Host, seat: str, fence: Fence | None, bases: Bases) -> None:
+    def __init__(self, host: Host, seat: str, fence: Fence | None, bases: BaseLocks) -> None:
         self.host = host
         self.seat = seat
         self.fence = fence
         self.bases = bases
         self.store = LandingStore(host.store)
-        self.rows: dict[str, Landing] = {}
+        self.landings: dict[str, Landing] = {}
         self.unmerged: dict[str, Landing] = {}
         self.doing: dict[str, str] = {}
         self.changed = asyncio.Event()
         self._locks = WeakValueDictionary[str, asyncio.Lock]()
 
-    async def apply(self, row: Landing, given: Input | None = None) -> Landing:
-        """Apply the input to the stored row, and return the result. Without an input, only read.
+    async def apply(self, landing: Landing, given: Input | None = None) -> Landing:
+        """Apply the input to the stored landing, and return that. Without an input, only read.
 
-        `row` says which row that is. It is also the starting state if none is stored yet.
+        `landing` says which landing that is. It is also the starting state if none is stored yet.
         """
-        async with self._lock(row.id):
-            return await self._apply(row, given)
+        async with self._lock(landing.id):
+            return await self._apply(landing, given)
 
     @asynccontextmanager
-    async def alone(self, row: Landing) -> AsyncIterator[Apply]:
-        """Lock the row, and yield an `apply` for it. No other input reaches it during the block."""
-        async with self._lock(row.id):
-            yield partial(self._apply, row)
+    async def locked(self, landing: Landing) -> AsyncIterator[Apply]:
+        """Lock the landing against other inputs during the block, and yield an `apply` for it."""
+        async with self._lock(landing.id):
+            yield partial(self._apply, landing)
 
-    async def blank_row(self, repo: str, branch: str, key: str) -> Landing:
-        """Return an empty row with the id of the branch's row. `key` names its item, or is ''.
+    async def blank_landing(self, repo: str, branch: str, key: str) -> Landing:
+        """Return an empty landing with the branch's id. `key` names its item, or is ''.
 
-        The id derives from the repository's URL. If a row spells the same repository differently,
-        its spelling is used.
+        The id derives from the repository's URL. If a landing spells the same repository
+        differently, its spelling is used.
         """
         blank = new_landing(repo, self.seat, branch)
-        if blank.id in self.rows or await self.store.get(blank.id):
+        if blank.id in self.landings or await self.store.get(blank.id):
             return blank
         item = await read_item(self.host.state_logs, key, stale=True) if key else None
         of_item = await self.store.of_item(item.id) if item else []
-        for row in (*self.rows.values(), *of_item):
-            if row.branch == branch and is_same_repo(self.host, row.repo, repo):
-                return new_landing(row.repo, self.seat, branch)
+        for landing in (*self.landings.values(), *of_item):
+            if landing.branch == branch and is_same_repo(self.host, landing.repo, repo):
+                return new_landing(landing.repo, self.seat, branch)
         return blank
 
     async def load(self) -> None:
-        """Read the seat's open landings from the store into `rows`."""
+        """Read the seat's open landings from the store into `landings`."""
         for id in await self.store.listed(self.seat):
             async with self._lock(id):
                 with suppress(UnreadableRow):  # it stays listed, and each input for it fails
-                    row = await self.store.get(id)
-                    if row is not None and row.is_open and row.seat == self.seat:
-                        self.rows[id] = row
+                    landing = await self.store.get(id)
+                    if landing is not None and landing.is_open and landing.seat == self.seat:
+                        self.landings[id] = landing
                     else:
                         await self._forget(id)
 
     async def load_unmerged(self, id: str) -> None:
-        """Read one row, and add it to `unmerged` or remove it from there."""
+        """Read one landing, and add it to `unmerged` or remove it from there."""
         async with self._lock(id):
             self._note_unmerged(id, await self.store.get(id))
 
-    def _note_unmerged(self, id: str, row: Landing | None) -> None:
-        if row is not None and row.is_unmerged and row.seat == self.seat:
-            self.unmerged[id] = row
+    def _note_unmerged(self, id: str, landing: Landing | None) -> None:
+        if landing is not None and landing.is_unmerged and landing.seat == self.seat:
+            self.unmerged[id] = landing
         else:
             self.unmerged.pop(id, None)
 
@@ -119,7 +120,7 @@ class Keeper:
         return self._locks.setdefault(id, asyncio.Lock())
 
     async def _apply(self, default: Landing, given: Input | None) -> Landing:
-        """Do the work of `apply`, with the row's lock held. Effects left by a crash go first."""
+        """Do the work of `apply`, with the lock held. Effects left by a crash go first."""
         stored, revision = await self.store.read(default.id)
         if stored is None and default.changed_at != NEVER:  # it was stored once, and is gone
             await self._forget(default.id)
@@ -141,12 +142,12 @@ class Keeper:
             self.changed.set()
         return new
 
-    async def _settle(self, row: Landing, revision: int) -> tuple[Landing, int]:
-        """Carry out the row's effects, and store it without them. Return it with its revision."""
-        for effect in row.effects:
-            await carry_out(self.host, row, effect, self.fence)
-        done = replace(row, effects=())
-        return done, await self._write(row, done, revision)
+    async def _settle(self, landing: Landing, revision: int) -> tuple[Landing, int]:
+        """Carry out the effects, then store the landing without them. Return its revision too."""
+        for effect in landing.effects:
+            await carry_out(self.host, landing, effect, self.fence)
+        done = replace(landing, effects=())
+        return done, await self._write(landing, done, revision)
 
     async def _write(self, old: Landing | None, new: Landing, revision: int) -> int:
         await self.check_fence()
@@ -158,48 +159,48 @@ class Keeper:
             ) from None
         self._note_unmerged(new.id, new)
         if new.is_open and new.seat == self.seat:
-            self.rows[new.id] = new
+            self.landings[new.id] = new
         else:
             await self._forget(new.id)
         return revision
 
     async def _forget(self, id: str) -> None:
         await self.check_fence()
-        self.rows.pop(id, None)
+        self.landings.pop(id, None)
         await self.store.unlist(self.seat, id)
 
 
-class Keepers:
-    """A node's keeper for each seat."""
+class LandingControllers:
+    """A node's controller for each seat."""
 
     def __init__(self, host: Host) -> None:
         self._host = host
-        self._bases: Bases = defaultdict(Base)
-        self._keepers: dict[str, Keeper] = {}
+        self._bases: BaseLocks = defaultdict(BaseLock)
+        self._controllers: dict[str, LandingController] = {}
 
-    def all(self) -> list[Keeper]:
-        return list(self._keepers.values())
+    def all(self) -> list[LandingController]:
+        return list(self._controllers.values())
 
-    def of(self, seat: str, fence: Fence | None) -> Keeper:
-        """Return the seat's keeper for this lease. One for an older lease is not remembered."""
-        known = self._keepers.get(seat)
+    def of(self, seat: str, fence: Fence | None) -> LandingController:
+        """Return the seat's controller for this lease. One for an older lease is not remembered."""
+        known = self._controllers.get(seat)
         if known is not None and known.fence == fence:
             return known
-        keeper = Keeper(self._host, seat, fence, self._bases)
+        controller = LandingController(self._host, seat, fence, self._bases)
         if known is None or _revision(known.fence) < _revision(fence):
-            self._keepers[seat] = keeper
-        return keeper
+            self._controllers[seat] = controller
+        return controller
 
-    def latest(self, seat: str) -> Keeper | None:
-        """Return the seat's keeper, or None if this node does not have the seat."""
+    def latest(self, seat: str) -> LandingController | None:
+        """Return the seat's controller, or None if this node does not have the seat."""
         is_here = self._host.fleet.owner_of(seat) == self._host.node_id
-        return self._keepers.get(seat) if is_here else None
+        return self._controllers.get(seat) if is_here else None
 
 
-def is_in_turn(keeper: Keeper, row: Landing) -> bool:
+def is_in_turn(controller: LandingController, landing: Landing) -> bool:
     """Whether a turn is running that may change or claim this branch."""
-    turns = keeper.host.turns.all_of(row.seat)
-    return any(turn.conversation in row.conversations for turn in turns)
+    turns = controller.host.turns.all_of(landing.seat)
+    return any(turn.conversation in landing.conversations for turn in turns)
 
 
 def _revision(fence: Fence | None) -> int:

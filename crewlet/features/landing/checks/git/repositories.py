@@ -1,14 +1,14 @@
 """Tells whether two URLs or paths name the same git repository.
 
-A branch's stored row keeps the spelling that it was made with, because that is part of its id.
+A branch's stored landing keeps the spelling that it was made with, because that is part of its id.
 Without this, a new spelling in the company file would lose track of open work.
 """
 
-from crewlet.features.landing.checks.machine.row import plain_url
+from crewlet.features.landing.checks.machine.landing import plain_url
 from crewlet.framework.feature import Host
 
 
-def place_of(host: Host, repo: str) -> str:
+def canonical_url(host: Host, repo: str) -> str:
     """Return a text that is equal for all spellings of the repository."""
     if not repo or (workspaces := host.workspaces()) is None:
         return repo
@@ -18,4 +18,4 @@ def place_of(host: Host, repo: str) -> str:
 
 
 def is_same_repo(host: Host, one: str, other: str) -> bool:
-    return one == other or place_of(host, one) == place_of(host, other)
+    return one == other or canonical_url(host, one) == canonical_url(host, other)

@@ -16,13 +16,13 @@ import structlog
 
 from crewlet.features.approvals.grammar import Reading, read_comment
 from crewlet.features.approvals.names import own_names
-from crewlet.features.landing.checks.consent import comments
+from crewlet.features.landing.checks.consent import automerge_comment
 from crewlet.features.landing.checks.machine import sentences
 from crewlet.features.landing.checks.machine.acts import second_of
 from crewlet.features.landing.checks.machine.thread import is_waiting
-from crewlet.features.landing.checks.people.holds import TASK_FIELDS, Holds
+from crewlet.features.landing.checks.people.holds import TASK_FIELDS, HoldFinder
 from crewlet.features.landing.checks.people.items import ItemWriter
-from crewlet.features.landing.checks.store import LandingStore
+from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.work.tracker.plans import PLAN
 from crewlet.features.work.tracker.queries import start_of
 from crewlet.features.work.tracker.reads.surroundings import GOAL_STEP, GOAL_YES
@@ -47,7 +47,7 @@ async def answer(host: Host, delivery: Delivery) -> None:
     """
     host.state_logs.raise_floor(Position.parse(delivery.position))
     try:
-        await comments.take(host, delivery, delivery.changes[0])
+        await automerge_comment.take(host, delivery, delivery.changes[0])
         await _answer(host, delivery, delivery.changes[0])
     except (Rejected, LogRefusal) as error:
         log.warning("goal_not_answered", position=delivery.position, error=str(error))
@@ -58,7 +58,7 @@ async def _answer(host: Host, delivery: Delivery, change: Change) -> None:
     company = host.company()
     if all(spec.merge != "auto" for spec in company.workspaces.values()):
         return
-    holds = Holds(host, "", exact=False)
+    holds = HoldFinder(host, "", exact=False)
     key = change.conversation.removeprefix(f"{TRACKER}:")
     specs = {one: company.workspaces.get(one) for one in (await holds.around(key)).part_seats}
     if not (seats := [one for one, spec in specs.items() if spec and spec.merge == "auto"]):
@@ -77,12 +77,12 @@ async def _answer(host: Host, delivery: Delivery, change: Change) -> None:
     approvers = list(host.disabled.without(approvers))
     # The person wrote it themselves, and their login is not also an agent's handle.
     is_own = "said" in change.metadata and NAMESAKE_OF not in change.metadata
-    # A "go-ahead" is the comment `crewlet approve`. The node's reply stores a `mark` in place of a
+    # A "go-ahead" is the comment `crewlet approve`. The node's reply stores a `tag` in place of a
     # turn's id, by which later reads recognise that reply.
     if read.meaning == "go-ahead" and (read.run_id or await _has_request(host, goal, at)):
         return  # it is meant for a request, and not for the parts
     if read.meaning == "go-ahead" and is_own and delivery.sender in approvers:
-        mark = f"{GOAL_YES}{position}"
+        tag = f"{GOAL_YES}{position}"
         text = sentences.goal_approved(key, delivery.sender)
     elif (
         (read.automerge and is_own and delivery.sender in approvers)
@@ -91,9 +91,9 @@ async def _answer(host: Host, delivery: Delivery, change: Change) -> None:
     ):
         return  # the comment holds no part, or the node has already explained how to free them
     else:
-        mark = GOAL_STEP
+        tag = GOAL_STEP
         text = sentences.goal_step(key, approvers)
-    writer = ItemWriter(host.state_logs, goal.assignee or "", mark, outsider=False)
+    writer = ItemWriter(host.state_logs, goal.assignee or "", tag, outsider=False)
     await writer.comment(derived_op_id(at, delivery.position, step="goal"), key=key, text=text)
 
 
@@ -117,5 +117,5 @@ async def _has_request(host: Host, goal: Detail, at: datetime) -> bool:
 
 def _is_told(goal: Detail) -> bool:
     """Whether the node has explained how to free the parts, since the last yes on the goal."""
-    marks = (one.turn for one in reversed(goal.comments) if one.by == NODE)
-    return next((one for one in marks if one.startswith((GOAL_STEP, GOAL_YES))), "") == GOAL_STEP
+    tags = (one.turn for one in reversed(goal.comments) if one.by == NODE)
+    return next((one for one in tags if one.startswith((GOAL_STEP, GOAL_YES))), "") == GOAL_STEP

@@ -14,9 +14,9 @@ from typing import Final
 
 from crewlet.agents.trust.insiders import FOLLOW_UPS
 from crewlet.features.delegation.a2a.store import ChannelStore
-from crewlet.features.landing.checks.machine.row import ENDED
-from crewlet.features.landing.checks.marks.store import OpenTask
-from crewlet.features.landing.checks.store import LandingStore
+from crewlet.features.landing.checks.machine.landing import ENDED
+from crewlet.features.landing.checks.storage.acts import OpenTask
+from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.framework.feature import Host
 from crewlet.turns.context import log_of_event
 from crewlet.turns.contract.turn import Turn
@@ -92,10 +92,10 @@ async def _is_question_open(host: Host, id: str) -> bool:
         return True
     if channel.reply is not None and not await host.ledger.has(channel.asker, reply_id(id)):
         return True
-    # The colleague works on the question in this conversation. A branch's `places` are the
+    # The colleague works on the question in this conversation. A branch's `worked_in` are the
     # conversations whose turns have worked on it.
     conversation = log_of_event(request_id(id))
     branches = await LandingStore(host.store).open(channel.target)
     return any(
-        conversation in one.places and one.state not in (*ENDED, "declined") for one in branches
+        conversation in one.worked_in and one.state not in (*ENDED, "declined") for one in branches
     )

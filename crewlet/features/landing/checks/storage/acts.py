@@ -1,4 +1,4 @@
-"""The rows that say where work came from (`Origin`) and who has acted there (`Marks`).
+"""The rows that say where work came from (`Origin`) and who has acted there (`ActLog`).
 
 A *mark* is a stored `Act` that the tracker's history does not show, such as a chat message.
 
@@ -14,16 +14,16 @@ from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime
 from typing import Final
 
-from msgspec import Struct
+from msgspec import Struct, field
 from msgspec.structs import replace
 
 from crewlet.agents.conversation.log_store import digest_of
 from crewlet.broker.coordination.store import OWNERSHIP, Bucket
 from crewlet.broker.coordination.table import StoreTable
 from crewlet.features.landing.checks.machine.acts import Act
-from crewlet.features.landing.checks.machine.row import NEVER
+from crewlet.features.landing.checks.machine.landing import NEVER
 
-MAX_MARKS: Final = 200
+MAX_LOGGED_ACTS: Final = 200
 """How many marks are kept for one place."""
 MAX_OF_WRITER: Final = 100
 """How many of one person's words, and of their written refusals, a place keeps for a review.
@@ -60,7 +60,7 @@ class OpenTask(Struct, frozen=True, kw_only=True, omit_defaults=True):
     channels: tuple[str, ...] = ()
 
 
-class Marks(Struct, frozen=True, kw_only=True, omit_defaults=True):
+class ActLog(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The stored row of one place: its marks, the oldest first, and its open tasks.
 
     `trimmed` has, for each writer past MAX_OF_WRITER, the time of their last mark that is lost.
@@ -70,7 +70,7 @@ class Marks(Struct, frozen=True, kw_only=True, omit_defaults=True):
     when the last delayed task was due that had been sent before the row began or was cut.
     """
 
-    marks: tuple[Act, ...] = ()
+    acts: tuple[Act, ...] = field(default=(), name="marks")
     tasks: tuple[OpenTask, ...] = ()
     trimmed: dict[str, datetime] = {}
     cut_at: datetime | None = None
@@ -78,61 +78,61 @@ class Marks(Struct, frozen=True, kw_only=True, omit_defaults=True):
     began: datetime = NEVER
     missed_until: datetime | None = None
 
-    def lacks_marks_after(self, task_time: datetime) -> bool:
+    def lacks_acts_after(self, task_time: datetime) -> bool:
         """Whether acts that follow the task of that time may be missing."""
         is_cut = self.cut_at is not None and self.cut_at > task_time
         return is_cut or (self.missed_until is not None and self.missed_until >= task_time)
 
-    def adding(self, *new: Act) -> Marks:
+    def adding(self, *new: Act) -> ActLog:
         """Return the row with these marks added, within MAX_OF_WRITER and MAX_MARKS.
 
         Both the last to arrive and the last to be sent are kept. A writer's delayed tasks, which
         arrive later, must not push out what they have written since.
         """
-        marks = sorted({*self.marks, *new}, key=lambda one: (one.at, one.effect), reverse=True)
-        sent = sorted(marks, key=lambda one: one.sent_at or one.at, reverse=True)
-        wanted = {*_first_of_each(marks), *_first_of_each(sent)}
-        kept = [one for one in marks if one in wanted]
-        cut_at = kept[MAX_MARKS].at if len(kept) > MAX_MARKS else self.cut_at
-        lost = {one.by: one.at for one in reversed(marks) if one.event_id and one not in wanted}
-        marks = kept[:MAX_MARKS][::-1]
+        acts = sorted({*self.acts, *new}, key=lambda one: (one.at, one.effect), reverse=True)
+        sent = sorted(acts, key=lambda one: one.sent_at or one.at, reverse=True)
+        wanted = {*_first_of_each(acts), *_first_of_each(sent)}
+        kept = [one for one in acts if one in wanted]
+        cut_at = kept[MAX_LOGGED_ACTS].at if len(kept) > MAX_LOGGED_ACTS else self.cut_at
+        lost = {one.by: one.at for one in reversed(acts) if one.event_id and one not in wanted}
+        acts = kept[:MAX_LOGGED_ACTS][::-1]
         # A writer without a mark is past `cut_at`, which holds the work by itself.
-        writers = {one.by for one in marks}
+        writers = {one.by for one in acts}
         trimmed = {by: at for by, at in (self.trimmed | lost).items() if by in writers}
-        return replace(self, marks=tuple(marks), trimmed=trimmed, cut_at=cut_at)
+        return replace(self, acts=tuple(acts), trimmed=trimmed, cut_at=cut_at)
 
     def as_acts(self) -> tuple[Act, ...]:
         """Return the marks, after one for each writer that stands for their lost ones."""
         text = "(wrote more before this, which the node has not kept; read it where it was written)"
         lost = (Act(effect="words", by=by, at=at, text=text) for by, at in self.trimmed.items())
-        return (*lost, *self.marks)
+        return (*lost, *self.acts)
 
-    def before_delayed(self, sent_at: datetime, due_at: datetime) -> Marks:
+    def before_delayed(self, sent_at: datetime, due_at: datetime) -> ActLog:
         """Return the row in which all that people did while a task was delayed follows that task.
 
         If the row does not reach back to the task's sending, `missed_until` says so.
         """
-        marks = tuple(
+        acts = tuple(
             replace(one, overtook=max(due_at, one.overtook or due_at))
             if sent_at < (one.sent_at or one.at) and one.at <= due_at
             else one
-            for one in self.marks
+            for one in self.acts
         )
         missed_until = self.missed_until
         if max(self.began, self.cut_at or NEVER) > sent_at:
             missed_until = max(due_at, missed_until or due_at)
-        return replace(self, marks=marks, missed_until=missed_until)
+        return replace(self, acts=acts, missed_until=missed_until)
 
 
-def follows(mark: Act, task_time: datetime) -> bool:
+def follows(act: Act, task_time: datetime) -> bool:
     """Whether the act came after the task of that time, or while that task was delayed."""
-    return mark.at > task_time or (mark.overtook is not None and mark.overtook >= task_time)
+    return act.at > task_time or (act.overtook is not None and act.overtook >= task_time)
 
 
-def _first_of_each(marks: Iterable[Act]) -> Iterator[Act]:
+def _first_of_each(acts: Iterable[Act]) -> Iterator[Act]:
     """Yield each writer's first MAX_OF_WRITER words and written refusals, and one of each other."""
     counts = Counter[tuple[str, str]]()
-    for one in marks:
+    for one in acts:
         counts[one.by, one.effect] += 1
         is_quoted = one.effect == "words" or (one.effect == "no" and one.event_id != "")
         if counts[one.by, one.effect] <= (MAX_OF_WRITER if is_quoted else 1):
@@ -150,11 +150,11 @@ conversation in which the colleague works on it.
 """
 
 IN_CONVERSATIONS: Final = StoreTable(
-    _BUCKET, "conversation.{handle}.{digest}", Marks, erasure="no_text", until=_UNTIL
+    _BUCKET, "conversation.{handle}.{digest}", ActLog, erasure="no_text", until=_UNTIL
 )
 """The marks in a conversation or a task, by `conversation_key`."""
 
-ON_ITEMS: Final = StoreTable(_BUCKET, "item.{digest}", Marks, erasure="no_text", until=_UNTIL)
+ON_ITEMS: Final = StoreTable(_BUCKET, "item.{digest}", ActLog, erasure="no_text", until=_UNTIL)
 """The marks on an item, by `key_of` its id."""
 
 

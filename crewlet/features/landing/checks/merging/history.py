@@ -6,18 +6,18 @@ from msgspec import Struct
 
 from crewlet.agents.workspaces.repository import Repository
 from crewlet.features.landing.checks.git.reverting import span_of
-from crewlet.features.landing.checks.machine.row import Item, Landing
+from crewlet.features.landing.checks.machine.landing import Item, Landing
 from crewlet.features.landing.checks.machine.undo import Span, Target
-from crewlet.features.landing.checks.store import KEPT, LandingStore
+from crewlet.features.landing.checks.storage.landings import KEPT, LandingStore
 from crewlet.framework.feature import Host
 from crewlet.turns.contract.branch import MergeRecord
 
 
 class Merge(Struct, frozen=True):
-    """One merge of the branch `row`, with the work of `items`."""
+    """One merge of the branch `landing`, with the work of `items`."""
 
     record: MergeRecord
-    row: Landing
+    landing: Landing
     items: tuple[Item, ...]
 
     @property
@@ -31,31 +31,33 @@ async def merges_of(host: Host, items: Sequence[Item]) -> list[Merge]:
     found: list[Merge] = []
     log: list[Landing] | None = None
     for item in items:
-        for row in reversed([*await store.of_item(item.id), *await store.help_for(item.key)]):
-            if row.made_for == item.id and not (row.chat or row.helps):
-                found += (Merge(record, row, (item,)) for record in row.merges)
-            elif row.merges:  # its earlier merges may have been for other items
+        for landing in reversed([*await store.of_item(item.id), *await store.help_for(item.key)]):
+            if landing.made_for == item.id and not (landing.chat or landing.helps):
+                found += (Merge(record, landing, (item,)) for record in landing.merges)
+            elif landing.merges:  # its earlier merges may have been for other items
                 now = host.clock.now()
                 log = await store.merged_since(now - KEPT, now) if log is None else log
-                found += (last_merge(x, item) for x in log if x.id == row.id and _is_for(x, item))
-            if row.merge is not None:
-                found.append(last_merge(row, item))
+                found += (
+                    last_merge(x, item) for x in log if x.id == landing.id and _is_for(x, item)
+                )
+            if landing.merge is not None:
+                found.append(last_merge(landing, item))
     by_commit: dict[str, Merge] = {}
     for one in found:  # one merge may have the work of several items
         known = by_commit.get(one.commit, one)
         both = {item.id: item for item in (*known.items, *one.items)}
-        by_commit[one.commit] = Merge(one.record, one.row, tuple(both.values()))
+        by_commit[one.commit] = Merge(one.record, one.landing, tuple(both.values()))
     return list(by_commit.values())
 
 
-def last_merge(row: Landing, *items: Item) -> Merge:
-    """Return the merge of a merged row, as the work of its own items and of these."""
-    assert row.merge is not None
-    return Merge(row.merge, row, (*row.items, *items))
+def last_merge(landing: Landing, *items: Item) -> Merge:
+    """Return the merge of a merged landing, as the work of its own items and of these."""
+    assert landing.merge is not None
+    return Merge(landing.merge, landing, (*landing.items, *items))
 
 
-def _is_for(row: Landing, item: Item) -> bool:
-    return row.helps == item.key or any(one.id == item.id for one in row.items)
+def _is_for(landing: Landing, item: Item) -> bool:
+    return landing.helps == item.key or any(one.id == item.id for one in landing.items)
 
 
 async def change_of(repository: Repository, merge: Merge, base: str) -> Span | None:
@@ -63,12 +65,12 @@ async def change_of(repository: Repository, merge: Merge, base: str) -> Span | N
 
     A clone that is newer than a squash lacks the branch's commits. Its pull request keeps them.
     """
-    row = merge.row
-    starts = {*row.starts, row.work.start}
+    landing = merge.landing
+    starts = {*landing.starts, landing.work.start}
     if span := await span_of(repository, merge.record, base, starts):
         return span
-    number = row.pull.number if row.pull else 0
-    await repository.fetch(row.branch, also=f"refs/pull/{number}/head" if number else "")
+    number = landing.pull.number if landing.pull else 0
+    await repository.fetch(landing.branch, also=f"refs/pull/{number}/head" if number else "")
     return await span_of(repository, merge.record, base, starts)
 
 

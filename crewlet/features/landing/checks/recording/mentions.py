@@ -16,8 +16,8 @@ from crewlet.events import Event, types
 from crewlet.features.approvals.grammar import named_keys, refused_keys
 from crewlet.features.approvals.names import own_names_in
 from crewlet.features.landing.checks.machine.acts import Act
-from crewlet.features.landing.checks.marks.messages import marks_in
-from crewlet.features.landing.checks.marks.recorder import Recorder
+from crewlet.features.landing.checks.recording.messages import acts_in
+from crewlet.features.landing.checks.recording.recorder import Recorder
 from crewlet.features.work.tracker.lookup import read_item
 from crewlet.framework.feature import Host
 from crewlet.inbound.acts import act_of
@@ -48,7 +48,7 @@ def keys_of(text: str, company: Company, *, is_yes: bool = False) -> dict[str, b
     return named | dict.fromkeys(refused_keys(text, company.projects), True)
 
 
-async def mark_named(host: Host, keys: Mapping[str, bool], act: Act) -> None:
+async def record_on_named(host: Host, keys: Mapping[str, bool], act: Act) -> None:
     """Store the act on each open item among `keys`. Raises LogRefusal and StoreUnavailable."""
     recorder = host.find(Recorder)
     for index, (key, is_no) in enumerate(keys.items()):
@@ -56,7 +56,7 @@ async def mark_named(host: Host, keys: Mapping[str, bool], act: Act) -> None:
         item = await read_item(host.state_logs, key, stale=index > 0)
         if recorder and item and item.state not in ("done", "dropped"):
             effect = "no" if is_no else "words"
-            await recorder.mark_item(item.id, replace(act, effect=effect, operation=MENTION))
+            await recorder.record_on_item(item.id, replace(act, effect=effect, operation=MENTION))
 
 
 def before_publish(host: Host, topic: str, event: Event) -> Awaitable[None] | None:
@@ -70,5 +70,5 @@ def before_publish(host: Host, topic: str, event: Event) -> Awaitable[None] | No
     seat = topics.handle_of(topic)
     if not (seat and (keys := keys_in(event, seat, company))):
         return None
-    acts = marks_in(event, seat, company)  # a schedule's message has none
-    return mark_named(host, keys, acts[0]) if acts else None
+    acts = acts_in(event, seat, company)  # a schedule's message has none
+    return record_on_named(host, keys, acts[0]) if acts else None

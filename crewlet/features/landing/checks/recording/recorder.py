@@ -35,14 +35,14 @@ from crewlet.events.bodies.tasks import sent_at_of
 from crewlet.events.ids import is_named
 from crewlet.features.landing.checks.machine.acts import Act
 from crewlet.features.landing.checks.machine.consent import Consent
-from crewlet.features.landing.checks.machine.row import NEVER, Landing
-from crewlet.features.landing.checks.marks import tasks
-from crewlet.features.landing.checks.marks.messages import marks_in, person_named
-from crewlet.features.landing.checks.marks.store import (
+from crewlet.features.landing.checks.machine.landing import NEVER, Landing
+from crewlet.features.landing.checks.recording import tasks
+from crewlet.features.landing.checks.recording.messages import acts_in, person_named
+from crewlet.features.landing.checks.storage.acts import (
     IN_CONVERSATIONS,
     ON_ITEMS,
     ORIGINS,
-    Marks,
+    ActLog,
     Origin,
     conversation_key,
     key_of,
@@ -67,14 +67,14 @@ AGAIN_S: Final = 2.0
 class Running:
     """A turn that runs on this node.
 
-    - `row` is the stored state of the branch in its checkout, if it has one.
+    - `landing` is that of the branch in its checkout, if it has one.
     - `consent` is what people had said about that branch when the turn began.
     - `origin` is set when the turn first files an item, asks a colleague or is suspended.
     - `has_filed`: that origin is already stored for the items that the turn files.
     """
 
     turn: Turn
-    row: Landing | None = None
+    landing: Landing | None = None
     consent: Consent | None = None
     origin: Origin | None = None
     has_filed: bool = False
@@ -131,9 +131,9 @@ class Recorder:
             # A task outside any conversation is a place of its own. Its text orders the work and
             # is no objection, so only its `automerge` is stored.
             for event in by_conversation.pop("", ()):
-                marks = marks_in(event, handle, self._host.company())
-                if automerges := [one for one in marks if one.effect == "automerge"]:
-                    await self.mark(handle, log_of_event(event.id), *automerges)
+                acts = acts_in(event, handle, self._host.company())
+                if automerges := [one for one in acts if one.effect == "automerge"]:
+                    await self.record(handle, log_of_event(event.id), *automerges)
             for conversation, events in by_conversation.items():
                 if not conversation.startswith(f"{TRACKER}:"):  # an item has its own history
                     await self._keep(handle, conversation, events, work.partition.fence)
@@ -148,25 +148,25 @@ class Recorder:
     ) -> None:
         """Store the marks of these messages if the conversation needs a row, else remember them."""
         company = self._host.company()
-        marks = [one for event in events for one in marks_in(event, handle, company)]
-        marks = [one for one in marks if one.effect != "yes"]  # it answers only one request
+        acts = [one for event in events for one in acts_in(event, handle, company)]
+        acts = [one for one in acts if one.effect != "yes"]  # it answers only one request
         seat = await self._seat(handle, fence)
         key = conversation_key(handle, conversation)
         delays = [(sent_at, one.timestamp) for one in events if (sent_at := sent_at_of(one))]
 
-        def added(row: Marks) -> Marks:
-            row = row.adding(*marks)
+        def added(row: ActLog) -> ActLog:
+            row = row.adding(*acts)
             for sent_at, due_at in delays:
                 row = row.before_delayed(sent_at, due_at)
             return row
 
-        if delays or any(one.effect == "automerge" for one in marks):
+        if delays or any(one.effect == "automerge" for one in acts):
             await self._change(handle, conversation, added)
-        elif marks and key in self._keys:
-            await self._add_if_row_exists(seat, key, marks)
-        if marks and key not in self._keys:
+        elif acts and key in self._keys:
+            await self._add_if_row_exists(seat, key, acts)
+        if acts and key not in self._keys:
             seat.unkept.pop(key, None)  # so that the dict stays in order of use, the oldest first
-            seat.unkept[key] = marks
+            seat.unkept[key] = acts
             if len(seat.unkept) > tasks.MAX_TASKS:
                 del seat.unkept[next(iter(seat.unkept))]
 
@@ -190,12 +190,12 @@ class Recorder:
             else:
                 self._keys.add(key)
 
-    async def _add_if_row_exists(self, seat: _Seat, key: str, marks: Sequence[Act]) -> None:
+    async def _add_if_row_exists(self, seat: _Seat, key: str, acts: Sequence[Act]) -> None:
         """Add these marks and those in memory to the conversation's row, but create no row."""
-        marks = [*seat.unkept.get(key, ()), *marks]
+        acts = [*seat.unkept.get(key, ()), *acts]
 
-        def added(row: Marks | None) -> Marks | None:
-            return row and row.adding(*marks)
+        def added(row: ActLog | None) -> ActLog | None:
+            return row and row.adding(*acts)
 
         changed = await IN_CONVERSATIONS.change(self._host.store, key, added, None)
         self._announce(IN_CONVERSATIONS.stored_key(key))
@@ -209,7 +209,7 @@ class Recorder:
         if self._host.company().has_merges and (conversation := conversation_identity(task)):
             sent_at = sent_at_of(task) or task.timestamp
 
-            def until_due(row: Marks) -> Marks:
+            def until_due(row: ActLog) -> ActLog:
                 return replace(row, began=min(row.began, sent_at), at=max(row.at, task.timestamp))
 
             with suppress(UnreadableRow):  # such a row holds the work by itself
@@ -222,26 +222,26 @@ class Recorder:
             with suppress(UnreadableRow):  # such a row holds the work by itself
                 await self._change(handle, conversation, lambda row: row)
 
-    def has_marks(self, handle: str, conversation: str) -> bool:
+    def has_act_log(self, handle: str, conversation: str) -> bool:
         """Whether the conversation may have a row of marks. It is True if this node cannot tell."""
         seat = self._seats.get(handle)
         return seat is None or conversation_key(handle, conversation) in self._keys
 
     # -- acts ---------------------------------------------------------------------------
 
-    async def mark(self, handle: str, conversation: str, *marks: Act) -> None:
+    async def record(self, handle: str, conversation: str, *acts: Act) -> None:
         """Store marks in a place. Unless that is an item, call this only on the seat's node."""
         kind, _, key = conversation.partition(":")
         if kind != TRACKER:
-            await self._change(handle, conversation, lambda row: row.adding(*marks))
+            await self._change(handle, conversation, lambda row: row.adding(*acts))
         elif item := await read_item(self._host.state_logs, key):
-            await self.mark_item(item.id, *marks)
+            await self.record_on_item(item.id, *acts)
 
-    async def mark_item(self, item_id: str, *marks: Act) -> None:
-        def added(row: Marks) -> Marks:
-            return replace(row.adding(*marks), at=self._host.clock.now())
+    async def record_on_item(self, item_id: str, *acts: Act) -> None:
+        def added(row: ActLog) -> ActLog:
+            return replace(row.adding(*acts), at=self._host.clock.now())
 
-        await ON_ITEMS.change(self._host.store, key_of(item_id), added, Marks())
+        await ON_ITEMS.change(self._host.store, key_of(item_id), added, ActLog())
         self._announce(ON_ITEMS.stored_key(key_of(item_id)))
 
     def _announce(self, stored_key: str) -> None:
@@ -250,18 +250,18 @@ class Recorder:
             listener(stored_key)
 
     async def _change(
-        self, handle: str, conversation: str, change: Callable[[Marks], Marks]
+        self, handle: str, conversation: str, change: Callable[[ActLog], ActLog]
     ) -> None:
         """Change or create a conversation's row, and add the marks that were only in memory."""
         key = conversation_key(handle, conversation)
         seat = self._seats.get(handle)
         unkept = seat.unkept.get(key, []) if seat else []
 
-        def changed(row: Marks) -> Marks:
+        def changed(row: ActLog) -> ActLog:
             row = change(row.adding(*unkept))
             return replace(row, at=max(row.at, self._host.clock.now()))
 
-        new = Marks(began=self._host.clock.now())
+        new = ActLog(began=self._host.clock.now())
         await IN_CONVERSATIONS.change(self._host.store, key, changed, new)
         self._announce(IN_CONVERSATIONS.stored_key(key))
         self._keys.add(key)
@@ -274,7 +274,7 @@ class Recorder:
         """Run the turn, and keep it in `running` for `before_filing` and `before_asking`."""
         running = self.running[turn.turn_id] = Running(turn)
         try:
-            await self._mark_restored_notes(turn)
+            await self._record_restored_notes(turn)
             outcome = await call(turn)
             if isinstance(outcome, Suspend):  # its task stays open, and may yet file or ask
                 with suppress(StoreUnavailable):  # an error here would run the handler again
@@ -284,7 +284,7 @@ class Recorder:
             if self.running.get(turn.turn_id) is running:
                 del self.running[turn.turn_id]
 
-    async def _mark_restored_notes(self, turn: Turn) -> None:
+    async def _record_restored_notes(self, turn: Turn) -> None:
         """Store marks for the unread notes of a repeated turn.
 
         A person's note to a turn survives a crash, but the node may have died before it stored the
@@ -292,21 +292,21 @@ class Recorder:
         """
         for note in _unread_notes(turn) if turn.attempt > 1 else ():
             by = person_named(self._host.company(), note.by)
-            mark = Act(
+            act = Act(
                 effect="words",
                 by=by,
                 at=note.sent_at,
                 operation="seat.tell",
                 event_id=fate_id(note),
             )
-            await self.mark(turn.seat.handle, await self.place_of(turn), mark)
+            await self.record(turn.seat.handle, await self.conversation_for(turn), act)
 
     def unread_note(self, event_id: str) -> str:
         """Return the text of a note whose event is not recorded yet, or ''."""
         notes = (note for one in self.running.values() for note in _unread_notes(one.turn))
         return next((note.text for note in notes if fate_id(note) == event_id), "")
 
-    async def place_of(self, turn: Turn) -> str:
+    async def conversation_for(self, turn: Turn) -> str:
         """Return the name of the turn's conversation, or of its task if it has no conversation.
 
         All turns that work on one task get the same name.
@@ -322,7 +322,7 @@ class Recorder:
         """
         handle, conversation = turn.seat.handle, conversation_in(turn)
         row = None
-        if self.has_marks(handle, conversation) and not conversation.startswith(f"{TRACKER}:"):
+        if self.has_act_log(handle, conversation) and not conversation.startswith(f"{TRACKER}:"):
             with suppress(UnreadableRow):
                 key = conversation_key(handle, conversation)
                 row = await IN_CONVERSATIONS.get(self._host.store, key)
@@ -366,7 +366,7 @@ class Recorder:
         if event_of_log(origin.conversation) or origin.conversation.startswith(f"{TRACKER}:"):
             return origin  # a lone task gets no later messages, and an item has its own history
 
-        def opened(row: Marks) -> Marks:
+        def opened(row: ActLog) -> ActLog:
             return replace(row, tasks=tasks.adding(row.tasks, turn.turn_id, origin.since, channels))
 
         with suppress(UnreadableRow):
@@ -377,13 +377,13 @@ class Recorder:
         """Describe the turn. If `since` stays NEVER, each message in its place counts as later."""
         turn = running.turn
         since = NEVER
-        if running.row is not None and running.row.chat == conversation_in(turn):
-            since = running.row.asked_at
+        if running.landing is not None and running.landing.chat == conversation_in(turn):
+            since = running.landing.asked_at
         elif conversation_in(turn):
             since = await self.task_time(turn) or NEVER
         return Origin(
             seat=turn.seat.handle,
-            conversation=await self.place_of(turn),
+            conversation=await self.conversation_for(turn),
             at=self._host.clock.now(),
             since=since,
             was_asked=was_asked(turn.seat.handle, turn.delegation_chain),

@@ -16,26 +16,26 @@ SLOWER: Final = 3
 GRACE_S: Final = 30.0
 
 
-class Base(Struct):
+class BaseLock(Struct):
     """The locks for one base branch. A *turn* here is a branch's turn to merge, not an agent's.
 
-    - `landing` is held during a branch's last check and its push.
+    - `_merging` is held during a branch's last check and its push.
     - `pushing` is held only during the push.
-    - `lands` names the branch whose turn it is, or is empty.
+    - `holder` names the branch whose turn it is, or is empty.
     """
 
-    landing: asyncio.Lock = field(default_factory=asyncio.Lock)
+    _merging: asyncio.Lock = field(default_factory=asyncio.Lock)
     pushing: asyncio.Lock = field(default_factory=asyncio.Lock)
-    lands: str = ""
+    holder: str = ""
 
     @asynccontextmanager
-    async def turn(self, branch: str, usual_s: float) -> AsyncIterator[None]:
+    async def held(self, branch: str, usual_s: float) -> AsyncIterator[None]:
         """Wait for the branch's turn, and hold it during the block.
 
         If the block takes far longer than `usual_s`, it goes on, but the next branch may begin.
         """
-        await self.landing.acquire()
-        self.lands = branch
+        await self._merging.acquire()
+        self.holder = branch
         # The stack releases the lock exactly once: at the block's end, or when the timer fires.
         with ExitStack() as stack:
             stack.callback(self._leave)
@@ -44,8 +44,8 @@ class Base(Struct):
             yield
 
     def _leave(self) -> None:
-        self.lands = ""
-        self.landing.release()
+        self.holder = ""
+        self._merging.release()
 
 
-type Bases = defaultdict[tuple[str, str], Base]
+type BaseLocks = defaultdict[tuple[str, str], BaseLock]

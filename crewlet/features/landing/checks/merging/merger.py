@@ -18,29 +18,29 @@ from crewlet.agents.workspaces.clone import HEADS
 from crewlet.agents.workspaces.git import SAID_CHARS, GitFailed, git
 from crewlet.agents.workspaces.service import origin_of
 from crewlet.company.sections.workspace import WorkspaceSpec
-from crewlet.features.landing.checks.git.landing import land
 from crewlet.features.landing.checks.git.own_work import own_work
+from crewlet.features.landing.checks.git.pushing import land
 from crewlet.features.landing.checks.git.refusals import refusal_of
+from crewlet.features.landing.checks.git.repositories import canonical_url, is_same_repo
 from crewlet.features.landing.checks.git.same_change import is_among
 from crewlet.features.landing.checks.git.trial import Ran, Tips, Trials, named
 from crewlet.features.landing.checks.git.work import work_on
 from crewlet.features.landing.checks.judging.judge import Judge
-from crewlet.features.landing.checks.keeper import Apply, Keeper
+from crewlet.features.landing.checks.lineage.read_cache import ReadCache
 from crewlet.features.landing.checks.lineage.reader import consent_from
-from crewlet.features.landing.checks.lineage.sources import Sources
 from crewlet.features.landing.checks.machine import inputs, retries, sentences
 from crewlet.features.landing.checks.machine.consent import Consent
 from crewlet.features.landing.checks.machine.evidence import Work
-from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.machine.verdict import Finding, one_line
-from crewlet.features.landing.checks.moves import moves_of
-from crewlet.features.landing.checks.people.holds import Holds
-from crewlet.features.landing.checks.repositories import is_same_repo, place_of
-from crewlet.features.landing.checks.store import UndoneMerge
+from crewlet.features.landing.checks.merging.controller import Apply, LandingController
+from crewlet.features.landing.checks.merging.moves import moves_of
+from crewlet.features.landing.checks.people.holds import HoldFinder
+from crewlet.features.landing.checks.storage.landings import UndoneMerge
 from crewlet.features.work.tracker.lookup import read_item
 from crewlet.turns.contract.branch import Branch
 
-LANDINGS: Final = 3
+MAX_TRIES: Final = 3
 """How often a merge is checked and tried if the base keeps moving. Then a person is asked."""
 
 MAX_UNDONE: Final = 200
@@ -52,27 +52,27 @@ async def _ignore(*_: object) -> None:
 
 
 class Merger:
-    """Checks and merges one branch, whose stored state is `row`.
+    """Checks and merges one branch, whose stored state is `landing`.
 
     `report` is called with a phrase for the current activity, and `on_ran` after each run of the
     check's command. `confirm` is called before a verdict is stored, and raises if the turn was
-    stopped. Methods raise as those of `Keeper` and `Trials`.
+    stopped. Methods raise as those of `LandingController` and `Trials`.
     """
 
     def __init__(
         self,
-        keeper: Keeper,
+        controller: LandingController,
         job: Job,
-        row: Landing,
+        landing: Landing,
         *,
         in_turn: bool,
         report: Callable[[str], None],
         on_ran: Callable[[Ran], Awaitable[None]] = _ignore,
         confirm: Callable[[], Awaitable[None]] = _ignore,
     ) -> None:
-        self.row = row
-        self._keeper = keeper
-        self._host = keeper.host
+        self.landing = landing
+        self._controller = controller
+        self._host = controller.host
         self._job = job
         self._in_turn = in_turn
         self._report = report
@@ -89,7 +89,7 @@ class Merger:
         Raises Stale if that no longer has this repository or a check.
         """
         spec = self._job.spec
-        if not is_same_repo(self._host, spec.repo, self.row.repo) or not spec.check:
+        if not is_same_repo(self._host, spec.repo, self.landing.repo) or not spec.check:
             raise inputs.Stale("the seat's `workspace` was changed")
         if spec != self._trials.spec:
             self._trials = Trials(self._job, spec)
@@ -101,17 +101,17 @@ class Merger:
 
         A yes by review does not: if the review is dismissed, `auto` needs the findings.
         """
-        return self.row.yes is not None and self.row.yes.review is None
+        return self.landing.yes is not None and self.landing.yes.review is None
 
     async def apply(self, given: inputs.Input) -> None:
-        self.row = await self._keeper.apply(self.row, given)
+        self.landing = await self._controller.apply(self.landing, given)
 
     async def fetch(self, base: str) -> Tips:
         """Fetch the branch and `base` (if empty, the `workspace`'s), and return their commits."""
-        tips = await self.trials.fetch(self.row.branch, base)
+        tips = await self.trials.fetch(self.landing.branch, base)
         # A forge may delete a branch once it is merged, by the node or by a person.
-        self._is_deleted = bool(self.row.head) and not tips.head
-        if self._is_deleted and await (await self.trials.repository()).has(self.row.head):
+        self._is_deleted = bool(self.landing.head) and not tips.head
+        if self._is_deleted and await (await self.trials.repository()).has(self.landing.head):
             return self._at_head(tips)
         return tips
 
@@ -122,25 +122,27 @@ class Merger:
         branch = Branch(
             name=tips.branch, head=tips.head, base=tips.base, files=files, unpushed=unpushed
         )
-        return await work_on(branch, self.row.seat, repository)
+        return await work_on(branch, self.landing.seat, repository)
 
     async def attempt(self, tips: Tips, earlier: Finding | None) -> Finding:
         """Check the head, and merge it if the rules allow. Return the verdict.
 
-        Each verdict but a failure is stored in the row. The caller stores a failure, because it
+        Each verdict but a failure is stored in the landing. The caller stores a failure, because it
         decides who must mend it. `earlier` is the last verdict, which is reused if it still holds.
         """
-        is_queued = self.row.state == "approved" and not self._in_turn
+        is_queued = self.landing.state == "approved" and not self._in_turn
         if not is_queued:  # check before joining the base's queue, so that a hang blocks no other
             found = await self.check(tips, earlier)
-            async with self._keeper.alone(self.row) as apply:
+            async with self._controller.locked(self.landing) as apply:
                 found = await self._conclude(found, apply)
             if not self._may_land(found):
                 return found
-        base = self._keeper.bases[place_of(self._host, self.row.repo), tips.base_name]
-        if base.lands:  # the name of another branch that is being merged into this base
-            self._report(f"waits for the merge of {base.lands} into {tips.base_name}")
-        async with base.turn(self.row.branch, self.row.check.seconds if self.row.check else 0.0):
+        base = self._controller.bases[canonical_url(self._host, self.landing.repo), tips.base_name]
+        if base.holder:  # the name of another branch that is being merged into this base
+            self._report(f"waits for the merge of {base.holder} into {tips.base_name}")
+        async with base.held(
+            self.landing.branch, self.landing.check.seconds if self.landing.check else 0.0
+        ):
             return await self._land()
 
     async def check(self, tips: Tips, earlier: Finding | None) -> Finding:
@@ -159,10 +161,10 @@ class Merger:
             return earlier.held_by("")
         if merged := await self._if_merged(tips):
             return merged
-        own = await own_work(self.trials, tips, self.row, self._keeper.check_fence)
+        own = await own_work(self.trials, tips, self.landing, self._controller.check_fence)
         if own.tips.head != tips.head:
-            work = await self.work_at(own.tips, self.row.work.unpushed)
-            starts = (*self.row.starts, tips.base)
+            work = await self.work_at(own.tips, self.landing.work.unpushed)
+            starts = (*self.landing.starts, tips.base)
             await self.apply(inputs.Replayed(tips.head, work, starts, own.needs_person))
         if own.verdict is not None:
             return replace(own.verdict.adding(own.note), base=tips.base, at=now)
@@ -177,7 +179,7 @@ class Merger:
         settings = settings_of(trials.spec)
         now = self._host.clock.now()
         self._report(f"runs the check {named(trials.spec.check)}")
-        start = next(filter(None, self.row.starts), "")
+        start = next(filter(None, self.landing.starts), "")
         is_approved = self._is_decided
         judge = Judge(
             trials,
@@ -185,7 +187,7 @@ class Merger:
             self._on_ran,
             is_approved=is_approved,
             start=start,
-            refused=self.row.refused,
+            refused=self.landing.refused,
             undone=() if is_approved or not trials.spec.merges else await self._undone_elsewhere(),
         )
         found = await judge.check(tips, await self._message())
@@ -195,14 +197,14 @@ class Merger:
         found = replace(found, base=tips.base, settings=settings, at=end, seconds=seconds)
         found = replace(found, under_yes=is_approved)
         if found.verdict == "unchanged" and is_approved:  # as after a squash by hand
-            return replace(found, verdict="merged", text=sentences.merged_elsewhere(self.row))
+            return replace(found, verdict="merged", text=sentences.merged_elsewhere(self.landing))
         return found.adding("It needed two tries.") if _is_flaky(found, earlier) else found
 
     async def _undone_elsewhere(self) -> tuple[UndoneMerge, ...]:
         """Return the latest undone merges of other items. The undo of its own item is a no."""
-        own = {item.id for item in self.row.items}
-        others = (one for one in await self._keeper.store.undone() if one.id not in own)
-        here = [one for one in others if is_same_repo(self._host, one.repo, self.row.repo)]
+        own = {item.id for item in self.landing.items}
+        others = (one for one in await self._controller.store.undone() if one.id not in own)
+        here = [one for one in others if is_same_repo(self._host, one.repo, self.landing.repo)]
         return tuple(here[:MAX_UNDONE])
 
     async def _has(self, passed: Finding) -> bool:
@@ -214,33 +216,34 @@ class Merger:
     async def _conclude(self, found: Finding, apply: Apply) -> Finding:
         """Store a verdict, together with all that people have decided until now, and return it.
 
-        After a pass, the rules then say whether the row is approved. A failure is not stored here.
+        After a pass, the rules then say whether the landing is approved. A failure is not stored
+        here.
         """
         if found.verdict == "failed":
             return found
         if found.verdict == "merged":
-            self.row = await apply(inputs.Merged(found, self._in_turn))
+            self.landing = await apply(inputs.Merged(found, self._in_turn))
             return found
         await self._confirm()
         spec = self.trials.spec
-        holds = Holds(self._host, self.row.seat, exact=True)
-        is_refused = bool(self.row.refused and found.verdict == "passed") and await is_among(
-            await self.trials.repository(), found.base, found.head, self.row.refused
+        holds = HoldFinder(self._host, self.landing.seat, exact=True)
+        is_refused = bool(self.landing.refused and found.verdict == "passed") and await is_among(
+            await self.trials.repository(), found.base, found.head, self.landing.refused
         )
         if found.verdict == "unchanged":
-            goals = await holds.finished_goals(self.row)
-            self.row = await apply(inputs.Unchanged(found, spec.merge, goals))
+            goals = await holds.finished_goals(self.landing)
+            self.landing = await apply(inputs.Unchanged(found, spec.merge, goals))
             return found
-        await holds.sources.read_items(self.row)
-        if lost := await holds.lost(self.row):
-            self.row = await apply(inputs.Withdrawn(lost))
+        await holds.reads.read_items(self.landing)
+        if lost := await holds.lost(self.landing):
+            self.landing = await apply(inputs.Withdrawn(lost))
         doubt = await self._doubt(holds) if spec.merges else ""
-        hold = await holds.first(self.row) if spec.merges else None
-        row = self._keeper.rows.get(self.row.id, self.row)
-        consent = await consent_from(holds.sources, row) if spec.merges else Consent()
-        is_paused = consent.mode(spec.merge) == "auto" and await self._host.is_paused(row.seat)
-        for move in await moves_of(holds.sources, self.row):
-            self.row = await apply(inputs.MovedBack(move))
+        hold = await holds.first(self.landing) if spec.merges else None
+        landing = self._controller.landings.get(self.landing.id, self.landing)
+        consent = await consent_from(holds.reads, landing) if spec.merges else Consent()
+        is_paused = consent.mode(spec.merge) == "auto" and await self._host.is_paused(landing.seat)
+        for move in await moves_of(holds.reads, self.landing):
+            self.landing = await apply(inputs.MovedBack(move))
         passed = inputs.Passed(
             found,
             spec.merge,
@@ -254,33 +257,34 @@ class Merger:
             is_deleted=self._is_deleted and spec.merges,
             is_refused=is_refused,
         )
-        self.row = await apply(passed)
-        return self.row.check or found
+        self.landing = await apply(passed)
+        return self.landing.check or found
 
-    async def _doubt(self, holds: Holds) -> str:
-        return sentences.BRANCH_DELETED if self._is_deleted else await holds.doubt(self.row)
+    async def _doubt(self, holds: HoldFinder) -> str:
+        return sentences.BRANCH_DELETED if self._is_deleted else await holds.doubt(self.landing)
 
     def _may_land(self, found: Finding) -> bool:
         """Whether the work is approved, and it falls to this caller (turn or lander) to push it."""
-        is_mine = self.row.in_turn == self._in_turn
-        return found.verdict == "passed" and self.row.state == "approved" and is_mine
+        is_mine = self.landing.in_turn == self._in_turn
+        return found.verdict == "passed" and self.landing.state == "approved" and is_mine
 
     async def _land(self) -> Finding:
         """As the first in the base's queue, push the merge. If the base moves, check again."""
-        refusal = f"Not merged: {self.row.base} moved during each of {LANDINGS} checks."
+        refusal = f"Not merged: {self.landing.base} moved during each of {MAX_TRIES} checks."
         tips = await self.on_current_base()
-        for _ in range(LANDINGS):
-            earlier = self.row.check
+        for _ in range(MAX_TRIES):
+            earlier = self.landing.check
             found = await self.check(tips, earlier)
             has_run_again = earlier is None or found.at != earlier.at
             if has_run_again:
-                await self.fetch(self.row.base)  # a person may have deleted the branch meanwhile
-            forge = Sources(self._host, exact=False).forge  # a goal may come from an issue
-            if forge and (why := await forge.read_again(self.row)):
+                # A person may have deleted the branch meanwhile.
+                await self.fetch(self.landing.base)
+            forge = ReadCache(self._host, exact=False).forge  # a goal may come from an issue
+            if forge and (why := await forge.read_again(self.landing)):
                 refusal = f"Not merged: the node cannot read an issue that the work is for: {why}"
                 break
             try:
-                async with self._keeper.alone(self.row) as apply:
+                async with self._controller.locked(self.landing) as apply:
                     found = await self._conclude(found, apply)
                     if not self._may_land(found):
                         return found
@@ -297,15 +301,15 @@ class Merger:
                     url = (await self.trials.repository()).url
                     refusal = refusal_of(error, url, tips.branch)
                     break
-        await self.apply(inputs.Refused(self.row.head, refusal))
-        return self.row.check or found
+        await self.apply(inputs.Refused(self.landing.head, refusal))
+        return self.landing.check or found
 
     async def _push(self, passed: Finding, tips: Tips) -> Finding:
         """Push the tested merge to the base, and return the verdict `merged`. Raises GitFailed."""
-        commit = await self._with_approval(passed) if self.row.approved_by else passed.tested
-        base = self._keeper.bases[place_of(self._host, self.row.repo), tips.base_name]
+        commit = await self._with_approval(passed) if self.landing.approved_by else passed.tested
+        base = self._controller.bases[canonical_url(self._host, self.landing.repo), tips.base_name]
         async with base.pushing:
-            await self._keeper.check_fence()
+            await self._controller.check_fence()
             reached("before_merge_pushed")
             notice = await land(await self.trials.repository(), tips, commit)
             reached("after_merge_pushed")
@@ -315,7 +319,7 @@ class Merger:
     async def _with_approval(self, passed: Finding) -> str:
         """Return a copy of the tested merge commit whose message names the approver."""
         repository = await self.trials.repository()
-        author = origin_of(self._job.seat, repository.url, self.row.branch)
+        author = origin_of(self._job.seat, repository.url, self.landing.branch)
         facts = {"NAME": author.name, "EMAIL": author.email}
         env = {f"GIT_{who}_{key}": facts[key] for who in ("AUTHOR", "COMMITTER") for key in facts}
         parents = [word for one in (passed.base, passed.head) if one for word in ("-p", one)]
@@ -327,40 +331,42 @@ class Merger:
 
         That happens if a crash came between the push of the merge and its record.
         """
-        row = self.row
+        landing = self.landing
         if (
-            row.state not in ("held", "reviewing", "waiting", "declined", "approved")
-            or row.check is None
+            landing.state not in ("held", "reviewing", "waiting", "declined", "approved")
+            or landing.check is None
         ):
             return None
         repository = await self.trials.repository()
-        if not await repository.contains(tips.base, row.head):
+        if not await repository.contains(tips.base, landing.head):
             return None
-        return row.check.merged(tips.base_name, await repository.merge_of(tips.base, row.head))
+        return landing.check.merged(
+            tips.base_name, await repository.merge_of(tips.base, landing.head)
+        )
 
     async def on_current_base(self) -> Tips:
-        """Fetch again, and return the base's latest commit together with the row's head."""
-        return self._at_head(await self.fetch(self.row.base))
+        """Fetch again, and return the base's latest commit together with the landing's head."""
+        return self._at_head(await self.fetch(self.landing.base))
 
     def _at_head(self, tips: Tips) -> Tips:
-        """Return `tips` with the branch at the row's head.
+        """Return `tips` with the branch at the landing's head.
 
         A commit that someone has pushed since was neither claimed nor shown, and must not be
         merged.
         """
-        return replace(tips, refs={**tips.refs, HEADS + tips.branch: self.row.head})
+        return replace(tips, refs={**tips.refs, HEADS + tips.branch: self.landing.head})
 
     async def _message(self) -> str:
         """Return the message for the merge commit."""
-        row = self.row
+        landing = self.landing
         if self.trials.spec.forge:  # this merge only updates the branch; commit linters skip it
-            return f"Merge {row.base} into {row.branch}"
-        keys = row.claims or row.keys
+            return f"Merge {landing.base} into {landing.branch}"
+        keys = landing.claims or landing.keys
         items = [await read_item(self._host.state_logs, key, stale=True) for key in keys]
-        subject = "; ".join(f"{one.key}: {one.title}" for one in items if one) or row.branch
-        lines = [f"Branch: {row.branch}", f"Check: {named(self.trials.spec.check).strip('`')}"]
-        if row.approved_by:
-            lines.append(f"Approved-by: {row.approved_by}")
+        subject = "; ".join(f"{one.key}: {one.title}" for one in items if one) or landing.branch
+        lines = [f"Branch: {landing.branch}", f"Check: {named(self.trials.spec.check).strip('`')}"]
+        if landing.approved_by:
+            lines.append(f"Approved-by: {landing.approved_by}")
         return "\n".join([f"Merge {subject}", "", *lines])
 
 

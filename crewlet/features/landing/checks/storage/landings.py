@@ -1,7 +1,7 @@
 """Stores each agent's branch on its way to a merge (a `Landing`), with indexes to find it.
 
-The indexes list the rows by seat and by item. An index entry is written before its row, so a crash
-leaves at most an entry that readers skip.
+The indexes list the landings by seat and by item. An index entry is written before its landing, so
+a crash leaves at most an entry that readers skip.
 """
 
 import asyncio
@@ -17,11 +17,11 @@ from crewlet.broker.coordination.store import LANDINGS, MERGES, Store
 from crewlet.broker.coordination.table import MARK, StoreTable
 from crewlet.broker.coordination.unreadable import UnreadableRow
 from crewlet.events.ids import named_id
-from crewlet.features.landing.checks.machine.row import ENDED, Landing
+from crewlet.features.landing.checks.machine.landing import ENDED, Landing
 from crewlet.features.landing.checks.machine.undo import Span, Target
 
 KEPT: Final = timedelta(seconds=MERGES.age_s or 0)
-"""How long the log of merges is kept, and so is a row that nothing needs any more."""
+"""How long the log of merges is kept, and so is a landing that nothing needs any more."""
 
 _BRIEF: Final = replace(LANDINGS, age_s=MERGES.age_s)
 
@@ -29,7 +29,7 @@ _BRIEF: Final = replace(LANDINGS, age_s=MERGES.age_s)
 class Unmerged(Struct, frozen=True):
     """An index entry for work that has passed its check, and that no open item looks after.
 
-    - `id` is the id of the work's row.
+    - `id` is the id of the work's landing.
     - `is_left` means that its task has ended.
     - `at` is when the task ended if `is_left`, and otherwise when the check passed.
     """
@@ -51,16 +51,18 @@ class UndoneMerge(Struct, frozen=True):
     at: datetime
 
 
-ROWS: Final = StoreTable(
+BY_BRANCH: Final = StoreTable(
     LANDINGS, "branch.{id}", Landing, until="its item is purged", erasure="redact"
 )
-_WITHOUT_ITEM: Final = ROWS.aged(KEPT.total_seconds())
+_WITHOUT_ITEM: Final = BY_BRANCH.aged(KEPT.total_seconds())
 
 OPEN: Final = StoreTable(LANDINGS, "open.{handle}.{id}", MARK, until="it ends", erasure="no_text")
-"""The index of a seat's open rows, which its background task moves on."""
+"""The index of a seat's open landings, which its background task moves on."""
 
-COPIES: Final = StoreTable(LANDINGS, "item.{item}.{id}", Landing, until="a purge", erasure="redact")
-"""The index by item. Each entry is a copy of the row, for when the branch leaves that item."""
+BY_ITEM: Final = StoreTable(
+    LANDINGS, "item.{item}.{id}", Landing, until="a purge", erasure="redact"
+)
+"""The index by item. Each entry is a copy of the landing, for when the branch leaves that item."""
 
 UNMERGED: Final = StoreTable(_BRIEF, "unmerged.{handle}.{id}", Unmerged, erasure="no_text")
 """Lists passed work that no item looks after."""
@@ -71,10 +73,10 @@ HELP: Final = StoreTable(_BRIEF, "help.{name}.{id}", MARK, erasure="no_text")
 SEARCHED: Final = StoreTable(
     LANDINGS, "searched.{handle}", datetime, until="for good", erasure="no_text"
 )
-"""When all rows of the seat were last searched for work that UNMERGED lacks."""
+"""When all landings of the seat were last searched for work that UNMERGED lacks."""
 
 MERGED: Final = StoreTable(MERGES, "merged.{day}.{id}.{head}", Landing, erasure="redact")
-"""The log of merges, by day: each row as it was at its merge, without commits and files."""
+"""The log of merges, by day: each landing as it was at its merge, without commits and files."""
 
 UNDONE: Final = StoreTable(_BRIEF, "undone.{item}.{commit}", UndoneMerge, erasure="no_text")
 """Lists undone merges until their item merges again, so that other work cannot bring them back."""
@@ -88,23 +90,27 @@ class LandingStore:
 
     async def read(self, id: str) -> tuple[Landing | None, int]:
         """Return the row and its revision for `write`, or (None, 0)."""
-        row = await ROWS.read(self._store, id)
+        row = await BY_BRANCH.read(self._store, id)
         return (None, 0) if row is None else (row.value, row.revision)
 
     async def get(self, id: str) -> Landing | None:
-        return await ROWS.get(self._store, id)
+        return await BY_BRANCH.get(self._store, id)
 
     async def listed(self, seat: str = "") -> list[str]:
-        """The ids of the rows that may be open."""
+        """The ids of the landings that may be open."""
         keys = await OPEN.keys(self._store, seat and f"{seat}.")
         return list(dict.fromkeys(key.rpartition(".")[2] for key in keys))
 
     async def open(self, seat: str = "") -> list[Landing]:
-        """The open rows of one seat, or the readable ones of all."""
-        rows = await asyncio.gather(
+        """The open landings of one seat, or the readable ones of all."""
+        landings = await asyncio.gather(
             *map(self.get if seat else self._if_readable, await self.listed(seat))
         )
-        return [row for row in rows if row and row.is_open and seat in ("", row.seat)]
+        return [
+            landing
+            for landing in landings
+            if landing and landing.is_open and seat in ("", landing.seat)
+        ]
 
     async def _if_readable(self, id: str) -> Landing | None:
         with suppress(UnreadableRow):
@@ -112,28 +118,28 @@ class LandingStore:
         return None
 
     async def of_item(self, item_id: str) -> list[Landing]:
-        """An item's rows, open or ended. The latest change comes first."""
-        rows = []
-        for copy in await COPIES.values(self._store, _prefix(item_id)):
-            row = await self.get(copy.id)
-            rows.append(row if row and item_id in _ids(row) else copy)
-        return sorted(rows, key=lambda row: row.changed_at, reverse=True)
+        """An item's landings, open or ended. The latest change comes first."""
+        landings = []
+        for copy in await BY_ITEM.values(self._store, _prefix(item_id)):
+            landing = await self.get(copy.id)
+            landings.append(landing if landing and item_id in _ids(landing) else copy)
+        return sorted(landings, key=lambda landing: landing.changed_at, reverse=True)
 
     async def help_for(self, key: str) -> list[Landing]:
-        """Return the rows of work that was done at a colleague's request.
+        """Return the landings of work that was done at a colleague's request.
 
         `key` is the key of the colleague's item, or the name of the task that the request began.
         """
         keys = await HELP.keys(self._store, _prefix(key))
-        rows = [await self.get(one.rpartition(".")[2]) for one in keys]
-        return [row for row in rows if row is not None]
+        landings = [await self.get(one.rpartition(".")[2]) for one in keys]
+        return [landing for landing in landings if landing is not None]
 
     async def note_asked(self, key: str, id: str) -> None:
-        """List the row for `asked_on`, whether or not its work is ever offered."""
+        """List the landing for `asked_on`, whether or not its work is ever offered."""
         await HELP.put(self._store, _prefix(f"asked {key}") + id, True)
 
     async def asked_on(self, key: str) -> list[Landing]:
-        """The rows of all work that colleagues were asked for on an item. One may be repeated."""
+        """The landings of all that colleagues were asked for on an item. One may be repeated."""
         return await self.help_for(key) + await self.help_for(f"asked {key}")
 
     async def merged_since(self, since: datetime, until: datetime) -> list[Landing]:
@@ -141,27 +147,29 @@ class LandingStore:
         since = max(since, until - KEPT)
         moments = (since + timedelta(days=days) for days in range((until - since).days + 1))
         days = sorted({*map(_day_prefix, moments), _day_prefix(until)})
-        rows = [row for day in days for row in await MERGED.values(self._store, day)]
-        within = (row for row in rows if since <= row.changed_at <= until)
-        return sorted(within, key=lambda row: row.changed_at)
+        landings = [landing for day in days for landing in await MERGED.values(self._store, day)]
+        within = (landing for landing in landings if since <= landing.changed_at <= until)
+        return sorted(within, key=lambda landing: landing.changed_at)
 
     async def unmerged(self, seat: str = "") -> list[Unmerged]:
         """Return the UNMERGED entries of one seat, or of all. A row may have changed since."""
         return [row.value for row in await UNMERGED.readable(self._store, seat and f"{seat}.")]
 
     async def search(self, seat: str = "") -> list[Landing]:
-        """All rows of one seat, or of all. It reads those of every seat, so it is slow."""
-        return [row for row in await ROWS.values(self._store) if seat in ("", row.seat)]
+        """All landings of one seat, or of all. It reads those of every seat, so it is slow."""
+        return [
+            landing for landing in await BY_BRANCH.values(self._store) if seat in ("", landing.seat)
+        ]
 
     async def unmerged_tasks(self) -> list[str]:
         """The event ids of the tasks whose work is not merged. Their cancels still count."""
-        rows = await ROWS.values(self._store)
-        return [named_id(row.seat, id) for row in rows for id in row.tasks]
+        landings = await BY_BRANCH.values(self._store)
+        return [named_id(landing.seat, id) for landing in landings for id in landing.tasks]
 
     async def write(self, old: Landing | None, new: Landing, revision: int) -> int:
-        """Store the row and its index entries, and return the new revision.
+        """Store the landing and its index entries, and return the new revision.
 
-        Raises Conflict if the row has changed since `revision`.
+        Raises Conflict if the landing has changed since `revision`.
         """
         if new.is_open and not (old and old.is_open and old.seat == new.seat):
             await OPEN.put(self._store, f"{new.seat}.{new.id}", True)
@@ -174,7 +182,7 @@ class LandingStore:
             return written
         # Remove the previous value. The store keeps it, and would serve it once this one expires.
         if not new.is_open or (may_expire and not _may_expire(old)):
-            await ROWS.discard(self._store, new.id, revision)
+            await BY_BRANCH.discard(self._store, new.id, revision)
         if old.is_unmerged and not new.is_unmerged:
             await UNMERGED.discard(self._store, f"{old.seat}.{old.id}")
         return written
@@ -192,30 +200,30 @@ class LandingStore:
                 await HELP.put(self._store, _prefix(name) + new.id, True)
 
     async def _copy_for_items(self, old: Landing | None, new: Landing) -> None:
-        """Write a copy of the row for each item that it has gained or lost."""
+        """Write a copy of the landing for each item that it has gained or lost."""
         before = set() if old is None else _ids(old)
         for item_id in before ^ _ids(new):
             copy = new
             # An item that the branch has left keeps the last state that it had, marked as ended.
             if old is not None and item_id in before:
                 copy = old if old.state in ENDED else replace(old, state="withdrawn")
-            await COPIES.put(self._store, _prefix(item_id) + new.id, copy)
+            await BY_ITEM.put(self._store, _prefix(item_id) + new.id, copy)
 
     async def unlist(self, seat: str, id: str) -> None:
         await OPEN.discard(self._store, f"{seat}.{id}")
 
     async def unlist_all(self, seat: str) -> None:
-        """Empty a retired seat's index. Its rows stay, for the next assignee of each item."""
+        """Empty a retired seat's index. Its landings stay, for the next assignee of each item."""
         for id in await self.listed(seat):
             await self.unlist(seat, id)
 
     async def purge(self, item_id: str) -> None:
         """Erase an item's rows. A branch that is also for other items keeps its row."""
-        for copy in await COPIES.rows(self._store, _prefix(item_id)):
-            row = await ROWS.read(self._store, copy.value.id)
+        for copy in await BY_ITEM.rows(self._store, _prefix(item_id)):
+            row = await BY_BRANCH.read(self._store, copy.value.id)
             if row is not None and _ids(row.value) == {item_id}:
-                await ROWS.erase(self._store, row)
-            await COPIES.erase(self._store, copy)
+                await BY_BRANCH.erase(self._store, row)
+            await BY_ITEM.erase(self._store, copy)
 
     async def undone(self) -> list[UndoneMerge]:
         """The entries of UNDONE, the latest first."""
@@ -230,36 +238,42 @@ class LandingStore:
         for key in await UNDONE.keys(self._store, _prefix(item_id)):
             await UNDONE.discard(self._store, key)
 
-    async def add_merge(self, row: Landing) -> None:
-        """Store the merged row under its day, without its long texts and lists."""
-        check = row.check and replace(row.check, output="")
-        work = replace(row.work, commits=(), files=(), check=check)
-        merge = replace(row, work=work, answer="", description="", effects=())
-        await MERGED.put(self._store, f"{_day_prefix(row.changed_at)}{row.id}.{row.head}", merge)
+    async def add_merge(self, landing: Landing) -> None:
+        """Store the merged landing under its day, without its long texts and lists."""
+        check = landing.check and replace(landing.check, output="")
+        work = replace(landing.work, commits=(), files=(), check=check)
+        merge = replace(landing, work=work, answer="", description="", effects=())
+        await MERGED.put(
+            self._store, f"{_day_prefix(landing.changed_at)}{landing.id}.{landing.head}", merge
+        )
 
 
-def is_held_in_chat(row: Landing) -> bool:
+def is_held_in_chat(landing: Landing) -> bool:
     """Whether a chat's branch has unmerged changes and a reason to ask a person.
 
-    Such a row must not expire. The chat's next task goes on with the branch, and could then merge
-    those changes without asking.
+    Such a landing must not expire. The chat's next task goes on with the branch, and could then
+    merge those changes without asking.
     """
-    is_in_chat = row.chat or row.source.origin.conversation_identity
-    is_held = row.has_edits and (row.needs_person or row.asked or row.words or row.has_outsider)
+    is_in_chat = landing.chat or landing.source.origin.conversation_identity
+    is_held = landing.has_edits and (
+        landing.needs_person or landing.asked or landing.words or landing.has_outsider
+    )
     return bool(is_in_chat and is_held)
 
 
-def table_of(row: Landing) -> StoreTable[Landing]:
-    """Return the table through which to write the row: ROWS, or a view of it whose rows expire."""
-    return _WITHOUT_ITEM if _may_expire(row) else ROWS
+def table_of(landing: Landing) -> StoreTable[Landing]:
+    """Return the table to write the landing to: BY_BRANCH, or a view of it whose rows expire."""
+    return _WITHOUT_ITEM if _may_expire(landing) else BY_BRANCH
 
 
-def _may_expire(row: Landing) -> bool:
-    return not (row.items or row.state in ("waiting", "approved") or is_held_in_chat(row))
+def _may_expire(landing: Landing) -> bool:
+    return not (
+        landing.items or landing.state in ("waiting", "approved") or is_held_in_chat(landing)
+    )
 
 
-def _ids(row: Landing) -> set[str]:
-    return {item.id for item in row.items}
+def _ids(landing: Landing) -> set[str]:
+    return {item.id for item in landing.items}
 
 
 def _prefix(name: str) -> str:

@@ -15,8 +15,8 @@ from crewlet.events import Event, decode
 from crewlet.events.bodies.tasks import Giver
 from crewlet.features.landing.checks.lineage.elsewhere import ForgeThreads
 from crewlet.features.landing.checks.lineage.rights import may_approve
-from crewlet.features.landing.checks.machine.row import Landing
-from crewlet.features.landing.checks.marks.store import IN_CONVERSATIONS, ON_ITEMS, ORIGINS
+from crewlet.features.landing.checks.machine.landing import Landing
+from crewlet.features.landing.checks.storage.acts import IN_CONVERSATIONS, ON_ITEMS, ORIGINS
 from crewlet.features.work.tracker.queries import ItemHistory, OneItem, Show
 from crewlet.features.work.tracker.reads.dossier import DOSSIER, OfWork
 from crewlet.features.work.tracker.reads.questions import HISTORY, SHOW
@@ -31,7 +31,7 @@ MAX_READ: Final = 1000
 """The most messages that are read of one mailbox. Each costs a request to the broker."""
 
 
-class Sources:
+class ReadCache:
     """Make a new one for each decision. Methods raise LogRefusal, Rejected and StoreUnavailable.
 
     With `exact`, a read of the tracker sees every confirmed write. Without, it is cheaper, but sees
@@ -60,15 +60,15 @@ class Sources:
             await self.load(table)
         self.forge = self.forge and await self.forge.preloaded()
 
-    async def read_items(self, row: Landing) -> None:
+    async def read_items(self, landing: Landing) -> None:
         """Read each of the branch's items once, for all questions that a merge has about it."""
-        for item in row.items:
+        for item in landing.items:
             key, since = item.key, token(item.read) if item.read else ""
             with suppress(Rejected):  # it was purged, which each question then finds
-                found = await self.read(DOSSIER, OfWork(key=key, seat=row.seat, since=since))
+                found = await self.read(DOSSIER, OfWork(key=key, seat=landing.seat, since=since))
                 self._answers |= {
                     _name(SHOW, Show(key=key)): found.item,
-                    _name(STANDING, OfSeat(key=key, seat=row.seat)): found.standing,
+                    _name(STANDING, OfSeat(key=key, seat=landing.seat)): found.standing,
                     _name(HISTORY, ItemHistory(key=key, since=since)): found.history,
                     _name(TRAIL, OneItem(key=key)): found.trail,
                 }

@@ -26,9 +26,9 @@ from crewlet.common.chores import Chore
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.errors import CrewletError
 from crewlet.features.landing.checks.git.own_checkout import checkouts_of
-from crewlet.features.landing.checks.machine.row import Landing
-from crewlet.features.landing.checks.repositories import is_same_repo
-from crewlet.features.landing.checks.store import KEPT, LandingStore
+from crewlet.features.landing.checks.git.repositories import is_same_repo
+from crewlet.features.landing.checks.machine.landing import Landing
+from crewlet.features.landing.checks.storage.landings import KEPT, LandingStore
 from crewlet.framework.feature import Host
 
 MERGED_STAYS: Final = timedelta(days=7)
@@ -112,26 +112,30 @@ async def delete_merged_branches(host: Host, workspaces: Workspaces, now: dateti
         with _logging(spec.repo):
             repository = await workspaces.repository(spec)
             for branch in await repository.existing(list(ids)):
-                row = await store.get(ids[branch])
-                if row is not None and row.state == "merged" and row.changed_at <= until:
-                    await _delete(repository, row)
+                landing = await store.get(ids[branch])
+                if (
+                    landing is not None
+                    and landing.state == "merged"
+                    and landing.changed_at <= until
+                ):
+                    await _delete(repository, landing)
 
 
-async def _delete(repository: Repository, row: Landing) -> None:
+async def _delete(repository: Repository, landing: Landing) -> None:
     """Delete the branch if the base has all of it.
 
     The repository refuses if a person has it checked out, or has just pushed to it.
     """
-    refs = await repository.fetch(row.base, row.branch)
-    head = refs.get(HEADS + row.branch)
-    base = refs.get(HEADS + row.base)
-    if head is None or base is None or row.merge is None:
+    refs = await repository.fetch(landing.base, landing.branch)
+    head = refs.get(HEADS + landing.branch)
+    base = refs.get(HEADS + landing.base)
+    if head is None or base is None or landing.merge is None:
         return
-    work = MergedWork(repository.clone.path, row.merge, base)
+    work = MergedWork(repository.clone.path, landing.merge, base)
     if not await work.later_commits(head) and await work.is_on_base():
-        with _logging(row.repo):
-            await repository.push(row.branch, head, "")
-            log.info("merged_branch_deleted", seat=row.seat, branch=row.branch, head=head)
+        with _logging(landing.repo):
+            await repository.push(landing.branch, head, "")
+            log.info("merged_branch_deleted", seat=landing.seat, branch=landing.branch, head=head)
 
 
 @contextmanager

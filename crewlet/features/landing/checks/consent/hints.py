@@ -1,7 +1,8 @@
 """Posts on an item what would merge its work, after a person's comment has not done so.
 
-Such a reply is a *hint*, and `row` is the stored state of the branch that waits. machine/hint.py
-decides when one is due, and has the wording. forge/hints.py posts hints on GitHub and Gitea.
+Such a reply is a *hint*, and `landing` is the stored state of the branch that waits.
+machine/hint.py decides when one is due, and has the wording. forge/hints.py posts hints on GitHub
+and Gitea.
 """
 
 from collections.abc import Mapping, Sequence
@@ -20,14 +21,14 @@ from crewlet.features.approvals.namesakes import namesake_of
 from crewlet.features.landing.checks.lineage.reader import consent_from
 from crewlet.features.landing.checks.lineage.threads import merge_of as mode_of
 from crewlet.features.landing.checks.machine.advice import Audience
-from crewlet.features.landing.checks.machine.consent import item_place
+from crewlet.features.landing.checks.machine.consent import name_of_item
 from crewlet.features.landing.checks.machine.hint import Hint, Situation, for_reply, hints
-from crewlet.features.landing.checks.machine.row import Landing
+from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.machine.thread import is_waiting
-from crewlet.features.landing.checks.people.holds import Holds, Record
+from crewlet.features.landing.checks.people.holds import HoldFinder, ItemRecord
 from crewlet.features.landing.checks.people.items import ItemWriter
 from crewlet.features.landing.checks.people.requests import merge_of
-from crewlet.features.landing.checks.store import LandingStore
+from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.work.tracker.queries import start_of
 from crewlet.features.work.tracker.results import Detail
 from crewlet.framework.feature import Host
@@ -41,89 +42,91 @@ REPLY_WITHIN: Final = timedelta(minutes=10)
 
 async def hints_on(
     host: Host,
-    row: Landing,
+    landing: Landing,
     key: str,
     approvers: Sequence[str] | None = None,
     logins: Mapping[str, str] | None = None,
-) -> tuple[list[Hint], Record]:
-    """Return the hints for the row's item `key`, and the item's record that they are made from.
+) -> tuple[list[Hint], ItemRecord]:
+    """Return the hints for the landing's item `key`, and the item's record that they are made from.
 
     For a hint on a forge, the caller gives `approvers` and their `logins`. Raises as the methods of
-    `Holds`.
+    `HoldFinder`.
     """
-    holds = Holds(host, row.seat, exact=False)
+    holds = HoldFinder(host, landing.seat, exact=False)
     record = await holds.record(key)
     situation = Situation(
-        consent=await consent_from(holds.sources, row, most=0),
-        merge=mode_of(host, row),
+        consent=await consent_from(holds.reads, landing, most=0),
+        merge=mode_of(host, landing),
         now=host.clock.now(),
-        place=item_place(record.item.id),
+        ancestor=name_of_item(record.item.id),
     )
     if approvers is None:
-        approvers = host.disabled.without(host.company().approvers_of(row.seat))
+        approvers = host.disabled.without(host.company().approvers_of(landing.seat))
         # A person whose login is also the seat's handle cannot approve that seat's work here.
-        namesake = await namesake_of(host, row.seat)
+        namesake = await namesake_of(host, landing.seat)
         approvers = [one for one in approvers if one != namesake]
     audience = Audience(approvers, logins or {})
-    found = hints(row, situation, audience)
-    if found and await has_several(host, row, record.item.id, key):
-        found = hints(row, situation, replace(audience, has_several=True))
+    found = hints(landing, situation, audience)
+    if found and await has_several(host, landing, record.item.id, key):
+        found = hints(landing, situation, replace(audience, has_several=True))
     return found, record
 
 
-async def has_several(host: Host, row: Landing, item_id: str, key: str) -> bool:
+async def has_several(host: Host, landing: Landing, item_id: str, key: str) -> bool:
     """Whether a yes on the item could also mean another branch or another request."""
-    rows = await LandingStore(host.store).of_item(item_id)
-    return any(one.id != row.id and is_waiting(one) for one in rows) or any(
+    landings = await LandingStore(host.store).of_item(item_id)
+    return any(one.id != landing.id and is_waiting(one) for one in landings) or any(
         run.origin.conversation_identity == f"{TRACKER}:{key}"
         for run in await host.runs.all()
-        if run.request and not run.over and not _is_for(row, run)
+        if run.request and not run.over and not _is_for(landing, run)
     )
 
 
-def _is_for(row: Landing, run: Run) -> bool:
-    """Whether the run is a request to merge this row.
+def _is_for(landing: Landing, run: Run) -> bool:
+    """Whether the run is a request to merge this landing.
 
-    Its id is not enough, because a row is stored just before its request opens or ends.
+    Its id is not enough, because a landing is stored just before its request opens or ends.
     """
     asked = merge_of(run)
-    return run.run_id == row.request or (asked is not None and asked.landing == row.id)
+    return run.run_id == landing.request or (asked is not None and asked.landing == landing.id)
 
 
 async def end_of_reply(host: Host, handle: str, item: Detail) -> str:
     """Return the hint for the seat's answer, if a person has last written on the item itself."""
-    for row in await LandingStore(host.store).of_item(item.id):
-        if row.seat == handle and is_waiting(row):
-            found, _ = await hints_on(host, row, item.key)
+    for landing in await LandingStore(host.store).of_item(item.id):
+        if landing.seat == handle and is_waiting(landing):
+            found, _ = await hints_on(host, landing, item.key)
             hint = for_reply(found)
             return hint.text if hint and not hint.post.thread else ""
     return ""
 
 
-async def tell_on_items(host: Host, row: Landing) -> None:
-    """Post each hint that is due on the row's items, unless it is there or a reply will have it."""
-    for key in row.keys if is_waiting(row) else ():
-        found, record = await hints_on(host, row, key)
+async def tell_on_items(host: Host, landing: Landing) -> None:
+    """Post each due hint on the work's items, unless it is there or a reply will have it."""
+    for key in landing.keys if is_waiting(landing) else ():
+        found, record = await hints_on(host, landing, key)
         for hint in (one for one in found if not one.post.thread):
-            if _is_told(row, hint, record) or await awaits_reply(host, row, hint, record):
+            if _is_told(landing, hint, record) or await awaits_reply(host, landing, hint, record):
                 continue
-            op_id = derived_op_id(max(hint.since, hint.post.at), row.id, key, hint.way, step="hint")
-            is_outsiders = not row.source.is_trusted
-            writer = ItemWriter(host.state_logs, row.seat, hint.mark, outsider=is_outsiders)
+            op_id = derived_op_id(
+                max(hint.since, hint.post.at), landing.id, key, hint.way, step="hint"
+            )
+            is_outsiders = not landing.source.is_trusted
+            writer = ItemWriter(host.state_logs, landing.seat, hint.tag, outsider=is_outsiders)
             await writer.comment(op_id, key=key, text=hint.text)
 
 
-def _is_told(row: Landing, hint: Hint, record: Record) -> bool:
+def _is_told(landing: Landing, hint: Hint, record: ItemRecord) -> bool:
     """Whether an agent or the node has already given this advice on the item."""
     return any(
-        one.turn == hint.mark or (one.by == row.seat and one.text.endswith(hint.way))
+        one.turn == hint.tag or (one.by == landing.seat and one.text.endswith(hint.way))
         for one in record.item.comments
         if datetime.fromisoformat(one.at) >= hint.since
     )
 
 
 async def awaits_reply(
-    host: Host, row: Landing, hint: Hint, record: Record, posted: int | None = None
+    host: Host, landing: Landing, hint: Hint, record: ItemRecord, posted: int | None = None
 ) -> bool:
     """Whether to hold the hint back, because the agent's reply to the comment is still to come.
 
@@ -132,32 +135,35 @@ async def awaits_reply(
     """
     post = hint.post
     is_overdue = host.clock.now() - (post.read_at or post.at) > REPLY_WITHIN
-    if is_overdue or not (hint.follows_words and row.source.posts):
+    if is_overdue or not (hint.follows_words and landing.source.posts):
         return False
-    if (latest := _latest_reply(row, record)) > post.position:
+    if (latest := _latest_reply(landing, record)) > post.position:
         return posted is not None and latest > posted
     key = record.item.key
-    if not await _has_turn_ended(host, row, key, post.position):
-        return not await host.is_paused(row.seat)
+    if not await _has_turn_ended(host, landing, key, post.position):
+        return not await host.is_paused(landing.seat)
     # The turn may have replied since the record was read.
-    return _latest_reply(row, await Holds(host, row.seat, exact=True).record(key)) > latest
+    return (
+        _latest_reply(landing, await HoldFinder(host, landing.seat, exact=True).record(key))
+        > latest
+    )
 
 
-def _latest_reply(row: Landing, record: Record) -> int:
+def _latest_reply(landing: Landing, record: ItemRecord) -> int:
     """Return the position of the agent's last comment on the item, or 0."""
     comments = (one for one in record.changes if one.field == "comment" and one.turn)
-    return max((start_of(one.position) for one in comments if one.by == row.seat), default=0)
+    return max((start_of(one.position) for one in comments if one.by == landing.seat), default=0)
 
 
-async def _has_turn_ended(host: Host, row: Landing, key: str, position: int) -> bool:
+async def _has_turn_ended(host: Host, landing: Landing, key: str, position: int) -> bool:
     """Whether the agent has read the comment at `position`, and its turn is over.
 
     The turn may run on another node, so the mailbox is checked: a message stays until its turn
     ends.
     """
-    if any(item.key == key and item.read < position for item in row.items):
+    if any(item.key == key and item.read < position for item in landing.items):
         return False
-    for message in await host.broker.peek(topics.inbox_of(row.seat), MAX_BATCH):
+    for message in await host.broker.peek(topics.inbox_of(landing.seat), MAX_BATCH):
         with suppress(CorruptEvent):
             if conversation_identity(decode(message.body)) == f"{TRACKER}:{key}":
                 return False

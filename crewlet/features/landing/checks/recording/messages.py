@@ -35,7 +35,7 @@ def person_named(company: Company, name: str) -> str:
     return operator(company, name).seat or name
 
 
-def marks_in(event: Event, seat: str, company: Company) -> list[Act]:
+def acts_in(event: Event, seat: str, company: Company) -> list[Act]:
     """Return the marks for one message in the seat's mailbox.
 
     A message can give two: "Use tabs" with the last line `crewlet automerge` gives words and
@@ -43,7 +43,7 @@ def marks_in(event: Event, seat: str, company: Company) -> list[Act]:
     """
     if event.type in ENDS:  # a run has ended, perhaps with a person's answer or reason to refuse
         by = event.value("words_by", str, "")
-        return [_mark(event, "words", person_named(company, by))] if by else []
+        return [_act(event, "words", person_named(company, by))] if by else []
     if event.type == types.TASK_ASSIGNED:
         return _of_task(event, seat, company)
     return _of_notification(event, seat, company)
@@ -59,10 +59,10 @@ def _of_task(event: Event, seat: str, company: Company) -> list[Act]:
     by = signer.name if signer else person_named(company, event.value("sender", str, ""))
     read = read_comment(event.value("text", str, ""), own_names(company, seat))
     is_harmless = schedules.is_task(event) or (read.meaning == "courtesy" and not read.automerge)
-    marks = [] if is_harmless else [_mark(event, "words", by or "a sender")]
+    acts = [] if is_harmless else [_act(event, "words", by or "a sender")]
     if signer and event.value("automerge", bool, False):
-        marks.append(Act(effect="automerge", by=by, at=event.timestamp, giver=signer))
-    return marks
+        acts.append(Act(effect="automerge", by=by, at=event.timestamp, giver=signer))
+    return acts
 
 
 def _of_notification(event: Event, seat: str, company: Company) -> list[Act]:
@@ -80,19 +80,19 @@ def _of_notification(event: Event, seat: str, company: Company) -> list[Act]:
     names = own_names_in(event, act.said, company, seat)
     read = read_comment(act.said, names)
     by = act.person or GUEST
-    marks = []
+    acts = []
     is_approver = act.person in company.approvers_of(seat)
     if read.meaning == "go-ahead" and is_approver:
-        marks.append(_mark(event, "yes", by))
+        acts.append(_act(event, "yes", by))
     elif read.meaning != "courtesy" or (read.automerge and not is_approver):
-        marks.append(_mark(event, "no" if read.meaning == "no" else "words", by))
+        acts.append(_act(event, "no" if read.meaning == "no" else "words", by))
     # Whether this person may approve the work is checked later, before each merge.
     if read.automerge and act.person and not hides_other_mention(event, names):
-        marks.append(Act(effect="automerge", by=by, at=event.timestamp, giver=Giver(by)))
-    return marks
+        acts.append(Act(effect="automerge", by=by, at=event.timestamp, giver=Giver(by)))
+    return acts
 
 
-def _mark(event: Event, effect: Effect, by: str) -> Act:
+def _act(event: Event, effect: Effect, by: str) -> Act:
     sent_at = sent_at_of(event)
     return Act(effect=effect, by=by, at=event.timestamp, event_id=event.id, sent_at=sent_at)
 

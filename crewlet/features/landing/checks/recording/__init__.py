@@ -4,5 +4,5 @@ A lead files an item from a chat, and a person then writes "stop" there. To hold
 the node must know the chat that it came from (an *origin*) and that the person wrote (a *mark*).
 
 recorder.py writes origins and marks, and
-store.py has their rows. `lineage` reads them.
+storage/landings.py has their rows. `lineage` reads them.
 """

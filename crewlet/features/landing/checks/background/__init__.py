@@ -1,0 +1,1 @@
+"""The tasks that run outside turns: the lander, and the upkeep of branches and checkouts."""

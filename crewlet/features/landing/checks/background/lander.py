@@ -1,0 +1,394 @@
+"""The lander is the background task that merges a seat's approved branches outside its turns.
+
+It also checks work again when its hold has ended, and withdraws work whose item is gone. It runs
+while the node has the seat.
+
+The branches' stored landings are its queue, so a restart needs no recovery. It calls no model, so
+it runs also while its seat is paused or has no budget.
+
+A *landing* is a branch's `Landing`, and machine/landing.py explains its states. The *controller*
+stores the seat's landings and applies inputs to them. A *hold* is a reason why passed work must
+wait, such as an open question on its item. A *lineage* is all that people did on that item and
+above it.
+"""
+
+import asyncio
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from functools import partial
+from typing import Final
+
+import structlog
+
+from actors.fleet.lease import Fenced, SeatLease
+from actors.ports import BrokerError
+from actors.retry import level_of
+from actors.tasks import cancel_and_wait
+from crewlet.agents.job import Job
+from crewlet.agents.workspaces.git import GitFailed
+from crewlet.agents.workspaces.tree import Damaged
+from crewlet.common.chores import Chore
+from crewlet.errors import CrewletError
+from crewlet.features.landing.checks import upgrade
+from crewlet.features.landing.checks.background.leftovers import Leftovers, has_mail, is_idle
+from crewlet.features.landing.checks.consent import answers
+from crewlet.features.landing.checks.consent.hints import tell_on_items
+from crewlet.features.landing.checks.consent.watch import LineageWatch
+from crewlet.features.landing.checks.git.repositories import is_same_repo
+from crewlet.features.landing.checks.git.trial import Tips
+from crewlet.features.landing.checks.lineage.reader import read_consent
+from crewlet.features.landing.checks.machine import inputs, pull_inputs, retries
+from crewlet.features.landing.checks.machine.consent import Consent
+from crewlet.features.landing.checks.machine.landing import ENDED, PAUSED, Landing, Mender
+from crewlet.features.landing.checks.machine.verdict import Finding, one_line
+from crewlet.features.landing.checks.merging.by_hand import MergesByHand
+from crewlet.features.landing.checks.merging.controller import LandingController, is_in_turn
+from crewlet.features.landing.checks.merging.merger import Merger
+from crewlet.features.landing.checks.merging.moves import take_moves
+from crewlet.features.landing.checks.people.holds import HoldFinder
+from crewlet.features.landing.checks.turn import reviewer
+from crewlet.features.landing.checks.turn.claims import can_mend
+from crewlet.framework.feature import Host
+from crewlet.turns.contract.turn import SeatView
+
+LOOK_S: Final = 2.0
+"""The wait between two rounds, unless a landing changes earlier."""
+
+LOAD_S: Final = 30.0
+"""The period of the slower work: to reload the landings, look at idle ones, and fetch bases."""
+
+QUIET_S: Final = 10.0
+"""The wait after a hold has ended. That usually wakes the agent, and its turn should go first."""
+
+AGAIN_S: Final = (5.0, 10.0, 30.0, 60.0, 120.0, *[300.0] * 11)
+"""The waits after errors such as an unreachable repository. After that hour a person is asked."""
+
+RECHECKS_AT_ONCE: Final = 2
+"""How many of a seat's branches that are not yet approved may be checked at once."""
+
+_AT_REST: Final = ("pushed", "passed", "declined", "submitted")
+"""The states in which a landing needs a look only every LOAD_S."""
+
+_ERRORS: Final = (BrokerError, CrewletError, GitFailed, Damaged, OSError)
+
+log = structlog.get_logger(__name__)
+
+
+class Lander:
+    """The lander of one seat.
+
+    `_tasks` has the running check or merge of each landing. `_free_since` has, for each held
+    landing, since when its hold has been seen to be over.
+    """
+
+    def __init__(self, controller: LandingController, lease: SeatLease) -> None:
+        self._controller = controller
+        self._host = controller.host
+        self._seat = controller.seat
+        self._lease = lease
+        self._tasks: dict[str, asyncio.Task[None]] = {}
+        self._free_since: dict[str, float] = {}
+        self._loaded_at = 0.0
+        self._has_watched = False
+        self._lineage_watch = LineageWatch(controller)
+        self._rechecks = asyncio.Semaphore(RECHECKS_AT_ONCE)
+
+    async def run(self) -> None:
+        await self._controller.load()
+        await upgrade.catch_up(self._controller)
+        await answers.take_published(self._controller)
+        self._loaded_at = self._now()
+        # This runs separately from `_look`, so that a slow fetch delays no person's answer.
+        watch = partial(
+            self._watch_bases, MergesByHand(self._controller), Leftovers(self._controller)
+        )
+        bases = Chore(f"bases {self._seat}", watch, LOAD_S)
+        looks = Chore(f"landings {self._seat}", self._look, LOOK_S, wake=self._controller.changed)
+        watching = self._host.chores.create_task(bases)
+        try:
+            await self._host.chores.run(looks)
+        finally:
+            await cancel_and_wait(watching, *self._tasks.values())
+
+    async def _watch_bases(self, merges: MergesByHand, leftovers: Leftovers) -> None:
+        """Look for work that a person has merged by hand, and for work that was left over."""
+        if self._has_watched:  # not at the start, when the lander may have a merge to end
+            with self._logging(), suppress(Fenced):  # the lander is about to be stopped
+                await merges.look()
+        self._has_watched = True
+        with self._logging(), suppress(Fenced):
+            await leftovers.look()
+
+    async def _look(self) -> None:
+        """Do one round: take people's answers, and move each open branch on.
+
+        Every LOAD_S the round `is_full`: it reloads the landings, and also looks at the idle ones.
+        """
+        landings = self._controller.landings
+        if is_full := self._now() - self._loaded_at >= LOAD_S:
+            self._loaded_at = self._now()
+        with self._logging():
+            if is_full and landings:
+                await self._controller.load()
+                await answers.take_ahead(self._controller)
+            await answers.take_all(self._controller)
+        for landing in list(landings.values()):
+            if is_full or landing.effects or landing.moves or landing.state not in _AT_REST:
+                with self._logging():
+                    await self._look_at(landing, is_full=is_full)
+        for landing in list(landings.values()) if is_full else ():
+            with self._logging():
+                await tell_on_items(self._host, landing)
+        self._free_since = {id: since for id, since in self._free_since.items() if id in landings}
+        for id, task in self._tasks.items():
+            if id not in landings or landings[id].state in ("pushed", "declined"):
+                task.cancel()  # the work was sent back, refused or ended, so its check is useless
+
+    async def _look_at(self, landing: Landing, *, is_full: bool) -> None:
+        """Do the next step for one branch. After its pending effects, the first case applies:
+
+        - Its workspace, its repository, its check or an item is gone: withdraw it.
+        - People have written since the yes: pass their words to the landing.
+        - It waits for a person, or its request has expired: look for news in its lineage. A waiting
+          one is held instead, if an item holds it.
+        - It waits for the seat's reviewer: take the review's verdict, if there is one.
+        - It is due: start a task for its check and merge.
+        """
+        controller = self._controller
+        if landing.effects:
+            landing = await controller.apply(landing)
+        spec = self._host.company().workspaces.get(self._seat)
+        if landing.has_pull and not landing.is_for_forge(spec):
+            landing = await controller.apply(landing, pull_inputs.Left())
+        if landing.state in ENDED:
+            return
+        landing = await self._after_moves(landing)
+        is_moved = spec is not None and not is_same_repo(self._host, spec.repo, landing.repo)
+        if spec is None or is_moved or (landing.check and not spec.check):
+            await controller.apply(landing, inputs.Withdrawn())
+        elif lost := await self._lost(landing):
+            await controller.apply(landing, inputs.Withdrawn(lost))
+        elif consent := await self._after_yes(landing):
+            await controller.apply(landing, inputs.ActsRead(consent))
+        elif landing.state == "waiting":
+            if not await self._hold(landing):
+                await self._lineage_watch.look(landing, spec.merge, is_full=is_full)
+        elif landing.state == "declined" and not landing.stopped_by:  # its request has expired
+            await self._lineage_watch.look(landing, spec.merge, is_full=bool(landing.items))
+        elif (asked := landing.open_review) and asked.reviewer == spec.reviewer:
+            if opinion := await reviewer.verdict_on(self._host, landing, asked):
+                rounds = spec.check_retries if can_mend(self._host.company(), self._seat) else 0
+                await controller.apply(landing, inputs.Reviewed(opinion, rounds))
+                controller.changed.set()
+        elif landing.id not in self._tasks and await self._is_due(landing, is_full=is_full):
+            self._start(landing)
+
+    async def _after_yes(self, landing: Landing) -> Consent | None:
+        """Return what people have done if that ends the landing's yes.
+
+        With an open pull request, the task that reads the forge does this.
+        """
+        if landing.yes is None or (landing.pull is not None and landing.pull.state == "open"):
+            return None
+        consent = await read_consent(self._host, landing, exact=False)
+        return consent if consent.ending(landing.yes) else None
+
+    async def _after_moves(self, landing: Landing) -> Landing:
+        """Apply the moves of its items back to `todo` or `doing`, except a running turn's own."""
+        if landing.moves:
+            async with self._controller.locked(landing) as apply:
+                landing = await apply(None)  # a turn may have claimed it again since the look began
+                for move in () if is_in_turn(self._controller, landing) else landing.moves:
+                    landing = await apply(inputs.MovedBack(move))
+        return await take_moves(self._controller, landing)
+
+    async def _lost(self, landing: Landing) -> tuple[str, ...]:
+        """Return the keys of the branch's items that were closed or taken from the seat.
+
+        An exact read costs a write to the tracker's log. So it is made only to confirm a cheap one.
+        """
+        if not await HoldFinder(self._host, self._seat, exact=False).lost(landing):
+            return ()
+        return await HoldFinder(self._host, self._seat, exact=True).lost(landing)
+
+    async def _hold(self, landing: Landing) -> bool:
+        """If an item holds the work, as with an open question, store that and return True."""
+        hold = await HoldFinder(self._host, self._seat, exact=False).on_items(landing)
+        if hold is not None:
+            async with self._controller.locked(landing) as apply:
+                if self._controller.landings.get(landing.id) == landing:
+                    # Else a turn has just read the words.
+                    await apply(inputs.Held(hold))
+        return hold is not None
+
+    async def _is_due(self, landing: Landing, *, is_full: bool) -> bool:
+        """Whether the lander should check or merge this branch now.
+
+        An approved branch is due unless its turn merges it. Any other waits while a turn runs in
+        its conversation. A failed one is due only if the base was the cause.
+        """
+        if landing.state == "approved":
+            return not landing.in_turn
+        turns = self._host.turns.all_of(self._seat)
+        if any(turn.conversation == landing.source.conversation for turn in turns):
+            self._free_since.pop(landing.id, None)
+            return False
+        if landing.state == "reviewing":
+            return True
+        if landing.state == "held":
+            return await self._is_free(landing)
+        if landing.state != "failed" or landing.check is None or landing.check.reason != "base":
+            return False
+        return is_full or retries.is_setup_due(landing, self._host.clock.now())
+
+    async def _is_free(self, landing: Landing) -> bool:
+        """Whether the hold has ended, and no turn is going to take up the work."""
+        since = self._free_since.setdefault(landing.id, self._now())
+        if hold := await HoldFinder(self._host, self._seat, exact=False).on_items(landing):
+            del self._free_since[landing.id]
+            if hold != landing.hold:
+                await self._hold(landing)
+            return False
+        if landing.hold is not None and landing.hold.code == PAUSED:
+            if await self._host.is_paused(self._seat):
+                return False
+            # For an item's work, a new comment would have been a hold above. For a chat's work, a
+            # new message may still wait in the mailbox, so the tests below apply.
+            if landing.needs_claim:
+                return True
+        if self._now() - since < QUIET_S:
+            return False
+        del self._free_since[landing.id]
+        if await has_mail(self._host, self._seat):
+            return False
+        if not (landing.items or landing.is_claimed or await is_idle(self._host, landing)):
+            return False  # a further turn may follow, so the work may be only half done
+        return await HoldFinder(self._host, self._seat, exact=False).first(landing) is None
+
+    # -- checking and merging -----------------------------------------------------------
+
+    def _start(self, landing: Landing) -> None:
+        """Start a task that checks and merges the branch, if this node's lease is still safe."""
+        if self._lease.may_start(self._now()):
+            task = asyncio.create_task(self._keep_trying(landing), name=f"landing {landing.branch}")
+            task.add_done_callback(partial(self._ended, landing.id))
+            self._tasks[landing.id] = task
+
+    def _ended(self, id: str, task: asyncio.Task[None]) -> None:
+        del self._tasks[id]
+        self._controller.doing.pop(id, None)
+        if not task.cancelled() and (error := task.exception()):
+            log.error("landing_failed", seat=self._seat, exc_info=error)
+
+    async def _keep_trying(self, landing: Landing) -> None:
+        """Check and merge the branch, and retry after errors. If they last, ask a person."""
+        for wait_s in AGAIN_S:
+            try:
+                with suppress(inputs.Stale):
+                    await self._advance(await self._controller.apply(landing))
+                return
+            except _ERRORS as error:
+                reason = one_line(str(error), 300)
+            log.warning("landing_delayed", seat=self._seat, branch=landing.branch, error=reason)
+            self._report(landing, f"is tried again after an error: {reason}")
+            await asyncio.sleep(wait_s)
+        with self._logging():
+            refusal = f"Not merged: {reason}. Remove the cause, and then say yes."
+            await self._controller.apply(landing, inputs.Refused(landing.head, refusal))
+
+    async def _advance(self, landing: Landing) -> None:
+        """Check and merge the branch if its state still calls for that."""
+        report = partial(self._report, landing)
+        merger = Merger(
+            self._controller,
+            job_for(self._controller, landing),
+            landing,
+            in_turn=False,
+            report=report,
+        )
+        if landing.state == "approved":
+            await self._attempt(merger)
+        elif landing.state in ("held", "reviewing", "failed"):
+            async with self._rechecks:
+                await self._attempt(merger)
+
+    async def _attempt(self, merger: Merger) -> None:
+        """Fetch the branch, deal with a missing branch or a new commit, and else check it."""
+        tips = await merger.fetch(merger.landing.base)
+        landing = merger.landing
+        # The landing's base is gone, as after a rename. Move the work to the current base.
+        if tips.head and not tips.base and (on_new_base := await merger.fetch("")).base:
+            work = await merger.work_at(on_new_base)
+            await merger.apply(inputs.Pushed(work, in_turn=False, new_base=on_new_base.base_name))
+            return
+        if not tips.head or not tips.base:
+            missing = tips.base_name if tips.head else landing.branch
+            await merger.apply(
+                inputs.Refused(landing.head, f"Not merged: there is no branch {missing}.")
+            )
+            return
+        if tips.head != landing.head:
+            await merger.apply(inputs.Pushed(await merger.work_at(tips), in_turn=False))
+            return
+        is_still_red = (
+            landing.state == "failed" and landing.check and landing.check.base == tips.base
+        )
+        if is_still_red and not retries.is_setup_due(landing, self._host.clock.now()):
+            return
+        await check_again(self._host, merger, tips)
+
+    def _report(self, landing: Landing, text: str) -> None:
+        self._controller.doing[landing.id] = text
+
+    def _now(self) -> float:
+        return self._host.clock.monotonic()
+
+    @contextmanager
+    def _logging(self) -> Iterator[None]:
+        """Log an error of the block and go on. The next round tries again."""
+        try:
+            with suppress(inputs.Stale):
+                yield
+        except _ERRORS as error:
+            log.log(level_of(error), "landing_not_tended", seat=self._seat, error=str(error))
+
+
+async def check_again(host: Host, merger: Merger, tips: Tips) -> None:
+    """Check the landing outside any turn, merge it if the rules allow, and store the verdict.
+
+    A failure that would go to a person may get a second try first.
+    """
+    landing = merger.landing
+    found = await merger.attempt(tips, landing.check)
+    if _mender(host, landing, found) == "person" and retries.needs_second_try(found, landing.check):
+        found = await merger.attempt(await merger.fetch(landing.base), found)
+    if found.verdict == "failed":
+        await merger.apply(inputs.Failed(found, _mender(host, landing, found), in_turn=False))
+
+
+def _mender(host: Host, landing: Landing, found: Finding) -> Mender:
+    """Return who must act on a failure: the agent if it can, and else the node or a person.
+
+    An undo needs no model, so only a person gives a revert to the agent.
+    """
+    if (
+        found.reason != "base"
+        and can_mend(host.company(), landing.seat)
+        and not landing.is_nodes_revert
+    ):
+        return "agent"
+    return retries.mender_of(found, landing.rechecks + 1)
+
+
+def job_for(controller: LandingController, landing: Landing) -> Job:
+    """Return the context for git and the check outside a turn. Raises Stale if the seat is gone."""
+    if (seat := controller.host.company().seat(controller.seat)) is None:
+        raise inputs.Stale(f"{controller.seat} has left the company")
+    return Job(
+        agents=controller.host.agents(),
+        seat=SeatView(handle=seat.handle, name=seat.name, email=seat.email),
+        id=landing.source.origin.turn_id,
+        traceparent=landing.source.origin.traceparent,
+        fence=controller.fence,
+        is_trusted=landing.source.is_trusted,
+    )

@@ -1,0 +1,101 @@
+"""Applies a person's answer to a request to merge to the branch that it is about.
+
+The request is stored as a run, and the branch's state as a landing. This carries the answer from
+the one to the other, also while the seat is paused. The answer starts no turn of the agent.
+"""
+
+from contextlib import suppress
+
+from crewlet.broker.queue.decode import event_of
+from crewlet.features.approvals.answers import TakeVerdicts
+from crewlet.features.landing.checks import upgrade
+from crewlet.features.landing.checks.consent import comments
+from crewlet.features.landing.checks.machine import inputs
+from crewlet.features.landing.checks.machine.landing import Landing
+from crewlet.features.landing.checks.merging.controller import LandingController
+from crewlet.features.landing.checks.people import requests
+from crewlet.turns.pending import PendingTurn
+from crewlet.turns.runs.events import ENDS, ended
+from crewlet.turns.runs.request import Verdict
+from crewlet.turns.runs.state_machine import Run
+
+
+async def take(controller: LandingController, run: Run) -> None:
+    """Apply the answer of the request `run` to its branch, if it has one.
+
+    The request is then ended, unless the branch still waits for it or for the merge that it
+    approved.
+    """
+    asked = requests.merge_of(run)  # the commit and base, or None if it is no request to merge
+    if asked is None or run.request is None or run.request.used_in:
+        return
+    verdict = run.request.verdict
+    with suppress(inputs.Stale):
+        landing = await upgrade.row_of_request(controller, run, asked)
+        if verdict is not None:
+            decided = inputs.Decided(asked.commit, asked.base, verdict, run.run_id)
+            landing = await controller.apply(landing, decided)
+        if landing.request == run.run_id and landing.state in ("waiting", "approved"):
+            return
+    await requests.end(controller.host, controller.seat, run.run_id, is_taken=verdict is not None)
+
+
+async def take_all(controller: LandingController) -> None:
+    """Apply all new answers, and decline the branches whose request has vanished.
+
+    It reads nothing from the store while the seat's requests and branches agree.
+    """
+    waiting = {
+        landing.request: landing
+        for landing in controller.landings.values()
+        if landing.state == "waiting"
+    }
+    being_merged = {
+        landing.answered for landing in controller.landings.values() if landing.state == "approved"
+    }
+    for run in controller.host.runs.of(controller.seat):
+        is_open = waiting.pop(run.run_id, None) is not None and not run.over
+        if not is_open and run.run_id not in being_merged:
+            await take(controller, run)
+    for landing in waiting.values():  # the loop above has removed all whose request was found
+        await _decline_if_unasked(controller, landing)
+
+
+async def _decline_if_unasked(controller: LandingController, landing: Landing) -> None:
+    """Treat the request as expired if it has ended without an answer, as when it was stopped."""
+    run = await controller.host.runs.find(controller.seat, landing.request)
+    if landing.effects or (run is not None and not run.told):
+        return
+    async with controller.locked(landing) as apply:
+        if controller.landings.get(landing.id) == landing:
+            verdict = Verdict(answer="expired", at=controller.host.clock.now())
+            await apply(inputs.Decided(landing.head, landing.base, verdict, landing.request))
+
+
+async def take_ahead(controller: LandingController) -> None:
+    """Apply the answers in comments and chat messages that still wait in the seat's mailbox."""
+    await comments.take_ahead(controller)
+    waiting = (landing for landing in controller.landings.values() if landing.state == "waiting")
+    if conversations := {landing.source.conversation for landing in waiting}:
+        await controller.host.use(TakeVerdicts).take_ahead(
+            controller.seat, conversations, controller.fence
+        )
+
+
+async def take_published(controller: LandingController) -> None:
+    """Take the stored answers that wait in the mailbox, which may be paused."""
+    for run in await controller.host.runs.all(controller.seat):
+        if not (run.told and run.end and run.request and run.request.waits_for_lander):
+            continue
+        if not await controller.host.ledger.worked(controller.seat, [ended(run, run.end).id]):
+            await take(controller, run)
+
+
+async def take_from_mail(controller: LandingController, work: PendingTurn) -> None:
+    """Apply the answers among a turn's messages, and remove them so that they start no turn."""
+    for message in work.messages:
+        if (event := event_of(message)).type in ENDS:
+            run = await controller.host.runs.find(controller.seat, event.value("run_id", str, ""))
+            if run is not None and requests.merge_of(run):
+                await take(controller, run)
+                work.finish([message.id])
