@@ -67,7 +67,8 @@ class Agents(Observer):
             work.pushed += not same
             work.pushed_at, work.is_finished = self.history.tick(), False
             work.changed_at = work.changed_at if same else work.pushed_at
-            work.began = turn.began if work.pushed - work.merged == 1 - same else work.began
+            if work.pushed - work.merged == 1 - same:
+                work.began = self.history.start_of(turn)
 
     def answers(self, seat):
         """The turn ends, and claims nothing."""

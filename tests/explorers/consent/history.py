@@ -100,6 +100,8 @@ class History:
     def __init__(self, mode: str):
         self.mode = mode
         self.now = 0
+        self.calls: list[tuple[int, int]] = []
+        """When each step of a person began, and when its acts were noted."""
         self.is_forge_unread = False
         """The node may take an unread post for later than a yes, since the clocks may differ."""
         self.acts: list[Act] = []
@@ -139,12 +141,16 @@ class History:
     def is_open_item(self, key: str) -> bool:
         return key in self.items and self.is_open(key)
 
+    def start_of(self, turn: Turn) -> int:
+        """A message may wake a turn before its own call has returned. It still came first."""
+        return next((end for start, end in self.calls if start < turn.began <= end), turn.began)
+
     def disturb(self, place: str) -> None:
         self.work[place].disturbed_at = self.tick()
 
     def link(self, place: str, kind, turn: Turn) -> None:
         if place != turn.place:
-            self.links[place].append(Link(turn.place, kind, self.tick(), since=turn.began))
+            self.links[place].append(Link(turn.place, kind, self.tick(), since=self.start_of(turn)))
 
     def is_open(self, place: str) -> bool:
         return place not in self.items or self.items[place].state not in CLOSED

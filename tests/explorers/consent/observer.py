@@ -22,6 +22,7 @@ class Observer:
         self.tally = Counter()
         self.world = World(mode, forge, self.history.tick, self._judge_merge)
         self._faults = []
+        self._waited_until = 0
         self._changes_since = ""
         self._turn_of = {}
 
@@ -35,7 +36,9 @@ class Observer:
         return self.world.run(self.world.ask("ada", verb, **args))
 
     def wait(self, seconds=STEP_S):
+        self.history.calls.append((self._waited_until, self.history.now))
         self.world.run(self.world.wait(seconds))
+        self._waited_until = self.history.now
         self.world.run(self._take_changes())
         for request in self.world.requests.values():
             if why := self.plans.why_forbidden(request.turn, set(request.asked.tools)):
