@@ -133,16 +133,22 @@ class Case:
         for act in self._acts:
             if not (act.closes or act.kind == "no") or not (self.wide or self._lasts(act)):
                 continue
-            goals = [x for x in history.links[act.place] if x.is_to_goal]
-            if not self.wide:
-                goals = [x for x in goals if x.at < act.at < x.until]
-                goals = [x for x in goals if x.until == NEVER or x.cut_by_agent]
+            goals = self._goals_at(act.place, act)
             for part in self.lineage if self.wide else [self.place]:
                 item = history.items.get(part)
                 if item and item.filed_by in AGENTS and item.filed_at > act.at:
                     above = self.lineage if self.wide else history.upwards(part, as_filed=True)[1:]
-                    for goal in {link.to for link in goals}.intersection(above):
+                    for goal in goals.intersection(above):
                         yield replace(act, by=ANY, kind="words", place=goal, text="")
+
+    def _goals_at(self, part: str, act: Act, seen=()) -> set[str]:
+        """Return the goals, at any height, of which the item was a part at the time of the act."""
+        links = [x for x in self.history.links[part] if x.is_to_goal and x.to not in seen]
+        if not self.wide:
+            links = [x for x in links if x.at < act.at < x.until]
+            links = [x for x in links if x.until == NEVER or x.cut_by_agent]
+        higher = (self._goals_at(x.to, act, (*seen, part)) for x in links)
+        return {x.to for x in links}.union(*higher)
 
     def _lasts(self, act: Act) -> bool:
         """Whether the part is still closed, or its refusal still stands."""

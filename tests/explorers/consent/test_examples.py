@@ -159,3 +159,22 @@ def test_the_drop_of_an_item_ends_automerge_for_work_that_an_agent_then_files_be
     ask.set("ada", "ENG-1", state="dropped")
     ask.call("lead", "work_create", title="Delete the file", assignee="dev", blocked_by=["ENG-1"])
     assert outcome(ask, "ENG-2") == "asks"
+
+
+def test_a_refused_part_holds_what_is_filed_later_below_a_higher_goal(auto):
+    auto.file("ada", assignee="lead")
+    lead_files_a_part(auto)
+    auto.call("dev", "work_create", title="Export", assignee="dev", parent="ENG-2")
+    auto.comment("ada", "ENG-3", "crewlet refuse")
+    lead_files_a_part(auto)
+    assert outcome(auto, "ENG-4") == "asks"
+
+
+def test_a_message_is_the_task_also_if_its_turn_begins_before_send_has_returned(auto):
+    auto.file("ada", assignee="bob")
+    auto.send("ada", "lead/plans", "Plan the week", automerge=True)
+    auto.restart(killed=True)
+    auto.settle()
+    auto.send("ada", "lead/plans", "Have a file added")
+    auto.call("lead", "a2a_ask", handle="dev", brief="errand-1")
+    assert outcome(auto, "dev/errand-1") == "merges"
