@@ -15,17 +15,17 @@ from actors.system import Address
 
 
 class ClearIncarnation(Struct, frozen=True):
-    """Release the attachments of incarnations before `life`, and requeue their deliveries.
+    """Release the attachments of incarnations before `incarnation`, and requeue their deliveries.
 
     `owner` is a stopped consumer; the default is the sender. Answered by `IncarnationCleared`.
     """
 
-    life: int
+    incarnation: int
     owner: Address | None = None
 
 
 class IncarnationCleared(Struct, frozen=True):
-    life: int
+    incarnation: int
     owner: Address
 
 
@@ -55,7 +55,6 @@ class Flushed(Struct, frozen=True):
 class AttachBox(Struct, frozen=True):
     """A consumer's command to attach one of its mailboxes.
 
-    - `life` is the consumer's incarnation.
     - `reclaim` says to requeue the orphaned deliveries of a shared mailbox first.
     - `patient` says to retry until the broker answers, instead of replying `BoxRefused`.
     - `lease` is the seat lease, or None if the mailbox is read without one.
@@ -63,7 +62,7 @@ class AttachBox(Struct, frozen=True):
     """
 
     box: str
-    life: int
+    incarnation: int
     mailbox: Mailbox
     epoch: int
     reclaim: bool
@@ -75,14 +74,13 @@ class AttachBox(Struct, frozen=True):
 class BoxAttached(Struct, frozen=True):
     """The reply to `AttachBox`: the mailbox is attached.
 
-    - `ticket` names the attachment in later commands.
     - `begin` is awaited before each turn. It is None if the mailbox was attached with epoch 0.
     - `can_skip` says that the mailbox obeys `FetchBox.skipped`.
     """
 
     box: str
-    life: int
-    ticket: int
+    incarnation: int
+    attachment_id: int
     begin: BeginTurn | None = None
     can_skip: bool = False
 
@@ -91,14 +89,14 @@ class BoxRefused(Struct, frozen=True):
     """The broker did not attach the mailbox; `error` is what it raised."""
 
     box: str
-    life: int
+    incarnation: int
     error: BaseException
 
 
 class FetchBox(Struct, frozen=True):
     """Carry out a `signals.Pull`. `read` tells a leased mailbox each message's conversation."""
 
-    ticket: int
+    attachment_id: int
     most: int
     wait_s: float
     skipped: frozenset[str] = frozenset()
@@ -107,19 +105,19 @@ class FetchBox(Struct, frozen=True):
 
 class Fetched(Struct, frozen=True):
     box: str
-    ticket: int
+    attachment_id: int
     deliveries: Sequence[Delivery]
 
 
 class FetchFailed(Struct, frozen=True):
     box: str
-    ticket: int
+    attachment_id: int
     reason: str
     is_brief: bool = False
 
 
 class RecallBox(Struct, frozen=True):
-    ticket: int
+    attachment_id: int
 
 
 class SettleBox(Struct, frozen=True):
@@ -130,7 +128,7 @@ class SettleBox(Struct, frozen=True):
     """
 
     box: str
-    life: int
+    incarnation: int
     verdicts: Sequence[tuple[Delivery, Verdict]]
     confirm: bool
     lease: SeatLease | None = None
@@ -138,16 +136,16 @@ class SettleBox(Struct, frozen=True):
 
 class BoxSettled(Struct, frozen=True):
     box: str
-    life: int
+    incarnation: int
 
 
 class ReleaseBox(Struct, frozen=True):
-    ticket: int
+    attachment_id: int
 
 
 class BoxReleased(Struct, frozen=True):
     box: str
-    ticket: int
+    attachment_id: int
 
 
 class InFlight(Struct, frozen=True):
@@ -161,9 +159,6 @@ class InFlight(Struct, frozen=True):
 
 class ListInFlight(Struct, frozen=True):
     """Answered by a tuple of InFlight."""
-
-
-# -- between a seat and its turns -----------------------------------------------------
 
 
 # -- to consumers, and their answers --------------------------------------------------

@@ -5,8 +5,6 @@ first message is routed. In a drain, the router and the seats finish their turns
 rest. Then the gateway flushes its settlements, and the session ends last.
 """
 
-from collections import deque
-from collections.abc import Sequence
 from typing import Final
 
 import structlog
@@ -16,7 +14,6 @@ from msgspec.structs import replace
 from actors.consumer.actor import ConsumerActor
 from actors.consumer.desired_state import DesiredState, desired_state
 from actors.consumer.gateway import Gateway
-from actors.consumer.seat import SeatActor, SeatSpec, desired_seat_state
 from actors.fleet.membership import HANDOFFS, REBALANCE, Membership
 from actors.fleet.messages import InitialSeatsReady, NodeInfo, SeatsDrained
 from actors.fleet.session import (
@@ -50,9 +47,6 @@ from actors.messages import (
 from actors.ports import ConsumerSpec, LeasingBroker
 from actors.system import Actor, Address, ChildFailed, Supervision, Terminated, handles
 
-ESTABLISH_LIMIT: Final = 16
-"""Seats that attach concurrently: as many as a broker handles without queueing."""
-
 CUT_GRACE_S: Final = 3.0
 """Time for a consumer to requeue its cancelled turns before it is reported as stuck."""
 
@@ -73,15 +67,13 @@ log = structlog.get_logger(__name__)
 class NodeSpec(Struct, frozen=True):
     """What the root actor of a node starts.
 
-    - `seats` belong to this process alone.
     - `router` is the consumer that routes incoming events. Without it, the node routes nothing.
-    - `epoch` is the epoch under which `seats` are attached. With 0, their mailboxes are shared.
+    - `epoch` is the epoch under which `AttachMailbox` attaches. With 0, mailboxes are shared.
     - `reclaim_router` requeues the router's orphaned deliveries at the start.
-    - `fleet` adds the seats that the node acquires as a member of a fleet.
+    - `fleet` says which seats the node may acquire. Without it, the node runs no seats.
     """
 
     broker: LeasingBroker
-    seats: Sequence[SeatSpec] = ()
     router: ConsumerSpec | None = None
     epoch: int = 1
     reclaim_router: bool = False
@@ -95,19 +87,18 @@ class _BoundReached(Struct, frozen=True):
 
 
 class NodeActor(Actor):
-    """Parent of the gateway, of every seat and of the router."""
+    """Parent of the gateway, the router, the fleet's actors and the added consumers."""
 
     def __init__(self, spec: NodeSpec) -> None:
         super().__init__()
         self._spec = spec
         self._gateway = self.spawn(Gateway, spec.broker, name=GATEWAY, supervision=ESCALATE)
         self._children: dict[str, Address] = {}
-        self._plans: dict[Address, DesiredState] = {}
+        self._desired: dict[Address, DesiredState] = {}
         self._broken: dict[str, None] = {}  # consumers that have failed and not restarted yet
         self._leaving = False
-        self._reclaim: dict[str, bool] = {}  # for each consumer that is not started yet
-        self._to_establish: deque[str] = deque()
-        self._establishing: dict[str, None] = {}
+        self._router_asked = False
+        self._router_attached = spec.router is None
         self._starter: Address | None = None  # waits for `NodeStarted`
         self._drainer: Address | None = None  # waits for `NodeDrained`
         self._draining: dict[str, None] = {}
@@ -123,86 +114,69 @@ class NodeActor(Actor):
     @handles(StartNode)
     def on_start(self, _: StartNode, sender: Address) -> None:
         self._starter = sender
-        for seat in self._spec.seats:
-            name = seat.handle
-            self._spawn(name, SeatActor, desired_seat_state(seat), f"seat {name}")
-            self._reclaim[name] = seat.reclaim
         if self._spec.router is not None:
-            self._spawn(
-                ROUTER, ConsumerActor, desired_state(ROUTER, {INBOUND: self._spec.router}), ROUTER
-            )
-            self._reclaim[ROUTER] = self._spec.reclaim_router
-        self._to_establish.extend(seat.handle for seat in self._spec.seats)
-        self._establish_more()
+            self._spawn(desired_state(ROUTER, {INBOUND: self._spec.router}))
+        self._continue_start()
 
-    def _establish_more(self) -> None:
-        """Take the next step of the start: fixed seats, then the fleet's, then the router.
-
-        When all of them are attached, answer the starter.
-        """
-        while self._to_establish and len(self._establishing) < ESTABLISH_LIMIT:
-            self._establish(self._to_establish.popleft())
-        if self._establishing or not self._starter:
+    def _continue_start(self) -> None:
+        """Take the next step of the start: the fleet's seats, then the router, then the answer."""
+        if not self._starter or (self._router_asked and not self._router_attached):
             return
         if self._fleet is not None and not self._fleet.settled and not self._leaving:
             self._fleet.begin(self)
-        elif ROUTER in self._reclaim and not self._leaving:
-            self._establish(ROUTER)
+        elif not self._router_attached and not self._leaving:
+            self._router_asked = True
+            # All nodes of a fleet share the router's mailbox.
+            epoch = self._spec.epoch if self._fleet is None else 0
+            self.tell(self._children[ROUTER], StartConsumer(epoch, self._spec.reclaim_router))
         else:
-            held = self._fleet.held if self._fleet is not None else 0
-            self._answer_start(NodeStarted(len(self._spec.seats) + held))
+            self._answer_start(NodeStarted(0 if self._fleet is None else self._fleet.held))
 
     def _answer_start(self, answer: NodeStarted | NotStarted) -> None:
         if self._starter:
             self.tell(self._starter, answer)
             self._starter = None
 
-    def _establish(self, name: str) -> None:
-        self._establishing[name] = None
-        reclaim = self._reclaim.pop(name, False)
-        # All nodes of a fleet share the router's mailbox.
-        shared = name == ROUTER and self._fleet is not None
-        self.tell(self._children[name], StartConsumer(0 if shared else self._spec.epoch, reclaim))
-
     @handles(ConsumerStarted)
-    def on_established(self, established: ConsumerStarted, sender: Address) -> None:
-        self._establishing.pop(established.name, None)
-        self._establish_more()
+    def on_router_started(self, _: ConsumerStarted, sender: Address) -> None:
+        self._router_attached = True
+        self._continue_start()
 
-    def _spawn(self, name: str, cls: type[ConsumerActor], plan: DesiredState, label: str) -> None:
+    def _spawn(self, desired: DesiredState) -> None:
         """Start a consumer that is restarted after every failure."""
-        child = self.spawn(cls, plan, self._gateway, name=label, supervision=FOR_EVER)
+        name = desired.name
+        child = self.spawn(ConsumerActor, desired, self._gateway, name=name, supervision=FOR_EVER)
         self._children[name] = child
-        self._plans[child] = plan
+        self._desired[child] = desired
 
     @handles(ChildFailed)
     def on_child_failed(self, failed: ChildFailed, sender: Address) -> None:
         """Note the failure. The consumer restarts by itself, unless the node is draining."""
         log.error("consumer_failed", name=failed.name, reason=failed.reason, action=failed.action)
-        if plan := self._plans.get(failed.child):
-            self._broken[plan.name] = None
-            if plan.name in self._draining:
-                self._end(plan.name)
+        if desired := self._desired.get(failed.child):
+            self._broken[desired.name] = None
+            if desired.name in self._draining:
+                self._end(desired.name)
 
     @handles(ConsumerRestarted)
     def on_begun(self, begun: ConsumerRestarted, sender: Address) -> None:
         self._broken.pop(begun.name, None)
 
     @handles(AddConsumer)
-    def on_consume(self, wanted: AddConsumer, sender: Address) -> None:
+    def on_consume(self, request: AddConsumer, sender: Address) -> None:
         """Create a consumer for manual attachment. It is created only once, so that the handlers of
         successive attachments do not overlap."""
-        name = wanted.name
+        name = request.name
         if name not in self._children:
-            self._spawn(name, ConsumerActor, desired_state(name, dict.fromkeys(wanted.boxes)), name)
+            self._spawn(desired_state(name, dict.fromkeys(request.boxes)))
         self.tell(sender, self._children[name])
 
     @handles(LocateConsumer)
-    def on_locate(self, wanted: LocateConsumer, sender: Address) -> None:
+    def on_locate(self, request: LocateConsumer, sender: Address) -> None:
         known = {GATEWAY: self._gateway, **self._children}
         if self._fleet is not None:
             known |= {REBALANCE: self._fleet.rebalance, HANDOFFS: self._fleet.handoffs}
-        self.tell(sender, known.get(wanted.name))
+        self.tell(sender, known.get(request.name))
 
     # -- the fleet --------------------------------------------------------------------
 
@@ -211,7 +185,7 @@ class NodeActor(Actor):
         assert self._fleet is not None
         self._fleet.settled = True
         self._fleet.held = settled.seats
-        self._establish_more()
+        self._continue_start()
 
     @handles(NodeIdTaken)
     def on_taken(self, taken: NodeIdTaken, sender: Address) -> None:
@@ -245,21 +219,20 @@ class NodeActor(Actor):
     # -- drain ------------------------------------------------------------------------
 
     @handles(DrainNode)
-    def on_drain(self, wanted: DrainNode, sender: Address) -> None:
+    def on_drain(self, request: DrainNode, sender: Address) -> None:
         self._drainer = sender
         self._leaving = True
         self._flushed = None
-        self._to_establish.clear()
         self._draining = dict.fromkeys(self._children)
         if self._fleet is not None:
             self._draining[FLEET] = None
-            self._fleet.drain(self, wanted.bound_s)
+            self._fleet.drain(self, request.bound_s)
         for name, child in self._children.items():
             if name in self._broken:
                 self._end(name)
             else:
                 self.tell(child, DrainConsumer())
-        self.timer("bound", wanted.bound_s, _BoundReached(given_up=False))
+        self.timer("bound", request.bound_s, _BoundReached(given_up=False))
         self._report_drained()
 
     def _end(self, name: str) -> None:
@@ -269,13 +242,13 @@ class NodeActor(Actor):
 
     @handles(Terminated)
     def on_terminated(self, terminated: Terminated, sender: Address) -> None:
-        plan = self._plans[terminated.address]
-        self.tell(self._gateway, ClearIncarnation(plan.incarnation + 1, terminated.address))
+        desired = self._desired[terminated.address]
+        self.tell(self._gateway, ClearIncarnation(desired.incarnation + 1, terminated.address))
 
     @handles(IncarnationCleared)
     def on_cleared(self, cleared: IncarnationCleared, sender: Address) -> None:
-        plan = self._plans[cleared.owner]
-        self.on_drained(Drained(plan.name, tuple(plan.cancelled_turns)), cleared.owner)
+        desired = self._desired[cleared.owner]
+        self.on_drained(Drained(desired.name, tuple(desired.cancelled_turns)), cleared.owner)
 
     @handles(Drained)
     def on_drained(self, drained: Drained, sender: Address) -> None:

@@ -10,11 +10,10 @@ from nats.aio.msg import Msg
 from actors.consumer.seat import INBOX, SeatSpec
 from actors.delivery import Ack, Mailbox, Outcome, Partition
 from actors.machines.signals import Hold, Lift
-from actors.node import NodeSpec
 from actors.ports import ConsumerSpec
-from actors.runtime import SeatRuntime
 from benchmarks.mailboxes import boxes_of
 from benchmarks.place import POLL_S, Place
+from benchmarks.seats import run_seats
 from crewlet.broker.jetstream import names
 from crewlet.broker.queue.decode import read
 
@@ -218,8 +217,7 @@ class SeatPath(Contestant):
             await place.broker.ensure(box)
         inbox, control, reflect = (ConsumerSpec(box, read, self._run) for box in self._boxes)
         seat = SeatSpec(self._handle, inbox, control, reflect, holds=(FILLING,))
-        self._runtime = SeatRuntime(NodeSpec(place.broker, (seat,), epoch=self._epoch))
-        await self._runtime.start()
+        self._runtime = await run_seats(place.broker, [seat], self._epoch)
 
     async def ready(self, count: int) -> None:
         self._left = count
@@ -241,7 +239,7 @@ class SeatPath(Contestant):
         return any(box.box == INBOX and box.state == "resting" for box in described.boxes)
 
     async def _run(self, partition: Partition) -> Outcome:
-        self._left -= len(partition.letters)
+        self._left -= len(partition.messages)
         if self._left <= 0:
             self._done.set()
         return Ack()

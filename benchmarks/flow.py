@@ -13,14 +13,13 @@ from typing import Final
 
 from actors.consumer.seat import SeatSpec
 from actors.delivery import Ack, Outcome, Partition
-from actors.node import NodeSpec
 from actors.ports import ConsumerSpec, Unavailable
-from actors.runtime import SeatRuntime
 from benchmarks.cluster import Servers
 from benchmarks.envelope import maker, publisher
 from benchmarks.mailboxes import boxes_of
 from benchmarks.member import until
 from benchmarks.pull import events
+from benchmarks.seats import run_seats
 from crewlet import topics
 from crewlet.broker.jetstream import names
 from crewlet.broker.jetstream.client import JetStreamBroker
@@ -81,7 +80,7 @@ class Flow:
         return bool(counts)
 
     async def _run(self, partition: Partition) -> Outcome:
-        self._handled.update(message.delivery.position for message in partition.letters)
+        self._handled.update(message.delivery.position for message in partition.messages)
         return Ack()
 
 
@@ -90,8 +89,7 @@ async def open_flow(servers: Servers, seats: int) -> AsyncIterator[Flow]:
     async with servers.broker() as broker:
         flow = Flow(broker, seats)
         await ensure_mailboxes(broker, [box for one in flow.handles for box in boxes_of(one)])
-        runtime = SeatRuntime(NodeSpec(broker, [flow.seat(handle) for handle in flow.handles]))
-        await runtime.start()
+        runtime = await run_seats(broker, map(flow.seat, flow.handles))
         try:
             yield flow
         finally:

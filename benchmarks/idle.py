@@ -14,12 +14,11 @@ import psutil
 
 from actors.consumer.seat import SeatSpec
 from actors.delivery import Ack, Outcome, Partition
-from actors.node import NodeSpec
 from actors.ports import ConsumerSpec
-from actors.runtime import SeatRuntime
 from benchmarks.mailboxes import boxes_of
 from benchmarks.place import open_place
 from benchmarks.report import Report
+from benchmarks.seats import run_seats
 from crewlet.broker.queue.decode import read
 from crewlet.node.seats.mailboxes import ensure_mailboxes
 
@@ -52,8 +51,7 @@ async def measure(report: Report, size: Size) -> None:
         server, client = psutil.Process(place.broker.server_pid), psutil.Process()
         before, server_before = _resident_kib(client), _resident_kib(server)
         await ensure_mailboxes(place.broker, boxes)
-        runtime = SeatRuntime(NodeSpec(place.broker, [_seat(handle) for handle in handles]))
-        await runtime.start()
+        runtime = await run_seats(place.broker, map(_seat, handles))
         await asyncio.sleep(size.settle_s)
         a_seat = (_resident_kib(client) - before) / size.seats
         server_a_seat = (_resident_kib(server) - server_before) / size.seats

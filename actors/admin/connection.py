@@ -294,8 +294,8 @@ class Connection:
             return known
         # The exception text may quote arguments, so only its type and location are logged.
         last = traceback.extract_tb(error.__traceback__)[-1:]
-        place = f"{last[0].filename}:{last[0].lineno}" if last else ""
-        log().error("admin_verb_failed", verb=verb, error=type(error).__name__, place=place)
+        location = f"{last[0].filename}:{last[0].lineno}" if last else ""
+        log().error("admin_verb_failed", verb=verb, error=type(error).__name__, location=location)
         return Failure("internal", f"{type(error).__name__}: {error}")
 
     # -- writing ----------------------------------------------------------------------

@@ -25,7 +25,7 @@ class DesiredMailbox(Struct):
     - `attached_reply_to` and `detached_reply_to` get a reply when that goal is reached.
     """
 
-    consumed: ConsumerSpec | None = None
+    spec: ConsumerSpec | None = None
     attached: bool = False
     epoch: int = 0
     reclaim: bool = False
@@ -59,4 +59,4 @@ class DesiredState(Struct):
 
 def desired_state(name: str, boxes: Mapping[str, ConsumerSpec | None]) -> DesiredState:
     """Return the state of a consumer that has these mailboxes, none of them attached."""
-    return DesiredState(name, {box: DesiredMailbox(consumed) for box, consumed in boxes.items()})
+    return DesiredState(name, {box: DesiredMailbox(spec) for box, spec in boxes.items()})

@@ -4,10 +4,8 @@ It tracks the deliveries in flight, finishes a fetch whose consumer has detached
 settlements until the broker accepts them. When a consumer restarts, the gateway requeues the
 previous incarnation's deliveries before the new one attaches.
 
-A consumer is an actor, here called the `owner`, and `life` numbers its incarnations. Each broker
-call runs as an effect, and its result goes to the `_on_...` method that `_ends` has for its kind.
-
-To *recall* a fetch is to end it early. A *verdict* says how a delivery is settled.
+Each broker call runs as an effect, and its result goes to the `_on_...` method that `_ends` has for
+its kind.
 """
 
 import asyncio
@@ -76,78 +74,76 @@ log = structlog.get_logger(__name__)
 class AttachmentEntry(Struct):
     """One attachment, from the request to the release.
 
-    - `wanted`: the request.
-    - `over`: its consumer has restarted or was dropped.
-    - `forsaken`: the seat's lease is lost, so the attachment is abandoned without any further
-      write.
+    - `owner_gone`: its consumer has restarted or was dropped.
+    - `lease_lost`: the attachment is abandoned without any further write.
     - `answered`: set when the attach call has ended.
     - `idle`: set while no fetch is outstanding.
     """
 
-    ticket: int
+    attachment_id: int
     owner: Address
-    wanted: AttachBox
+    request: AttachBox
     attachment: Attachment | None = None
     fetching: bool = False
     releasing: bool = False
-    over: bool = False
-    forsaken: bool = False
+    owner_gone: bool = False
+    lease_lost: bool = False
     answered: asyncio.Event = field(default_factory=asyncio.Event)
     idle: asyncio.Event = field(default_factory=asyncio.Event)
 
 
 class Attachments:
-    """The attachments by ticket and by owner. A node has thousands, an owner only a few."""
+    """The attachments by id and by owner. A node has thousands, an owner only a few."""
 
     def __init__(self) -> None:
         self._entries: dict[int, AttachmentEntry] = {}
-        self._tickets: dict[Address, dict[int, None]] = {}
+        self._ids: dict[Address, dict[int, None]] = {}
 
     def add(self, entry: AttachmentEntry) -> None:
-        self._entries[entry.ticket] = entry
-        self._tickets.setdefault(entry.owner, {})[entry.ticket] = None
+        self._entries[entry.attachment_id] = entry
+        self._ids.setdefault(entry.owner, {})[entry.attachment_id] = None
 
-    def get(self, ticket: int) -> AttachmentEntry | None:
-        return self._entries.get(ticket)
+    def get(self, attachment_id: int) -> AttachmentEntry | None:
+        return self._entries.get(attachment_id)
 
     def all(self) -> list[AttachmentEntry]:
         return list(self._entries.values())
 
-    def drop(self, ticket: int) -> None:
+    def drop(self, attachment_id: int) -> None:
         """Remove the attachment if it exists."""
-        entry = self._entries.pop(ticket, None)
+        entry = self._entries.pop(attachment_id, None)
         if entry is not None:
-            tickets = self._tickets[entry.owner]
-            del tickets[ticket]
-            if not tickets:
-                del self._tickets[entry.owner]
+            ids = self._ids[entry.owner]
+            del ids[attachment_id]
+            if not ids:
+                del self._ids[entry.owner]
 
     def of(self, owner: Address) -> list[AttachmentEntry]:
-        """Return the owner's attachments in the order of their tickets."""
-        return [self._entries[ticket] for ticket in self._tickets.get(owner, ())]
+        """Return the owner's attachments in the order of their ids."""
+        return [self._entries[attachment_id] for attachment_id in self._ids.get(owner, ())]
 
 
 class InFlightDelivery(Struct, frozen=True):
-    """An unsettled delivery of `owner`, in its incarnation `life`."""
+    """An unsettled delivery, with the consumer that has fetched it."""
 
     owner: Address
-    life: int
+    incarnation: int
     delivery: Delivery
     since: float
 
 
 class PendingSettlement(Struct, frozen=True):
-    """A settlement that the broker has not accepted yet. `landed` is set when its call ends."""
+    """A settlement that the broker has not accepted yet. `finished` is set when its call ends."""
 
     owner: Address
-    wanted: SettleBox
-    landed: asyncio.Event = field(default_factory=asyncio.Event)
+    request: SettleBox
+    finished: asyncio.Event = field(default_factory=asyncio.Event)
 
 
 class PendingCleanup(Struct, frozen=True):
     """The cleanup after a consumer's restart: wait for its broker calls, then requeue its messages.
 
-    - `owner` is the consumer, and `life` is the number of its new incarnation.
+    - `owner` is the consumer, and `incarnation` is the number of its new incarnation.
     - `stale` are the attachments of its earlier incarnations.
     - `settling` are their unfinished settlements, such as acks.
     - `earlier` is an unfinished cleanup for the same consumer, which must end first.
@@ -156,7 +152,7 @@ class PendingCleanup(Struct, frozen=True):
 
     asker: Address
     owner: Address
-    life: int
+    incarnation: int
     stale: tuple[AttachmentEntry, ...]
     settling: tuple[PendingSettlement, ...]
     earlier: PendingCleanup | None
@@ -174,9 +170,9 @@ def settle_guard(lease: SeatLease | None, now: Callable[[], float]) -> Callable[
     return lambda: lease is None or lease.may_settle(now())
 
 
-def is_stale(entry: AttachmentEntry, life: int) -> bool:
-    """Whether an incarnation before `life` made the attachment, and no cleanup has it yet."""
-    return entry.wanted.life < life and not entry.over
+def is_stale(entry: AttachmentEntry, incarnation: int) -> bool:
+    """Whether an earlier incarnation made the attachment, and no cleanup has it yet."""
+    return entry.request.incarnation < incarnation and not entry.owner_gone
 
 
 type Kind = Literal[
@@ -192,14 +188,14 @@ class EffectTag(Struct, frozen=True):
 
 
 class _Sweep(Struct, frozen=True):
-    ticket: int
+    attachment_id: int
 
 
 type End = Callable[[Any, EffectEnded], None]
 
 
 class _RecallAgain(Struct, frozen=True):
-    ticket: int
+    attachment_id: int
 
 
 class Gateway(Actor):
@@ -214,7 +210,7 @@ class Gateway(Actor):
         self._settling: dict[int, PendingSettlement] = {}
         self._clearing: dict[Address, PendingCleanup] = {}
         self._flushers: list[Address] = []
-        self._ticket = 0
+        self._last_id = 0
         self._ends: dict[Kind, End] = {
             "attach": self._on_attached,
             "fetch": self._on_fetched,
@@ -227,44 +223,44 @@ class Gateway(Actor):
             "sweep": self._on_swept,
         }
 
-    def _live(self, ticket: int) -> AttachmentEntry | None:
+    def _live(self, attachment_id: int) -> AttachmentEntry | None:
         """Return the ticket's attachment, unless it is still attaching or being released."""
-        entry = self._attached.get(ticket)
+        entry = self._attached.get(attachment_id)
         live = entry is not None and entry.attachment is not None and not entry.releasing
         return entry if live else None
 
     def _drop(self, entry: AttachmentEntry) -> None:
         """Forget the attachment and cancel its sweep."""
-        self._attached.drop(entry.ticket)
-        self.cancel_timer(f"sweep {entry.ticket}")
+        self._attached.drop(entry.attachment_id)
+        self.cancel_timer(f"sweep {entry.attachment_id}")
 
     # -- attach -----------------------------------------------------------------------
 
     @handles(AttachBox)
-    def on_attach(self, wanted: AttachBox, sender: Address) -> None:
-        self._ticket += 1
-        entry = AttachmentEntry(self._ticket, sender, wanted)
+    def on_attach(self, request: AttachBox, sender: Address) -> None:
+        self._last_id += 1
+        entry = AttachmentEntry(self._last_id, sender, request)
         entry.idle.set()
         self._attached.add(entry)
-        attach: Callable[[], Coroutine[Any, Any, Attachment]] = partial(self._attach, wanted)
-        lease_valid = settle_guard(wanted.lease, self.clock.monotonic)
-        call = retry_until_accepted(attach, "attach", lease_valid) if wanted.patient else attach()
+        attach: Callable[[], Coroutine[Any, Any, Attachment]] = partial(self._attach, request)
+        lease_valid = settle_guard(request.lease, self.clock.monotonic)
+        call = retry_until_accepted(attach, "attach", lease_valid) if request.patient else attach()
         self._work("attach", entry, call)
 
-    async def _attach(self, wanted: AttachBox) -> Attachment:
-        lease_valid = settle_guard(wanted.lease, self.clock.monotonic)
+    async def _attach(self, request: AttachBox) -> Attachment:
+        lease_valid = settle_guard(request.lease, self.clock.monotonic)
         if (
-            wanted.reclaim
+            request.reclaim
             and lease_valid()
-            and (count := await self._broker.reclaim(wanted.mailbox))
+            and (count := await self._broker.reclaim(request.mailbox))
         ):
-            log.info("messages_reclaimed", mailbox=str(wanted.mailbox), messages=count)
+            log.info("messages_reclaimed", mailbox=str(request.mailbox), messages=count)
         reached("before_attach")
-        attachment = await self._broker.attach(wanted.mailbox, wanted.epoch)
+        attachment = await self._broker.attach(request.mailbox, request.epoch)
         unleased = not isinstance(attachment, LeasedAttachment)
-        if unleased and wanted.lease is not None and lease_valid():
+        if unleased and request.lease is not None and lease_valid():
             try:  # this seat's mailbox has a broker-side consumer, which may hold deliveries
-                await self._reclaimer.reclaim(wanted.mailbox, wanted.epoch)
+                await self._reclaimer.reclaim(request.mailbox, request.epoch)
             except BrokerError:
                 await self._broker.release(attachment)
                 raise
@@ -273,29 +269,31 @@ class Gateway(Actor):
     def _on_attached(self, entry: AttachmentEntry, ended: EffectEnded) -> None:
         entry.attachment = ended.value  # type: ignore[assignment]
         entry.answered.set()
-        if entry.forsaken:
+        if entry.lease_lost:
             self._abandon(entry)
-        if entry.over:
+        if entry.owner_gone:
             return  # the cleanup of that incarnation waits for `answered`
         if entry.attachment is not None:
-            wanted = entry.wanted
-            begin = self._broker.begin if wanted.epoch > 0 else None
+            request = entry.request
+            begin = self._broker.begin if request.epoch > 0 else None
             is_leased = isinstance(entry.attachment, LeasedAttachment)
-            attached = BoxAttached(wanted.box, wanted.life, entry.ticket, begin, is_leased)
+            attached = BoxAttached(
+                request.box, request.incarnation, entry.attachment_id, begin, is_leased
+            )
             self.tell(entry.owner, attached)
             if not is_leased:  # a leased mailbox needs no sweep
-                self._sweep_in(entry.ticket, SWEEP_S + entry.ticket % SWEEP_SPREAD)
+                self._sweep_in(entry.attachment_id, SWEEP_S + entry.attachment_id % SWEEP_SPREAD)
         else:
             self._drop(entry)
             error = ended.error or BrokerError("the broker will not attach this mailbox")
-            wanted = entry.wanted
-            self.tell(entry.owner, BoxRefused(wanted.box, wanted.life, error))
+            request = entry.request
+            self.tell(entry.owner, BoxRefused(request.box, request.incarnation, error))
 
     # -- release ----------------------------------------------------------------------
 
     @handles(ReleaseBox)
-    def on_release(self, wanted: ReleaseBox, sender: Address) -> None:
-        if entry := self._live(wanted.ticket):
+    def on_release(self, request: ReleaseBox, sender: Address) -> None:
+        if entry := self._live(request.attachment_id):
             self._release(entry)
 
     def _release(self, entry: AttachmentEntry) -> None:
@@ -306,17 +304,17 @@ class Gateway(Actor):
 
     def _on_released(self, entry: AttachmentEntry, ended: EffectEnded) -> None:
         self._drop(entry)
-        if not entry.over:
-            self.tell(entry.owner, BoxReleased(entry.wanted.box, entry.ticket))
+        if not entry.owner_gone:
+            self.tell(entry.owner, BoxReleased(entry.request.box, entry.attachment_id))
 
     # -- fenced -----------------------------------------------------------------------
 
     @handles(DropOwner, urgent=True)
-    def on_drop_owner(self, wanted: DropOwner, sender: Address) -> None:
+    def on_drop_owner(self, request: DropOwner, sender: Address) -> None:
         """Stop all broker calls for a fenced owner. The next owner gets its messages."""
-        owner = wanted.owner
+        owner = request.owner
         for entry in self._attached.of(owner):
-            entry.over = entry.forsaken = True
+            entry.owner_gone = entry.lease_lost = True
             self._drop(entry)
             if entry.answered.is_set():
                 self._abandon(entry)
@@ -338,17 +336,17 @@ class Gateway(Actor):
     # -- restarts ---------------------------------------------------------------------
 
     @handles(ClearIncarnation)
-    def on_clear(self, wanted: ClearIncarnation, sender: Address) -> None:
+    def on_clear(self, request: ClearIncarnation, sender: Address) -> None:
         """Begin the cleanup of all that the owner's earlier incarnations have left behind."""
-        owner = wanted.owner or sender
-        stale = [a for a in self._attached.of(owner) if is_stale(a, wanted.life)]
+        owner = request.owner or sender
+        stale = [a for a in self._attached.of(owner) if is_stale(a, request.incarnation)]
         for entry in stale:
-            entry.over = True
+            entry.owner_gone = True
         settling = tuple(s for s in self._settling.values() if s.owner == owner)
         clearing = PendingCleanup(
             asker=sender,
             owner=owner,
-            life=wanted.life,
+            incarnation=request.incarnation,
             stale=tuple(stale),
             settling=settling,
             earlier=self._clearing.get(owner),
@@ -370,15 +368,17 @@ class Gateway(Actor):
                 )
             await entry.idle.wait()
         for settling in clearing.settling:
-            await settling.landed.wait()
+            await settling.finished.wait()
 
     def _on_calls_ended(self, clearing: PendingCleanup, ended: EffectEnded) -> None:
         """Requeue the deliveries that have no verdict, in the order of their arrival."""
         for entry in clearing.stale:
             self._drop(entry)
         owner = clearing.owner
-        life = clearing.life
-        unsettled = (h for h in self._in_flight.values() if h.owner == owner and h.life < life)
+        incarnation = clearing.incarnation
+        unsettled = (
+            h for h in self._in_flight.values() if h.owner == owner and h.incarnation < incarnation
+        )
         clearing.held.extend(unsettled)
         verdicts = [
             (h.delivery, requeue_or_dead_letter(h.delivery, STARTED_AGAIN)) for h in clearing.held
@@ -392,56 +392,58 @@ class Gateway(Actor):
         if self._clearing.get(clearing.owner) is clearing:
             del self._clearing[clearing.owner]
         clearing.done.set()
-        self.tell(clearing.asker, IncarnationCleared(clearing.life, clearing.owner))
+        self.tell(clearing.asker, IncarnationCleared(clearing.incarnation, clearing.owner))
 
     # -- fetch ------------------------------------------------------------------------
 
     @handles(FetchBox)
-    def on_fetch(self, wanted: FetchBox, sender: Address) -> None:
-        if entry := self._live(wanted.ticket):
+    def on_fetch(self, request: FetchBox, sender: Address) -> None:
+        if entry := self._live(request.attachment_id):
             assert entry.attachment is not None
             entry.fetching = True
             entry.idle.clear()
-            if wanted.read is not None and isinstance(entry.attachment, LeasedAttachment):
-                entry.attachment.box.skip(wanted.skipped, wanted.read)
-            fetch = self._broker.fetch(entry.attachment, wanted.most, wanted.wait_s)
+            if request.read is not None and isinstance(entry.attachment, LeasedAttachment):
+                entry.attachment.box.skip(request.skipped, request.read)
+            fetch = self._broker.fetch(entry.attachment, request.most, request.wait_s)
             self._work("fetch", entry, fetch)
 
     def _on_fetched(self, entry: AttachmentEntry, ended: EffectEnded) -> None:
         entry.fetching = False
         entry.idle.set()
-        self.cancel_timer(f"recall {entry.ticket}")
-        if entry.forsaken:
+        self.cancel_timer(f"recall {entry.attachment_id}")
+        if entry.lease_lost:
             return
-        wanted = entry.wanted
+        request = entry.request
         if ended.error is not None:
-            failed = FetchFailed(wanted.box, entry.ticket, str(ended.error), is_brief(ended.error))
+            failed = FetchFailed(
+                request.box, entry.attachment_id, str(ended.error), is_brief(ended.error)
+            )
             self.tell(entry.owner, failed)
             return
         deliveries: Sequence[Delivery] = ended.value  # type: ignore[assignment]
         if deliveries:
             reached("after_fetch")
-            if (policy := wanted.retry()) is not None:
+            if (policy := request.retry()) is not None:
                 deliveries = [structs.replace(one, limit=policy.attempts) for one in deliveries]
         since = self.clock.monotonic()
         for delivery in deliveries:
-            held = InFlightDelivery(entry.owner, wanted.life, delivery, since)
+            held = InFlightDelivery(entry.owner, request.incarnation, delivery, since)
             self._in_flight[key_of(delivery)] = held
-        self.tell(entry.owner, Fetched(wanted.box, entry.ticket, deliveries))
+        self.tell(entry.owner, Fetched(request.box, entry.attachment_id, deliveries))
 
     @handles(RecallBox)
-    def on_recall(self, wanted: RecallBox, sender: Address) -> None:
-        self._recall(wanted.ticket)
+    def on_recall(self, request: RecallBox, sender: Address) -> None:
+        self._recall(request.attachment_id)
 
     @handles(_RecallAgain)
     def on_recall_again(self, again: _RecallAgain, sender: Address) -> None:
-        self._recall(again.ticket)
+        self._recall(again.attachment_id)
 
-    def _recall(self, ticket: int) -> None:
-        entry = self._live(ticket)
+    def _recall(self, attachment_id: int) -> None:
+        entry = self._live(attachment_id)
         if entry is not None and entry.attachment is not None and entry.fetching:
             self._work("recall", entry, self._broker.recall(entry.attachment))
-            self.timer(f"recall {ticket}", RECALL_AGAIN_S, _RecallAgain(ticket))
+            self.timer(f"recall {attachment_id}", RECALL_AGAIN_S, _RecallAgain(attachment_id))
 
     def _on_recalled(self, entry: AttachmentEntry, ended: EffectEnded) -> None:
         """No reply is needed: the recalled fetch returns by itself."""
@@ -449,50 +451,50 @@ class Gateway(Actor):
     # -- settle -----------------------------------------------------------------------
 
     @handles(SettleBox)
-    def on_settle(self, wanted: SettleBox, sender: Address) -> None:
-        self._settle(sender, wanted)
+    def on_settle(self, request: SettleBox, sender: Address) -> None:
+        self._settle(sender, request)
 
-    def _settle(self, owner: Address, wanted: SettleBox) -> None:
-        if not wanted.confirm and self._send_unconfirmed(wanted):
+    def _settle(self, owner: Address, request: SettleBox) -> None:
+        if not request.confirm and self._send_unconfirmed(request):
             return
-        settling = PendingSettlement(owner, wanted)
+        settling = PendingSettlement(owner, request)
         self._settling[id(settling)] = settling
-        lease_valid = settle_guard(wanted.lease, self.clock.monotonic)
+        lease_valid = settle_guard(request.lease, self.clock.monotonic)
         settle = retry_until_accepted(
-            partial(self._broker.settle, wanted.verdicts), "settle", lease_valid
+            partial(self._broker.settle, request.verdicts), "settle", lease_valid
         )
         self._work("settle", settling, settle)
 
-    def _send_unconfirmed(self, wanted: SettleBox) -> bool:
+    def _send_unconfirmed(self, request: SettleBox) -> bool:
         """Try the fast path for verdicts that need no confirmation: no task and no wait."""
-        lease = wanted.lease
+        lease = request.lease
         if lease is not None and not lease.may_settle(self.clock.monotonic()):
             return False
-        for _delivery, verdict in wanted.verdicts:
+        for _delivery, verdict in request.verdicts:
             if not isinstance(verdict, _UNCONFIRMED_VERDICTS):
                 return False
         try:
-            self._broker.say(wanted.verdicts)
+            self._broker.say(request.verdicts)
         except BrokerError:
             return False
         except Exception as error:  # as in `settle`, a broker's bug must not stop the node
             log.error("broker_call_raised", call="say", error=type(error).__name__)
             return False
-        self._landed(wanted)
+        self._forget_in_flight(request)
         return True
 
-    def _landed(self, wanted: SettleBox) -> None:
-        for delivery, _verdict in wanted.verdicts:
+    def _forget_in_flight(self, request: SettleBox) -> None:
+        for delivery, _verdict in request.verdicts:
             self._in_flight.pop(key_of(delivery), None)
 
     def _on_settled(self, settling: PendingSettlement, ended: EffectEnded) -> None:
-        wanted = settling.wanted
+        request = settling.request
         del self._settling[id(settling)]
-        settling.landed.set()
-        self._landed(wanted)
+        settling.finished.set()
+        self._forget_in_flight(request)
         self._tell_flushers()
-        if wanted.confirm:
-            self.tell(settling.owner, BoxSettled(wanted.box, wanted.life))
+        if request.confirm:
+            self.tell(settling.owner, BoxSettled(request.box, request.incarnation))
 
     @handles(Flush)
     def on_flush(self, _: Flush, sender: Address) -> None:
@@ -508,8 +510,8 @@ class Gateway(Actor):
 
     # -- sweeps -----------------------------------------------------------------------
 
-    def _sweep_in(self, ticket: int, after_s: float) -> None:
-        self.timer(f"sweep {ticket}", after_s, _Sweep(ticket))
+    def _sweep_in(self, attachment_id: int, after_s: float) -> None:
+        self.timer(f"sweep {attachment_id}", after_s, _Sweep(attachment_id))
 
     @handles(_Sweep)
     def on_sweep(self, sweep: _Sweep, sender: Address) -> None:
@@ -518,25 +520,25 @@ class Gateway(Actor):
         That can be told only while none of the mailbox's messages is in flight. Otherwise the sweep
         is postponed.
         """
-        entry = self._live(sweep.ticket)
+        entry = self._live(sweep.attachment_id)
         if entry is None:
             return
-        if any(mailbox == entry.wanted.mailbox for mailbox, _ in self._in_flight):
-            self._sweep_in(sweep.ticket, SWEEP_AGAIN_S)
+        if any(mailbox == entry.request.mailbox for mailbox, _ in self._in_flight):
+            self._sweep_in(sweep.attachment_id, SWEEP_AGAIN_S)
         else:
-            self._work("sweep", entry, self._broker.sweep(entry.wanted.mailbox))
+            self._work("sweep", entry, self._broker.sweep(entry.request.mailbox))
 
     def _on_swept(self, entry: AttachmentEntry, ended: EffectEnded) -> None:
         if ended.error is not None:
-            self._sweep_in(entry.ticket, SWEEP_AGAIN_S)
+            self._sweep_in(entry.attachment_id, SWEEP_AGAIN_S)
             return
         found: Sequence[Delivery] = ended.value  # type: ignore[assignment]
         if found:
             log.warning(
-                "orphaned_deliveries_found", mailbox=str(entry.wanted.mailbox), of=len(found)
+                "orphaned_deliveries_found", mailbox=str(entry.request.mailbox), of=len(found)
             )
             dead = [(delivery, Dead(reason=PROCESS_DIED)) for delivery in found]
-            self._settle(entry.owner, SettleBox(entry.wanted.box, 0, dead, confirm=False))
+            self._settle(entry.owner, SettleBox(entry.request.box, 0, dead, confirm=False))
 
     # -- effects ----------------------------------------------------------------------
 

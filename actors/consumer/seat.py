@@ -17,16 +17,13 @@ REFLECT: Final = "reflect"
 class SeatSpec(Struct, frozen=True):
     """A seat's three mailboxes and their handlers.
 
-    `holds` are set on the inbox before it is attached. `reclaim` requeues orphaned deliveries
-    before the first attachment. It matters only for a seat in `NodeSpec.seats` whose mailboxes are
-    shared.
+    `holds` are set on the inbox before it is attached.
     """
 
     handle: str
     inbox: ConsumerSpec
     control: ConsumerSpec
     reflect: ConsumerSpec
-    reclaim: bool = False
     holds: tuple[str, ...] = ()
 
 
@@ -37,14 +34,14 @@ class SeatActor(ConsumerActor):
     control mailbox while that run holds the inbox.
     """
 
-    def __init__(self, plan: DesiredState, gateway: Address) -> None:
-        assert set(plan.boxes) == {INBOX, CONTROL, REFLECT}
-        super().__init__(plan, gateway)
+    def __init__(self, desired: DesiredState, gateway: Address) -> None:
+        assert set(desired.boxes) == {INBOX, CONTROL, REFLECT}
+        super().__init__(desired, gateway)
 
 
 def desired_seat_state(spec: SeatSpec) -> DesiredState:
     """Return the initial state of a seat: nothing attached, and the inbox's holds set."""
     boxes = {INBOX: spec.inbox, CONTROL: spec.control, REFLECT: spec.reflect}
-    plan = desired_state(spec.handle, boxes)
-    plan.boxes[INBOX].holds = dict.fromkeys(spec.holds)
-    return plan
+    desired = desired_state(spec.handle, boxes)
+    desired.boxes[INBOX].holds = dict.fromkeys(spec.holds)
+    return desired

@@ -1,6 +1,6 @@
 """Runs a handler beside its consumer actor, and turns its result or error into an outcome.
 
-The call is an *effect*, an asyncio task of its own, so an error in it cannot fail the actor.
+The call runs in an asyncio task of its own, so an error in it cannot fail the actor.
 """
 
 import asyncio

@@ -46,15 +46,15 @@ class LocalSeat:
     """A seat that this node is acquiring, owns or is releasing.
 
     - `number` separates the replies to this hand-off from those to an earlier one.
-    - `claimed_on` is the revision of the lease row on which the acquiring write is conditional, or
-      0 if the seat had no row.
+    - `expected_revision` is the revision of the lease row on which the acquiring write is
+      conditional, or 0 if the seat had no row.
     - `companions` are the background jobs that run under the seat's lease, by name.
     """
 
     def __init__(self, handle: str, number: int, row: Lease | None) -> None:
         self.handle = handle
         self.number = number
-        self.claimed_on = row.revision if row else 0
+        self.expected_revision = row.revision if row else 0
         self.outrun = -1
         """A revision of the lease row that is known to be outdated, or -1 if none is.
 
@@ -74,7 +74,7 @@ class LocalSeat:
         return SeatEffect(kind, self.handle, self.number)
 
 
-def claimed_lease(handle: str, row: Lease | None, *, owner: str, node: str, session: int) -> Lease:
+def acquired_lease(handle: str, row: Lease | None, *, owner: str, node: str, session: int) -> Lease:
     """Return the row that acquires the seat, always with a higher epoch.
 
     ORDERED is kept while the seat is on the node that the operator chose. UNPREPARED is kept until

@@ -2,8 +2,6 @@
 
 The board lists the live nodes and each seat with its holder. A seat that has just become free is
 left for a while to the node that should get it. After that, any node may acquire it.
-
-A `Placeable` is a seat or singleton with its demands on a node. Its `Place` adds who holds it now.
 """
 
 from collections.abc import Collection, Sequence

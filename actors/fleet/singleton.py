@@ -52,21 +52,21 @@ class _Again(Struct, frozen=True):
 class SingletonActor(Actor):
     """Runs a singleton. Its parent is the seat supervisor."""
 
-    def __init__(self, plan: SingletonState) -> None:
+    def __init__(self, desired: SingletonState) -> None:
         super().__init__()
-        self._plan = plan
+        self._desired = desired
         self._running = False
 
     def pre_start(self) -> None:
-        if self._plan.drainer is not None:
+        if self._desired.drainer is not None:
             self._report()
-        elif self._plan.lease is not None:
+        elif self._desired.lease is not None:
             self.timer("again", AGAIN_S, _Again())
 
     @handles(StartConsumer)
     def on_establish(self, wanted: StartConsumer, sender: Address) -> None:
-        self._plan.lease = wanted.lease
-        self.tell(sender, ConsumerStarted(self._plan.spec.name))
+        self._desired.lease = wanted.lease
+        self.tell(sender, ConsumerStarted(self._desired.spec.name))
         self._begin()
 
     @handles(_Again)
@@ -74,25 +74,25 @@ class SingletonActor(Actor):
         self._begin()
 
     def _begin(self) -> None:
-        lease = self._plan.lease
-        if lease is not None and self._plan.drainer is None and not self._running:
+        lease = self._desired.lease
+        if lease is not None and self._desired.drainer is None and not self._running:
             self._running = True
-            self.effect(self._plan.spec.run(lease), tag="run")
+            self.effect(self._desired.spec.run(lease), tag="run")
 
     @handles(EffectEnded)
     def on_ended(self, ended: EffectEnded, sender: Address) -> None:
         self._running = False
-        if self._plan.drainer is not None:
+        if self._desired.drainer is not None:
             self._report()
             return
         if ended.error is not None:
             level, error = level_of(ended.error, logging.ERROR), repr(ended.error)[:200]
-            log.log(level, "singleton_failed", name=self._plan.spec.name, error=error)
+            log.log(level, "singleton_failed", name=self._desired.spec.name, error=error)
         self.timer("again", AGAIN_S, _Again())
 
     @handles(DrainConsumer, urgent=True)
     def on_drain(self, _: DrainConsumer, sender: Address) -> None:
-        self._plan.drainer = sender
+        self._desired.drainer = sender
         self.cancel_timer("again")
         if self._running:
             self.cancel("run")
@@ -109,7 +109,7 @@ class SingletonActor(Actor):
 
     def _report(self) -> None:
         """Tell the actor that asked for the drain that the task has ended."""
-        asker = self._plan.drainer
-        self._plan.drainer = None
+        asker = self._desired.drainer
+        self._desired.drainer = None
         if asker is not None:
-            self.tell(asker, Drained(self._plan.spec.name, ()))
+            self.tell(asker, Drained(self._desired.spec.name, ()))

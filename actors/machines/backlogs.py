@@ -1,8 +1,8 @@
 """Remembers where the skipped messages of each conversation lie in a leased mailbox.
 
-A consumer that has fetched enough of one conversation asks the mailbox to *skip* it, so that the
-other conversations get through. The skipped messages are that conversation's *backlog*. It takes
-two positions however long it is, because its messages are read again when the consumer wants them.
+A consumer that has fetched enough of one conversation asks the mailbox to skip it, so that the
+other conversations get through. The backlog of skipped messages takes two positions however long it
+is, because its messages are read again when the consumer wants them.
 """
 
 from collections.abc import Set

@@ -30,7 +30,7 @@ def partitions(drain: Iterable[ReceivedMessage]) -> Sequence[Partition]:
     for message in drain:
         by_key.setdefault(message.key, []).append(message)
     made = [Partition(key, _in_order(messages)) for key, messages in by_key.items()]
-    return sorted(made, key=lambda partition: _age(partition.letters[0]))
+    return sorted(made, key=lambda partition: _age(partition.messages[0]))
 
 
 def _in_order(messages: list[ReceivedMessage]) -> tuple[ReceivedMessage, ...]:

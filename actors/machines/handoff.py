@@ -1,7 +1,7 @@
 """State machine for one seat on one node: acquire, establish, hold, release.
 
-To *claim* a seat is to write the lease row that acquires it. To *establish* it is to start its
-actor and attach its mailboxes.
+The node first writes the seat's lease row (`WriteClaim`). It then starts the seat's actor and
+attaches its mailboxes (`Establish`).
 
 A seat leaves a node in one of two ways:
 

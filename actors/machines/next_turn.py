@@ -1,7 +1,4 @@
-"""Chooses the next turn among the partitions that a consumer has fetched ahead.
-
-A partition's `letters` are its messages.
-"""
+"""Chooses the next turn among the partitions that a consumer has fetched ahead."""
 
 import heapq
 import math
@@ -31,14 +28,14 @@ class Window(Struct, frozen=True):
 
 def candidates(waiting: Sequence[Partition], head_starts: Mapping[str, float]) -> list[Partition]:
     """The partitions that may be next, in order. Each conversation offers only its first."""
-    count = len({(one.letters[0].conversation, one.letters[0].is_chat) for one in waiting})
+    count = len({(one.messages[0].conversation, one.messages[0].is_chat) for one in waiting})
     if count == 1:
         return [waiting[0]]
     if count == len(waiting):
         return in_order(waiting, head_starts)
     firsts: dict[tuple[str, bool], Partition] = {}
     for one in in_order(waiting, head_starts):
-        firsts.setdefault((one.letters[0].conversation, one.letters[0].is_chat), one)
+        firsts.setdefault((one.messages[0].conversation, one.messages[0].is_chat), one)
     return list(firsts.values())
 
 
@@ -51,7 +48,7 @@ def in_order(waiting: Sequence[Partition], head_starts: Mapping[str, float]) -> 
     ranks = []
     newest = -math.inf
     for partition in waiting:
-        first = partition.letters[0]
+        first = partition.messages[0]
         newest = max(newest, first.timestamp or 0.0)
         ranks.append(newest - head_starts.get(first.conversation, 0.0))
     return [waiting[index] for index in sorted(range(len(waiting)), key=ranks.__getitem__)]
@@ -64,8 +61,8 @@ def may_start(partition: Partition, running: Collection[Partition], at_once: int
     """
     if not running:
         return True
-    first = partition.letters[0]
-    others = [one.letters[0] for one in running]
+    first = partition.messages[0]
+    others = [one.messages[0] for one in running]
     if len(others) >= at_once or any(one.conversation == first.conversation for one in others):
         return False
     return first.is_chat or sum(not one.is_chat for one in others) < at_once - 1
@@ -74,23 +71,23 @@ def may_start(partition: Partition, running: Collection[Partition], at_once: int
 def take(waiting: list[Partition], first: Partition, cap: int) -> Partition:
     """Remove `first` from `waiting`, and merge it with the later partitions of its key that fit."""
     waiting.remove(first)
-    messages = list(first.letters)
+    messages = list(first.messages)
     for later in [one for one in waiting if one.key == first.key]:
-        if len(messages) + len(later.letters) > cap:
+        if len(messages) + len(later.messages) > cap:
             break
         waiting.remove(later)
-        messages += later.letters
+        messages += later.messages
     return partitions(messages)[0]
 
 
 def window(waiting: Sequence[Partition], options: BatchOptions, *, can_skip: bool) -> Window:
     """Decide what may be fetched ahead. `can_skip` says that the mailbox can skip conversations.
 
-    Of the `at_once` conversations that have the most waiting, only the first message counts. So
-    if there is no room, more conversations wait than the seat has places. Those few are skipped
-    once they have their share, which bounds what the consumer holds.
+    Of the `at_once` conversations that have the most waiting, only the first message counts. So if
+    there is no room, more conversations wait than the seat has slots. Those few are skipped once
+    they have their share, which bounds what the consumer holds.
     """
-    messages = [message for one in waiting for message in one.letters]
+    messages = [message for one in waiting for message in one.messages]
     may_skip = can_skip and options.at_once > 1
     if not may_skip or len({message.conversation for message in messages}) == len(messages):
         return Window(_room([len(message.delivery.body) for message in messages]))

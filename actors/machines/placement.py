@@ -208,7 +208,7 @@ class _Shares:
         self.places = places
         self._free = [place for place in places if not place.holder]
         self._held = dict.fromkeys(able, 0)
-        self._claims = dict.fromkeys(able, 0)  # seats that a node holds or is being handed
+        self._load = dict.fromkeys(able, 0)  # seats that a node holds or is being handed
         self._ordered = dict.fromkeys(able, 0)  # those of them that an operator has moved there
         self._has_extra: set[str] = set()
         for place in places:
@@ -216,7 +216,7 @@ class _Shares:
             if place.holder in self._held:
                 self._held[place.holder] += 1
             if (at := place.holder or target) in self._held:
-                self._claims[at] += 1
+                self._load[at] += 1
                 self._ordered[at] += place.ordered and place.preferred == at
         self._by_order: dict[str, int] = {}  # quotas that an operator's moves have fixed
         self._base, self._extra = self._divided()
@@ -244,7 +244,7 @@ class _Shares:
         """
 
         def rank(id: str) -> tuple[bool, int, int, str]:
-            return self._ordered[id] <= self._base, -self._claims[id], totals[id], id
+            return self._ordered[id] <= self._base, -self._load[id], totals[id], id
 
         even = [id for id in self._held if id not in self._by_order]
         self._has_extra = set(sorted(even, key=rank)[: self._extra])

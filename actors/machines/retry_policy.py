@@ -86,7 +86,7 @@ def requeue_or_dead_letter(
 def interrupted(delivery: Delivery, reason: str) -> Verdict:
     """Return the verdict for a delivery that a hold, a hand-off or a shutdown has interrupted.
 
-    A *strict* limit is one below the default, with no deliveries to spare. Under such a limit the
+    A delivery limit below the default has no deliveries to spare. Under such a limit the
     interrupted delivery is not counted (`FreeRequeue`).
     """
     return FreeRequeue() if delivery.is_strict else requeue_or_dead_letter(delivery, reason)

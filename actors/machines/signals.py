@@ -52,13 +52,13 @@ class Attached(Struct, frozen=True):
 class Pulled(Struct, frozen=True):
     """A pull from the mailbox has ended at the time `now`, in seconds.
 
-    - `letters` are the messages that were decoded, and `spoiled` are those that could not be.
+    - `messages` were decoded, and the deliveries in `spoiled` could not be.
     - `backoff`, if given, replaces the one from `Attached`.
     - `head_starts` has the seconds by which waiting conversations count as older. If it is None,
       the last ones stay.
     """
 
-    letters: tuple[ReceivedMessage, ...]
+    messages: tuple[ReceivedMessage, ...]
     now: float
     options: BatchOptions
     spoiled: tuple[Delivery, ...] = ()

@@ -35,7 +35,7 @@ class ChoiceRecorder:
             self._pulled(given)
         for effect in effects:
             if isinstance(effect, Run):
-                for number, one in enumerate(effect.partition.letters):
+                for number, one in enumerate(effect.partition.messages):
                     self._note("chosen", key=one.key, seq=one.delivery.position, pos=number)
             elif isinstance(effect, Pull) and effect.skipped != self._skipped:
                 self._skipped = effect.skipped
@@ -58,7 +58,7 @@ class ChoiceRecorder:
             for key in {**self._head_starts, **pulled.head_starts}:
                 self._note("ranked", key=key, sent=pulled.head_starts.get(key, 0.0))
             self._head_starts = pulled.head_starts
-        for one in pulled.letters:
+        for one in pulled.messages:
             if exceeds_max_deliveries(one.delivery):
                 continue
             if not self._room:

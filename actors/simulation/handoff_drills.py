@@ -180,11 +180,11 @@ class HandoffDrills:
         await self._until(lambda: not fleet.site.left(seat), BALANCED_S)
 
     async def _chat(self, seat: str, within_s: float) -> None:
-        """Send a chat message, which may take any free place, and wait for its completion."""
+        """Send a chat message, which may take any free slot, and wait for its completion."""
         msg = self.workload.post(seat, key=f"{seat}{CHATS[0]}")
         self._note(BACKLOG, seat=seat, msg=msg)
         if not await self._until(lambda: msg in self._completed, within_s):
-            self.fleet.fail("L13", f"{msg} waits behind a backlog, although a place is free")
+            self.fleet.fail("L13", f"{msg} waits behind a backlog, although a slot is free")
 
     async def _stop(self, _: Host) -> None:
         """S28, L10: all nodes but the oldest leave. A drain waits for a turn, but not for ever."""
@@ -231,8 +231,8 @@ class HandoffDrills:
         await self._serve(seats, f"it came back to {host.name}")
 
     def _move_to(self, seat: str, target: Host) -> None:
-        place = self.fleet.site.seats.index(seat)
-        self.faults.drill(Decision(0.0, "move", target.index, x=place))
+        seat_index = self.fleet.site.seats.index(seat)
+        self.faults.drill(Decision(0.0, "move", target.index, x=seat_index))
 
     async def _start_turns(self, seats: Sequence[str], flavour: str) -> None:
         for seat in seats:

@@ -1,7 +1,4 @@
-"""Delta debugging: finds fewer decisions that still violate the same promise.
-
-A *decision* is one fault of a simulation's plan, with its time.
-"""
+"""Delta debugging: finds fewer faults that still violate the same promise."""
 
 import gc
 from collections.abc import Callable, Sequence

@@ -143,10 +143,10 @@ class Sometimes:
 
     def on_deliver(self, record: Record) -> None:
         self._out += 1
-        place = record.seat, record.seq
-        if record.seat in self._from_the_dead and self._counts.get(place) == record.dc:
+        address = record.seat, record.seq
+        if record.seat in self._from_the_dead and self._counts.get(address) == record.dc:
             self.saw("uncounted_after_a_crash")
-        self._counts[place] = record.dc
+        self._counts[address] = record.dc
         if record.dc > 1:
             self.saw("delivered_again")
         if record.dc == 5:

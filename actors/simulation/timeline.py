@@ -63,16 +63,16 @@ class Timeline:
         history.hear(self._on_record, ("turn_start", "turn_letter", "turn_end", "fault"))
 
     def _on_record(self, record: Record) -> None:
-        place = record.node, record.seat
+        node_and_seat = record.node, record.seat
         match record.kind:
             case "turn_start":
-                self._running[place] = _Turn(record)
-                self._turns.append(self._running[place])
+                self._running[node_and_seat] = _Turn(record)
+                self._turns.append(self._running[node_and_seat])
             case "turn_letter":
-                self._running[place].messages[record.msg] = record.msg in self._counts
+                self._running[node_and_seat].messages[record.msg] = record.msg in self._counts
                 self._counts[record.msg] += 1
-            case "turn_end" if place in self._running:
-                self._running.pop(place).end = record.code
+            case "turn_end" if node_and_seat in self._running:
+                self._running.pop(node_and_seat).end = record.code
             case "fault" if record.code == "crash":
                 for node, seat in list(self._running):
                     if node == record.node:

@@ -19,7 +19,7 @@ from actors.system.thespian_types import StatusRequest
 ENDING: Final = (ActorState.STOPPING, ActorState.RESTARTING)
 
 SYSTEM_TYPES: frozenset[type] = frozenset({ActorExitRequest, StatusRequest})
-"""Messages that the actor's *cell*, the system's side of it, handles itself and before others."""
+"""Messages that the actor system handles itself, before the actor's other messages."""
 
 
 class OutsideHandler(RuntimeError):

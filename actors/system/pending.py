@@ -8,7 +8,7 @@ from actors.system.messages import Terminated
 
 
 class Owner(Protocol):
-    """The receiver of a pending message: a *cell*, the system's side of one actor."""
+    """The receiver of a pending message: the system's side of one actor."""
 
     address: Address
     base: Dispatcher

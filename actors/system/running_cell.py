@@ -4,9 +4,8 @@ What a handler asks for (a message, a timer, an effect) is first put in the disp
 the handler raises, none of it happens. An outbox entry is `(address, message)`, or `(None,
 function)` for any other action.
 
-A *cell* holds an actor's address and inbox. An *incarnation* is one instance of the actor's class,
-which a restart replaces. A *turn* here is a run of messages of one cell, after which other cells
-get the dispatcher. An *effect* is a coroutine that a handler has started.
+A *cell* holds an actor's address and inbox, and outlasts the restarts that replace the actor's
+instance. It handles a few messages in a row, and then yields the dispatcher to other cells.
 """
 
 from collections.abc import Callable, Coroutine

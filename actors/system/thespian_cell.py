@@ -1,8 +1,8 @@
-"""The cell of an unmodified Thespian actor, with Thespian's semantics.
+"""Runs an unmodified Thespian actor, with Thespian's semantics.
 
-A *cell* is the system's side of one actor: its queue of messages, its children and its state.
-Messages are sent immediately. If a handler raises, its message is retried once and then returned to
-the sender as a PoisonMessage. An exit request waits in line like any other message.
+This holds the actor's queue of messages, its children and its state. Messages are sent immediately.
+If a handler raises, its message is retried once and then returned to the sender as a PoisonMessage.
+An exit request waits in line like any other message.
 """
 
 import asyncio

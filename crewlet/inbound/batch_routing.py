@@ -86,7 +86,7 @@ Route = Callable[[ParsedDelivery], Awaitable[Outcome]]
 
 async def route_batch(partition: Partition, route: Route, clock: Clock) -> Outcome | PartialOutcome:
     """Route every delivery of the batch. One failure does not stop the others."""
-    messages = sorted(partition.letters, key=lambda message: message.delivery.position)
+    messages = sorted(partition.messages, key=lambda message: message.delivery.position)
     readings = [read(event_of(message)) for message in messages]
     if len(readings) == 1:
         return await route(readings[0])

@@ -20,7 +20,7 @@ from msgspec.structs import replace
 from actors.admin import Refused
 from actors.delivery import Mailbox
 from actors.fleet.lease import SEAT, Lease, LeaseStore, SeatLease
-from actors.fleet.local_seat import claimed_lease
+from actors.fleet.local_seat import acquired_lease
 from actors.machines.lease_cache import LeaseCache
 from actors.ports import BrokerError
 from actors.retry import level_of
@@ -233,7 +233,7 @@ class Retirement:
         node = self._core.node_id
         row = self._cache.row(SEAT + handle)
         owner = f"{node}{OWNER}"
-        lease = claimed_lease(handle, row, owner=owner, node=node, session=own_lease.session_epoch)
+        lease = acquired_lease(handle, row, owner=owner, node=node, session=own_lease.session_epoch)
         try:
             return await self._leases.write(lease)
         except BrokerError as error:

@@ -82,7 +82,7 @@ class PendingTurn:
         self.handler = at.handler
         self.timeout_s = at.timeout_s
         self.runs_model = at.runs_model
-        self.messages = partition.letters
+        self.messages = partition.messages
         self.trigger: Trigger | None = None
         self.adopted_turn = ""
         self.slot = AsyncExitStack()

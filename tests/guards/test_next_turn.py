@@ -17,7 +17,7 @@ def partition(key, *times, is_chat=False):
 
 
 def times_of(one):
-    return [message.timestamp for message in one.letters]
+    return [message.timestamp for message in one.messages]
 
 
 @pytest.mark.parametrize("cap", [3, 4, 6])

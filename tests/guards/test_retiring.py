@@ -12,7 +12,7 @@ from types import SimpleNamespace
 import pytest
 
 from actors.fleet.lease import SEAT
-from actors.fleet.local_seat import claimed_lease
+from actors.fleet.local_seat import acquired_lease
 from actors.ports import Unavailable
 from crewlet import topics
 from crewlet.broker.coordination.store import SEATS
@@ -54,7 +54,9 @@ class Removed:
         parts = self.node.parts
         row = parts.lease_cache.row(SEAT + "ops")
         session = self.lease.session_epoch
-        await parts.leases.write(claimed_lease("ops", row, owner=owner, node="n1", session=session))
+        await parts.leases.write(
+            acquired_lease("ops", row, owner=owner, node="n1", session=session)
+        )
         await asyncio.sleep(1)
 
     async def add_again_elsewhere(self):

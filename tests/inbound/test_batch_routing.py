@@ -145,7 +145,7 @@ def test_a_delivery_that_waited_too_long_is_requeued() -> None:
             return Ack()
 
         outcome = await route_batch(keys, slow, bench.clock)
-        assert outcome == PartialOutcome((keys.letters[0].id,), Defer(LATE, retry_after_s=0.0))
+        assert outcome == PartialOutcome((keys.messages[0].id,), Defer(LATE, retry_after_s=0.0))
 
     on_a_bench(main)
 
@@ -158,7 +158,7 @@ def test_an_addressed_seat_follows_later_deliveries_of_the_same_batch() -> None:
     async def play(rig: RouterRig) -> None:
         first, second = batch_of(
             delivery("@octo-dev look", id="d1"), delivery("and this", id="d2")
-        ).letters
+        ).messages
         started = rig.router._followers.started
 
         async def slowly(*args, **named):

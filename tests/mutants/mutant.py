@@ -7,6 +7,7 @@ test run, and fails if its target is missing.
 import functools
 import inspect
 import traceback
+from annotationlib import Format
 from collections.abc import Callable, MutableMapping, Sequence
 from pathlib import Path
 from typing import Any, Final
@@ -69,7 +70,7 @@ class Patches:
         if type(old) is not type(value):
             raise Stale(f"{place} is a {type(old).__name__}, but the patch has another type")
         if callable(old) and _shape(old) != _shape(value):
-            raise Stale(f"{place} takes other arguments now: {inspect.signature(old)}")
+            raise Stale(f"{place} takes other arguments now: {_shape(old)}")
         if old is value or (not callable(old) and old == value):
             raise Stale(f"{place} already has this value")
         self.number += 1
@@ -158,7 +159,9 @@ class Tier:
 def _shape(function: Any) -> tuple[int, tuple[str, ...]]:
     """Return the number of positional parameters and the names of the keyword-only ones."""
     try:
-        parameters = inspect.signature(function).parameters.values()
+        parameters = inspect.signature(
+            function, annotation_format=Format.STRING
+        ).parameters.values()
     except TypeError, ValueError:
         return 0, ()
     named = tuple(sorted(one.name for one in parameters if one.kind is one.KEYWORD_ONLY))

@@ -47,7 +47,7 @@ class Bench:
         return ConsumerSpec(INBOX, read, run or self.run, BatchOptions)
 
     async def run(self, partition: Partition) -> Outcome:
-        self.seen += [(message.id, message.delivery.count) for message in partition.letters]
+        self.seen += [(message.id, message.delivery.count) for message in partition.messages]
         await self.gate.wait()
         return Ack()
 

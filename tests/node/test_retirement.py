@@ -8,7 +8,7 @@ import pytest
 
 from actors.delivery import Mailbox
 from actors.fleet.lease import SEAT
-from actors.fleet.local_seat import claimed_lease
+from actors.fleet.local_seat import acquired_lease
 from actors.machines.timing import Timing, scaled
 from actors.system import run_virtual
 from crewlet import topics
@@ -357,7 +357,7 @@ def test_a_lease_left_by_an_earlier_retirement_is_released():
         assert session is not None
         row = cache.row(SEAT + "ops")
         await one.node.parts.leases.write(
-            claimed_lease("ops", row, owner=f"n1{OWNER}", node="n1", session=session.session)
+            acquired_lease("ops", row, owner=f"n1{OWNER}", node="n1", session=session.session)
         )
         await asyncio.sleep(1)
         assert one.node.fleet.owner_of("ops") == "n1"

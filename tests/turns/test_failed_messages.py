@@ -28,7 +28,7 @@ async def test_a_failed_message_is_found_behind_another_conversations_backlog():
         await client.publish(INBOX.topic, msgspec.json.encode(event), message_id=id)
 
     async def run(partition):
-        return Ack(" ".join(message.id for message in partition.letters))
+        return Ack(" ".join(message.id for message in partition.messages))
 
     for number in range(150):
         await send(f"big{number}", "big")

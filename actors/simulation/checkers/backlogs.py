@@ -88,5 +88,5 @@ class Backlogs(Checker):
             if record.key == self._keys[awaited]:
                 del self._turns_before[awaited]
             elif self._turns_before[awaited] > MOST_TURNS:
-                self.fail("L13", f"{awaited[1]} has a free place, and waits for a third turn")
+                self.fail("L13", f"{awaited[1]} has a free slot, and waits for a third turn")
                 del self._turns_before[awaited]

@@ -23,9 +23,9 @@ class _Inbox(Struct):
     head_starts: dict[str, float] = field(default_factory=dict)
 
     def may_start(self, message: Record, at_once: int) -> bool:
-        """Whether the message's conversation is idle and a place is free for it.
+        """Whether the message's conversation is idle and a slot is free for it.
 
-        With several places, one is kept for chats.
+        With several slots, one is kept for chats.
         """
         busy = {one.key for one in self.running.values()}
         work = {one.key for one in (*self.running.values(), message) if one.code != CHAT}
@@ -35,7 +35,7 @@ class _Inbox(Struct):
         """Return the oldest message of the conversation that must start next, or None.
 
         Conversations are queued by batch and then by age. Each is ranked by the latest timestamp up
-        to its place in that queue, minus its head start.
+        to its position in that queue, minus its head start.
         """
         oldest: dict[tuple[int, str], Record] = {}
         for one in sorted(self.waiting.values(), key=lambda one: (one.pos, one.sent)):
@@ -78,7 +78,7 @@ class Choices(Checker):
     def _check_choice(self, inbox: _Inbox, chosen: Record) -> None:
         due = inbox.due(self.rules.at_once)
         if due is None or not inbox.may_start(chosen, self.rules.at_once):
-            self.fail("S5", f"{chosen.key} starts although it has a turn, or no place")
+            self.fail("S5", f"{chosen.key} starts although it has a turn, or no slot")
         elif due.key == chosen.key:
             return
         elif due.pos >= chosen.pos:
@@ -90,7 +90,7 @@ class Choices(Checker):
 
     def on_rested(self, record: Record) -> None:
         if (due := self._inbox(record).due(self.rules.at_once)) is not None:
-            self.fail("L5", f"{due.key} waits although it has a free place")
+            self.fail("L5", f"{due.key} waits although it has a free slot")
 
     def on_returned(self, record: Record) -> None:
         inbox = self._inbox(record)

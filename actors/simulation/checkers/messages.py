@@ -51,7 +51,7 @@ class Messages(Checker):
         self._compare(record, "was deleted")
         self._holds.pop(record.seat, None)
         self._mailboxes.pop(record.seat, None)
-        for seat, seq in [place for place in self._at if place[0] == record.seat]:
+        for seat, seq in [address for address in self._at if address[0] == record.seat]:
             del self._at[seat, seq]
             self._destroyed[seat, seq] = None
 
@@ -91,10 +91,10 @@ class Messages(Checker):
 
     def _message(self, record: Record) -> Message:
         """Return the record's message. Register it if it is stored but not confirmed yet."""
-        place = record.seat, record.seq
-        if place not in self._at:
+        address = record.seat, record.seq
+        if address not in self._at:
             self._stored(record)
-        return self._at[place]
+        return self._at[address]
 
     def _stored(self, record: Record) -> None:
         """Register a stored message, and fail if its id was stored before.
@@ -176,9 +176,9 @@ class Messages(Checker):
                 self.fail("S6", f"{message.msg} of {seat} is lost")
             elif left is not None and message.gone is not None:
                 self.fail("S6", f"{message.msg} of {seat} was removed and is still there")
-            died = message.dead is not None and audit.letters is not None
-            if died and (seat, message.msg) not in (audit.letters or ()):
+            died = message.dead is not None and audit.dead_letters is not None
+            if died and (seat, message.msg) not in (audit.dead_letters or ()):
                 self.fail("S6", f"{message.msg} of {seat} has no dead letter")
-        for place in retained:
-            if place not in self._at and place not in self._destroyed:
-                self.fail("S6", f"{place[0]} holds {place[1]}, which was never published")
+        for address in retained:
+            if address not in self._at and address not in self._destroyed:
+                self.fail("S6", f"{address[0]} holds {address[1]}, which was never published")

@@ -39,7 +39,7 @@ alone."""
 
 
 def batch_of(partition: Partition) -> Batch:
-    messages = partition.letters
+    messages = partition.messages
     return Batch(
         key=partition.key,
         events=tuple(_event(message) for message in messages),

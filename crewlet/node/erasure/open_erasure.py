@@ -39,7 +39,7 @@ class OpenErasure:
         handle = work.seat.handle
         return handle in self.row.held and (
             has_shared_state(company, handle)
-            or any(self.rewrites_log_of(handle, one) for one in work.partition.letters)
+            or any(self.rewrites_log_of(handle, one) for one in work.partition.messages)
         )
 
 

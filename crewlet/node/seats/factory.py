@@ -168,7 +168,7 @@ class SeatFactory:
         turns wait for it.
         """
         awaited = self._services.runs.programs.triggers(handle)
-        if any(message.id in awaited for message in partition.letters):
+        if any(message.id in awaited for message in partition.messages):
             return nullcontext()
         return self.pace.admit(handle, partition)
 

@@ -87,7 +87,7 @@ class Reflections:
 
     async def _run(self, handle: str, partition: Partition) -> Outcome:
         """Reflect on one finished turn, unless its conversation was erased."""
-        event = event_of(partition.letters[0])
+        event = event_of(partition.messages[0])
         if self._erasures is not None and self._erasures.has_erased(event):
             return Ack()
         running = RunningReflection(handle, turn_id_in(event), self._clock.now())

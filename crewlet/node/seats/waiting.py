@@ -96,13 +96,13 @@ async def waiting_rows(
         ahead = queue[:index]
         # If the seat runs several turns at once, a chat waits only for other chats. A partition's
         # `letters` are its messages.
-        if seat.max_concurrent > 1 and partition.letters[0].is_chat:
-            ahead = [one for one in ahead if one.letters[0].is_chat]
+        if seat.max_concurrent > 1 and partition.messages[0].is_chat:
+            ahead = [one for one in ahead if one.messages[0].is_chat]
         cause = _cause(seat, partition, running, holds, paced_by, is_node_full=node.turns.full)
-        erasure = node.erasures.holding(seat.handle, partition.letters)
+        erasure = node.erasures.holding(seat.handle, partition.messages)
         if erasure is not None and set(holds) <= {"deferred"}:  # it may have caused that one
             cause, ahead = f"{seat.name} waits for {erasure.title}", []
-        for message in partition.letters:
+        for message in partition.messages:
             content = whatever_of(event_of(message))
             yield WaitingRow(
                 event_id=message.id,
@@ -132,10 +132,10 @@ def _cause(
     if holds:
         return _held(seat, holds)
     for code, what in paced_by.items():
-        if code == "rate" or not partition.letters[0].is_chat:
+        if code == "rate" or not partition.messages[0].is_chat:
             return f"{seat.name} waits for {what}"
     if not may_start(partition, running, seat.max_concurrent):
-        names = (_name_of(one.letters[0], partition.letters[0]) for one in running)
+        names = (_name_of(one.messages[0], partition.messages[0]) for one in running)
         return f"{seat.name} is working on {', '.join(dict.fromkeys(names))}"
     return f"the node of {seat.name} runs as many turns as it may" if is_node_full else ""
 

@@ -166,7 +166,7 @@ class DeskNode:
         handle = seat.seat.handle
         fence = partition.fence.revision if partition.fence else 0
         self._offers[handle] = fence, self._store.unread
-        for message in partition.letters:
+        for message in partition.messages:
             now_s = wall_s(self._clock.now())
             self._note("task_offered", seat=handle, msg=self._ids[message.id], sent=now_s)
         return await self._pipeline.run(seat, partition)

@@ -139,7 +139,7 @@ class Pace:
         if seat is None or (rate := self._rates.get(handle)) is None:
             yield None
             return
-        is_chat = partition.letters[0].is_chat  # `letters` are the turn's messages
+        is_chat = partition.messages[0].is_chat
         is_background = seat.background and not is_chat
         limits = [rate.limit]
         if is_background:

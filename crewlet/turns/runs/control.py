@@ -58,7 +58,7 @@ class RunControl:
 
     async def handle(self, partition: Partition) -> Outcome:
         """Handle one message. The question of an unknown run gets a nak: its turn may still run."""
-        (message,) = partition.letters
+        (message,) = partition.messages
         handle = topics.handle_of(message.delivery.mailbox.topic)
         event = event_of(message)
         given = notices.input_of(event)

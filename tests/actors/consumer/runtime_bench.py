@@ -97,7 +97,7 @@ class Bench:
         )
 
     async def run(self, partition: Partition) -> Outcome:
-        self.seen += [(letter.id, letter.delivery.count) for letter in partition.letters]
+        self.seen += [(message.id, message.delivery.count) for message in partition.messages]
         await self.gate.wait()
         return Ack()
 

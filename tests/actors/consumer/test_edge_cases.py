@@ -117,7 +117,7 @@ def test_the_last_batch_options_stay_if_reading_them_raises() -> None:
         bench.options = lambda: told[0]  # IndexError while the list is empty
 
         async def run(partition: Partition) -> Outcome:
-            batches.append(len(partition.letters))
+            batches.append(len(partition.messages))
             return Ack()
 
         async def work(*texts: str) -> list[int]:
@@ -150,8 +150,8 @@ def test_no_command_of_a_large_node_is_dropped() -> None:
         base = AsyncioSystemBase(mailbox_bound=MAILBOX_BOUND)
         base.bind_loop()
         gateway = base.spawn(Gateway, None)
-        for ticket in range(3 * 3500 * 3):
-            base.tell(gateway, RecallBox(ticket))
+        for attachment_id in range(3 * 3500 * 3):
+            base.tell(gateway, RecallBox(attachment_id))
         assert await base.aask(gateway, ListInFlight(), 1) == ()
         await asyncio.sleep(0.01)
         assert base.dead_letters == {}

@@ -53,7 +53,7 @@ class Lives:
 
         async def run(partition: Partition) -> Outcome:
             assert not died.is_set(), "a dead process runs nothing"
-            for letter in partition.letters:
+            for letter in partition.messages:
                 self.ran.append(letter.id)
                 self.counts[letter.id] = letter.delivery.count or 0
             await asyncio.sleep(1)

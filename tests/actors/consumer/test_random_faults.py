@@ -30,7 +30,7 @@ class Company:
         self.calm = False
 
     async def run(self, partition: Partition) -> Outcome:
-        ids = {letter.id for letter in partition.letters}
+        ids = {message.id for message in partition.messages}
         if ids & self.at_it:
             self.wrong.append(f"in two turns at once: {ids & self.at_it}")
         if ids & set(self.done):

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from actors.consumer.leased_mailbox import ISOLATE_AFTER
-from actors.consumer.seat import INBOX, SeatSpec
+from actors.consumer.seat import INBOX
 from actors.delivery import MAX_DELIVERIES, Ack, Nak, ReceivedMessage
 from actors.machines import signals
 from actors.machines.retry_policy import PROCESS_DIED
@@ -54,13 +54,16 @@ class Processes:
         self.client = self.broker.client(f"n{self.epoch}")
         self.crashed = asyncio.Event()
         await self.client.start()
-        seats = [
-            SeatSpec(seat, *(ConsumerSpec(box, read, self.run) for box in mailboxes(seat)))
-            for seat in self.seats
-        ]
-        spec = NodeSpec(self.wrap(self.client), seats, epoch=self.epoch)
+        spec = NodeSpec(self.wrap(self.client), epoch=self.epoch)
         self.runtime = SeatRuntime(spec, clock=LoopClock(asyncio.get_running_loop()))
         await self.runtime.start()
+        await asyncio.gather(*map(self.attach, self.seats))
+
+    async def attach(self, seat):
+        names = (INBOX, "control", "reflect")
+        await self.runtime.consumer(seat, *names)
+        for name, box in zip(names, mailboxes(seat), strict=True):
+            await self.runtime.attach(seat, name, ConsumerSpec(box, read, self.run))
 
     async def kill(self):
         self.client.crash()

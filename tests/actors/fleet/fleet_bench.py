@@ -218,7 +218,7 @@ class Fleet:
                 row = self.table.rows["seat:" + handle]
                 if row.revision != partition.fence.revision:
                     raise Fenced(f"{handle} is at another revision")
-                for message in partition.letters:
+                for message in partition.messages:
                     assert message.id not in self.completed
                     self.completed[message.id] = node
             return outcome

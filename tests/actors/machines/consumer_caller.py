@@ -207,10 +207,10 @@ class Caller:
                 assert not self.braked, "a stopped consumer starts no handler"
                 assert self.run is None, "one handler at a time"
                 assert not self.unsettled, "nothing starts before requeues are confirmed"
-                assert {one.key for one in partition.letters} == {partition.key}
+                assert {one.key for one in partition.messages} == {partition.key}
                 self._begin_batch()
-                assert set(partition.letters) <= set(self._batch)
-                self._known([one.delivery for one in partition.letters])
+                assert set(partition.messages) <= set(self._batch)
+                self._known([one.delivery for one in partition.messages])
                 self.run = effect
                 self.ran.append(partition)
             case signals.Abandon(number=number):
@@ -260,5 +260,5 @@ class Caller:
     def _in_order(self, settled: list[int]) -> None:
         """Check that messages settled together are in partition order, the current batch first."""
         parts = [*partitions(self._batch), *partitions(self._collected)]
-        order = [one.delivery.position for part in parts for one in part.letters]
+        order = [one.delivery.position for part in parts for one in part.messages]
         assert settled == [position for position in order if position in settled]

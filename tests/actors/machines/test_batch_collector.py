@@ -15,7 +15,7 @@ def caller() -> Caller:
 
 
 def sizes(caller: Caller) -> list[int]:
-    return [len(partition.letters) for partition in caller.ran]
+    return [len(partition.messages) for partition in caller.ran]
 
 
 # -- the linger -----------------------------------------------------------------------
@@ -218,5 +218,5 @@ def test_the_batch_collector_without_a_consumer() -> None:
     assert collector.next_pull(10.0) == Pull(2, 0.0)
     collector.add([received(2), received(3)], 10.0, BatchOptions(max_batch=3))
     assert collector.next_pull(10.0) is None
-    assert [len(partition.letters) for partition in collector.take()] == [3]
+    assert [len(partition.messages) for partition in collector.take()] == [3]
     assert (collector.take_all(), collector.first_pull()) == ([], Pull(3, IDLE_WAIT_S))

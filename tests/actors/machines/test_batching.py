@@ -27,14 +27,16 @@ def age(one: ReceivedMessage) -> float:
 def test_any_batch_is_partitioned_and_ordered(specs: list[tuple[str, int | None]]) -> None:
     batch = batch_of(specs)
     made = partitions(batch)
-    messages = [one for partition in made for one in partition.letters]
+    messages = [one for partition in made for one in partition.messages]
     assert sorted(one.delivery.position for one in messages) == list(range(len(batch)))
     assert len({partition.key for partition in made}) == len(made)
     for partition in made:
-        assert {one.key for one in partition.letters} == {partition.key}
-        order = [(age(one), one.delivery.position) for one in partition.letters]
+        assert {one.key for one in partition.messages} == {partition.key}
+        order = [(age(one), one.delivery.position) for one in partition.messages]
         assert order == sorted(order)
-    heads = [(age(partition.letters[0]), first_arrival(batch, partition.key)) for partition in made]
+    heads = [
+        (age(partition.messages[0]), first_arrival(batch, partition.key)) for partition in made
+    ]
     assert heads == sorted(heads)
 
 
@@ -64,7 +66,7 @@ def test_missing_timestamps_sort_last_and_ties_keep_arrival_order() -> None:
 def test_messages_in_a_partition_are_sorted_by_timestamp() -> None:
     specs: list[tuple[str, int | None]] = [("a", 3), ("a", None), ("a", 1), ("a", 1)]
     (partition,) = partitions(batch_of(specs))
-    assert [one.delivery.position for one in partition.letters] == [2, 3, 0, 1]
+    assert [one.delivery.position for one in partition.messages] == [2, 3, 0, 1]
 
 
 def test_an_empty_batch_has_no_partitions() -> None:

@@ -65,7 +65,7 @@ def test_an_unreadable_message_is_dropped_and_the_others_run(caller: Caller) -> 
     caller.pulled(received(1))
     effects = caller.pulled(received(3), spoiled=[spoiled])
     assert effects[0] == signals.Discard(((spoiled, Done()),))
-    assert [one.delivery.position for one in caller.ran[0].letters] == [1, 3]
+    assert [one.delivery.position for one in caller.ran[0].messages] == [1, 3]
 
 
 @pytest.mark.certifies(46)
@@ -87,7 +87,7 @@ def test_a_failed_pull_during_collection_runs_the_partial_batch(caller: Caller) 
     caller.attach(SLOW)
     caller.pulled(received(1))
     caller.pull_failed()
-    assert [len(partition.letters) for partition in caller.ran] == [1]
+    assert [len(partition.messages) for partition in caller.ran] == [1]
 
 
 # -- dispatch -------------------------------------------------------------------------

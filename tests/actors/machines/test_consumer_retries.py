@@ -65,7 +65,7 @@ def test_a_message_beyond_the_limit_is_discarded(
     assert delivery == exhausted.delivery and verdict == Dead(PROCESS_DIED)
     assert "process" in PROCESS_DIED
     caller.pulled(received(2, count=MAX_DELIVERIES))
-    assert caller.ran[0].letters == (received(2, count=MAX_DELIVERIES),), (
+    assert caller.ran[0].messages == (received(2, count=MAX_DELIVERIES),), (
         "the 25th delivery is still a run"
     )
 
@@ -75,7 +75,7 @@ def test_messages_beyond_the_limit_are_discarded_from_a_batch_and_under_a_hold(
     caller: Caller,
 ) -> None:
     caller.probed(received(1), received(2, count=MAX_DELIVERIES + 5))
-    assert [one.delivery.position for one in caller.ran[0].letters] == [1]
+    assert [one.delivery.position for one in caller.ran[0].messages] == [1]
     caller.ended()
     caller.step(signals.Hold("run"))
     caller.pulled(received(3, count=MAX_DELIVERIES + 1), received(4))
@@ -107,7 +107,7 @@ def test_failures_of_a_dead_letter_are_forgotten(caller: Caller) -> None:
 def test_a_partition_states_the_smallest_headroom_of_its_messages(caller: Caller) -> None:
     caller.probed(received(1, count=3), received(2, count=MAX_DELIVERIES), received(3, count=None))
     partition = caller.ran[0]
-    assert [one.headroom for one in partition.letters] == [MAX_DELIVERIES - 3, 0, None]
+    assert [one.headroom for one in partition.messages] == [MAX_DELIVERIES - 3, 0, None]
     assert (partition.headroom, partition.attempt) == (0, MAX_DELIVERIES)
 
 

@@ -114,7 +114,7 @@ def describe(effect: signals.Effect) -> str:
         case signals.Recall():
             return "recall the pull"
         case signals.Run(number=number, partition=partition):
-            positions = " ".join(str(one.delivery.position) for one in partition.letters)
+            positions = " ".join(str(one.delivery.position) for one in partition.messages)
             return f"run {number}: {partition.key} with {positions}"
         case signals.Abandon(number=number):
             return f"abandon run {number}"

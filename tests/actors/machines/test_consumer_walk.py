@@ -90,7 +90,7 @@ class Walk(RuleBasedStateMachine):
     @rule(outcome=OUTCOMES, most=st.integers(0, 3))
     def end_a_part_of_the_run(self, outcome: Outcome, most: int) -> None:
         assert self.caller.run is not None
-        messages = self.caller.run.partition.letters
+        messages = self.caller.run.partition.messages
         self.caller.ended(PartialOutcome(tuple(one.id for one in messages[::-1][:most]), outcome))
 
     @precondition(lambda self: self.caller.abandoned)

@@ -61,7 +61,7 @@ def partition_is_sorted_by_arrival(patch: Patches) -> None:
         drain = list(drain)
         place = {message.id: at for at, message in enumerate(drain)}
         return [
-            Partition(one.key, tuple(sorted(one.letters, key=lambda message: place[message.id])))
+            Partition(one.key, tuple(sorted(one.messages, key=lambda message: place[message.id])))
             for one in partitions(drain)
         ]
 

@@ -19,8 +19,8 @@ def _judged_as(patch: Patches, **fields: Any) -> None:
     may_start = next_turn.may_start
 
     def misjudged(partition: Any, running: Any, at_once: int) -> bool:
-        first = structs.replace(partition.letters[0], **fields)
-        return may_start(structs.replace(partition, letters=(first,)), running, at_once)
+        first = structs.replace(partition.messages[0], **fields)
+        return may_start(structs.replace(partition, messages=(first,)), running, at_once)
 
     patch.set(next_turn, "may_start", misjudged)
 

@@ -79,7 +79,7 @@ def ack_before_completion(patch: Patches) -> None:
     run_next = Consumer._run_next
 
     def eager(machine: Consumer) -> None:
-        messages = machine._waiting[0].letters
+        messages = machine._waiting[0].messages
         done = tuple((message.delivery, Done()) for message in messages)
         machine._do(signals.Settle(done, confirmed=False))
         run_next(machine)
@@ -168,7 +168,7 @@ def unreadable_message_stays_in_flight(patch: Patches) -> None:
     without = Consumer._runnable_messages
 
     def forgetful(machine: Consumer, given: signals.Pulled) -> Any:
-        return without(machine, signals.Pulled(given.letters, given.now, given.options))
+        return without(machine, signals.Pulled(given.messages, given.now, given.options))
 
     patch.set(Consumer, "_runnable_messages", forgetful)
 

@@ -31,7 +31,7 @@ def m2_ack_before_completion(patch: Patches) -> None:
     run_next = Consumer._run_next
 
     def eager(machine: Consumer) -> None:
-        messages = machine._waiting[0].letters
+        messages = machine._waiting[0].messages
         done = tuple((message.delivery, Done()) for message in messages)
         machine._do(signals.Settle(done, confirmed=False))
         run_next(machine)

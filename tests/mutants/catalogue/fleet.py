@@ -37,8 +37,9 @@ def m1_completion_without_fence(patch: Patches) -> None:
         fence: Fence | None = None,
         result: Any = None,
         instead: Any = None,
+        root: Any = None,
     ) -> None:
-        results = {"result": result, "instead": instead}
+        results = {"result": result, "instead": instead, "root": root}
         await record(ledger, seat, event_ids, turn_id=turn_id, node=node, at=at, **results)
 
     patch.set(Ledger, "record", unfenced)
@@ -86,13 +87,13 @@ def m4_put_instead_of_cas(patch: Patches) -> None:
 @TIER.fault(seeds("S1", "lease", 2), lines=(272,))
 def m5_epoch_of_a_seat_stays(patch: Patches) -> None:
     """A seat keeps its epoch when its owner changes, so two owners have the same epoch."""
-    claim = handoffs.claimed_lease
+    claim = handoffs.acquired_lease
 
     def stays(handle: str, row: Lease | None, *, owner: str, node: str, session: int) -> Lease:
         made = claim(handle, row, owner=owner, node=node, session=session)
         return made if row is None else replace(made, epoch=row.epoch)
 
-    patch.set(handoffs, "claimed_lease", stays)
+    patch.set(handoffs, "acquired_lease", stays)
 
 
 @TIER.fault(seeds("S1", "lease", 2), lines=(272,))

@@ -73,8 +73,8 @@ def settlement_is_tried_once(patch: Patches) -> None:
 def old_incarnation_is_not_cleared(patch: Patches) -> None:
     """A failed consumer restarts, and its earlier deliveries stay in flight for 30 minutes."""
 
-    def at_once(actor: Gateway, wanted: ClearIncarnation, sender: Address) -> None:
-        actor.tell(sender, IncarnationCleared(wanted.life, wanted.owner or sender))
+    def at_once(actor: Gateway, request: ClearIncarnation, sender: Address) -> None:
+        actor.tell(sender, IncarnationCleared(request.incarnation, request.owner or sender))
 
     patch.handler(Gateway, "on_clear", at_once)
 
@@ -86,8 +86,8 @@ def old_incarnation_is_not_cleared(patch: Patches) -> None:
 def dead_owner_is_not_reclaimed(patch: Patches) -> None:
     """The in-flight messages of a killed node return only when their ack window ends."""
 
-    async def attach(actor: Gateway, wanted: Any) -> Attachment:
-        return await actor._broker.attach(wanted.mailbox, wanted.epoch)
+    async def attach(actor: Gateway, request: Any) -> Attachment:
+        return await actor._broker.attach(request.mailbox, request.epoch)
 
     patch.set(Gateway, "_attach", attach)
 

@@ -80,7 +80,7 @@ def headroom_folded_by_max(patch: Patches) -> None:
     """
 
     def largest(partition: Partition) -> int | None:
-        stated = [one.headroom for one in partition.letters if one.headroom is not None]
+        stated = [one.headroom for one in partition.messages if one.headroom is not None]
         return max(stated) if stated else None
 
     patch.set(Partition, "headroom", property(largest))

@@ -5,7 +5,7 @@ from datetime import datetime
 from typing import Any
 
 from actors.fleet.lease import SEAT, SeatLease
-from actors.fleet.local_seat import claimed_lease
+from actors.fleet.local_seat import acquired_lease
 from actors.ports import BrokerError
 from crewlet.node import reconcile, retire
 from crewlet.node.retire import OWNER, Retirement
@@ -92,7 +92,7 @@ def retired_while_it_is_worked(patch: Patches) -> None:
 
     async def taken(retirement: Retirement, handle: str, lease: SeatLease) -> Any:
         name, row = retirement._core.node_id, retirement._cache.row(SEAT + handle)
-        claimed = claimed_lease(
+        claimed = acquired_lease(
             handle, row, owner=name + OWNER, node=name, session=lease.session_epoch
         )
         try:

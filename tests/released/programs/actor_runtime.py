@@ -7,7 +7,6 @@ from support import raises, until
 from thespian.actors import Actor as ThespianActor
 from thespian.actors import ActorSystem
 
-from actors.consumer.seat import SeatSpec
 from actors.delivery import (
     MAX_DELIVERIES,
     Ack,
@@ -160,9 +159,13 @@ async def seat_runtime():
     for box in (*boxes, jobs):
         await broker.ensure(box)
     consumed = [ConsumerSpec(box, read, run, lambda: BatchOptions(max_batch=10)) for box in boxes]
-    spec = NodeSpec(broker=broker, seats=[SeatSpec("dev", *consumed, holds=("mine",))])
-    runtime = SeatRuntime(spec, clock=None, seed=1, on_failure=seen.append)
-    assert await runtime.start() == 1
+    runtime = SeatRuntime(NodeSpec(broker=broker), clock=None, seed=1, on_failure=seen.append)
+    assert await runtime.start() == 0
+    names = ("inbox", "control", "reflect")
+    await runtime.consumer("dev", *names)
+    await runtime.brake("dev", "inbox", signals.Hold("mine"))
+    for name, spec in zip(names, consumed, strict=True):
+        await runtime.attach("dev", name, spec)
 
     await send(boxes[0], "a1")
     await send(boxes[0], "a2")

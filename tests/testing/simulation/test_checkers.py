@@ -447,8 +447,8 @@ AUDITS: list[tuple[list[Line], Audit, list[str]]] = [
     ([*published(1), at(5.0, "delete", seat="dev", pos=1)], Audit(), []),
     ([at(1.0, "command", seat="dev", msg="c1")], Audit(), ["S21"]),
     (DIED, Audit(), []),
-    (DIED, Audit(letters=frozenset({("dev", "m1")})), []),
-    (DIED, Audit(letters=frozenset()), ["S6"]),
+    (DIED, Audit(dead_letters=frozenset({("dev", "m1")})), []),
+    (DIED, Audit(dead_letters=frozenset()), ["S6"]),
 ]
 
 
