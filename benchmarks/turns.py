@@ -21,7 +21,7 @@ import nats
 import psutil
 from msgspec import structs
 
-from actors.consumer.leased_mailbox import REMOVE_EVERY_S
+from actors.consumer.leased_mailbox import MOST_PURGE_ROUNDS, REMOVE_EVERY_S
 from benchmarks import load, syncs
 from benchmarks.cluster import open_servers
 from benchmarks.hooks import Webhooks
@@ -35,7 +35,7 @@ from benchmarks.rows import percentile
 TTL_S: Final = 20.0
 PLACED_S: Final = 120.0
 
-PURGED_S: Final = REMOVE_EVERY_S + 0.2
+PURGED_S: Final = MOST_PURGE_ROUNDS * REMOVE_EVERY_S + 0.2
 
 ONE_NODE: Final = "crewlet, 1 node"
 NODES: Final = {ONE_NODE: 1, "crewlet, 3 nodes, R3": 3}

@@ -12,6 +12,7 @@ from crewlet import topics
 from crewlet.broker.coordination.store import LEASES, LEDGER
 from crewlet.broker.jetstream import topic_groups
 from crewlet.broker.memory import MemoryBroker
+from crewlet.broker.memory.mailbox import MemoryMailbox
 from tests.broker.real import eventually, serving, started, until
 
 INBOX = topics.inbox_of("dev")
@@ -115,3 +116,31 @@ def test_a_busy_inbox_is_purged_once_a_second_and_a_last_attempt_at_once(limit, 
             assert [*sizes, broker.find(INBOX).size] == [0, left, 0]
 
     run_virtual(main)
+
+
+@pytest.mark.certifies(284)
+def test_many_busy_inboxes_are_purged_less_often_and_each_within_five_seconds(monkeypatch):
+    boxes = [topics.inbox_of(f"s{number}") for number in range(60)]
+    purges = []
+    remove = MemoryMailbox.remove
+    monkeypatch.setattr(MemoryMailbox, "remove", lambda *args: purges.append(remove(*args)))
+
+    async def main():
+        broker = MemoryBroker()
+
+        async def work(client, mailbox):
+            await client.ensure(mailbox)
+            attachment = await client.attach(mailbox, 1)
+            for number in range(75):
+                await client.publish(mailbox.topic, b"", message_id=f"{mailbox.topic}{number}")
+                client.say([(one, Done()) for one in await client.fetch(attachment, 1, 1.0)])
+                await asyncio.sleep(0.4)
+                assert broker.find(mailbox).size <= 14
+            await asyncio.sleep(5)
+            assert broker.find(mailbox).size == 0
+
+        async with started(broker.client("a")) as client:
+            await asyncio.gather(*(work(client, mailbox) for mailbox in boxes))
+
+    run_virtual(main)
+    assert 60 * 6 <= len(purges) <= 60 * 10  # once a second would make 60 * 30
