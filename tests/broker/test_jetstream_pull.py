@@ -340,9 +340,9 @@ def test_pulls_that_expire_together_are_renewed_in_one_write(
             await until(lambda: all(pull._number >= 2 for pull in pulls))
             before = sum(pull._number for pull in pulls)
             transport, writes = client._connection._client._transport, []
-            plain = transport.writelines
+            plain = transport.write
             monkeypatch.setattr(
-                transport, "writelines", lambda data: (writes.append(len(data)), plain(data))
+                transport, "write", lambda data: (writes.append(data.count(b"PUB ")), plain(data))
             )
             await until(lambda: all(pull._number >= 6 for pull in pulls))
             sent = sum(pull._number for pull in pulls) - before

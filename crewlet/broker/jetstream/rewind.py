@@ -257,14 +257,19 @@ class CheckedApi(Api):
                 seen.written, seen.write_id = answer["seq"], (headers or {}).get(ID_HEADER, "")
         return answer
 
-    async def _request(
+    def _request(
+        self, subject: str, body: bytes, wait_s: float, headers: Mapping[str, str] | None
+    ) -> Awaitable[NatsMessage]:
+        if self._detector.trusted and self._connection.connected and not self.outdated:
+            return super()._request(subject, body, wait_s, headers)
+        return self._request_after_check(subject, body, wait_s, headers)
+
+    async def _request_after_check(
         self, subject: str, body: bytes, wait_s: float, headers: Mapping[str, str] | None
     ) -> NatsMessage:
-        if not (self._detector.trusted and self._connection.connected):
-            loop = asyncio.get_running_loop()
-            deadline = loop.time() + wait_s
-            await self._detector.wait(wait_s)
-            wait_s = max(0.001, deadline - loop.time())
+        loop = asyncio.get_running_loop()
+        deadline = loop.time() + wait_s
+        await self._detector.wait(wait_s)
         if self.outdated:
             raise StoreUnavailable("the broker went back in time during this request; try again")
-        return await super()._request(subject, body, wait_s, headers)
+        return await super()._request(subject, body, max(0.001, deadline - loop.time()), headers)

@@ -5,7 +5,7 @@ import base64
 import contextlib
 import random
 import time
-from collections.abc import AsyncIterator, Iterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Iterator, Mapping
 from datetime import datetime
 from typing import Any, Final
 
@@ -106,34 +106,30 @@ class Api:
     ) -> dict[str, Any]:
         """The decoded reply. A request that certainly had no effect (no responder, no leader) is
         repeated until the deadline."""
-        with self._connection.silences.watching(subject):
-            return await self._until_served(subject, body, headers, wait_s)
-
-    async def _until_served(
-        self, subject: str, body: bytes, headers: Mapping[str, str] | None, wait_s: float
-    ) -> dict[str, Any]:
         deadline = time.monotonic() + wait_s
-        while True:
-            left_s = max(0.001, deadline - time.monotonic())
-            try:
-                answer = await self._request(subject, body, left_s, headers)
-                return decoded(answer.data)
-            except (NoResponders, ApiError) as error:
-                if isinstance(error, ApiError) and error.code not in _NO_LEADER:
-                    raise
-                pause_s = random.uniform(*AGAIN_S)  # noqa: S311
-                if time.monotonic() + pause_s >= deadline:
-                    if isinstance(error, NoResponders):
+        with self._connection.silences.watching(subject):
+            while True:
+                try:
+                    answer = await self._request(subject, body, max(0.001, wait_s), headers)
+                    return decoded(answer.data)
+                except (NoResponders, ApiError) as error:
+                    if isinstance(error, ApiError) and error.code not in _NO_LEADER:
                         raise
-                    raise NoAnswer(f"the broker cannot serve this request now: {error}") from error
+                    pause_s = random.uniform(*AGAIN_S)  # noqa: S311
+                    if time.monotonic() + pause_s >= deadline:
+                        if isinstance(error, NoResponders):
+                            raise
+                        text = f"the broker cannot serve this request now: {error}"
+                        raise NoAnswer(text) from error
                 await asyncio.sleep(pause_s)
+                wait_s = deadline - time.monotonic()
 
-    async def _request(
+    def _request(
         self, subject: str, body: bytes, wait_s: float, headers: Mapping[str, str] | None
-    ) -> NatsMessage:
+    ) -> Awaitable[NatsMessage]:
         if self.group is not None:
-            return await self.group.request(subject, body, wait_s, headers)
-        return await self._connection.request(subject, body, wait_s=wait_s, headers=headers)
+            return self.group.request(subject, body, wait_s, headers)
+        return self._connection.request(subject, body, wait_s=wait_s, headers=headers)
 
     def on_delivery(self, stream: str, sequence: int, receipt: str) -> None:
         """Called by a watch for each message. `rewind.CheckedApi` uses this and `on_gap`."""

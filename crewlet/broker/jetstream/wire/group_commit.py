@@ -9,7 +9,7 @@ import asyncio
 import copy
 import math
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Mapping, Sequence
 from itertools import takewhile
 from typing import Final, NamedTuple
 
@@ -60,19 +60,21 @@ class GroupCommit:
     def is_slow(self) -> bool:
         return self._read_s + SLOW_S < self._write_s < math.inf
 
-    async def request(
+    def request(
         self, subject: str, body: bytes, wait_s: float, headers: Mapping[str, str] | None
-    ) -> NatsMessage:
+    ) -> Awaitable[NatsMessage]:
         """See `NatsConnection.request`."""
         stream = headers and BATCH not in headers and names.stream_of_turn_write(subject)
         # A queue is kept until it is empty, so that no write overtakes another.
         if not stream or not (self.is_slow or stream in self._queues):
-            return await self._timed(subject, body, wait_s, headers)
+            return self._timed(subject, body, wait_s, headers)
+        return self._queued(stream, Message(subject, body, headers or {}), wait_s)
+
+    async def _queued(self, stream: str, message: Message, wait_s: float) -> NatsMessage:
         if stream not in self._queues:
             self._queues[stream] = []
             self._tasks.start(self._write_all(stream))
         answer: asyncio.Future[NatsMessage] = asyncio.get_running_loop().create_future()
-        message = Message(subject, body, headers or {})
         self._queues[stream].append(_Write(message, time.monotonic() + wait_s, answer))
         try:
             async with asyncio.timeout(wait_s):

@@ -7,9 +7,11 @@ which needs no person. `actors.retry.level_of` keeps their errors out of the war
 import math
 import re
 import time
-from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, contextmanager
+from collections.abc import Callable
+from contextlib import AbstractContextManager
 from typing import Final
+
+from msgspec import Struct
 
 from actors.ports import Unavailable
 from crewlet.broker.logs import NoQuorum
@@ -39,22 +41,13 @@ class Silences:
         self._may_be_electing = may_be_electing
         self._since: dict[str, float] = {}
 
-    @contextmanager
-    def watching(self, subject: str) -> Iterator[None]:
+    def watching(self, subject: str) -> AbstractContextManager[None]:
         """Set `is_brief` on the error of a request that has been unanswered for under ELECTION_S.
 
         Only NoAnswer and NoLeader fit an election. Any other end of the block is an answer, also a
         refusal, unless the block is cancelled.
         """
-        try:
-            yield
-        except (NoAnswer, NoLeader) as error:
-            error.is_brief = self._silent_s(subject) < ELECTION_S and self._may_be_electing()
-            raise
-        except Exception:
-            self._answered(subject)
-            raise
-        self._answered(subject)
+        return _Watching(self, subject)
 
     def watching_topic(self, verb: str, topic: str) -> AbstractContextManager[None]:
         """`watching` for work that can fail for one topic while its stream serves others."""
@@ -66,9 +59,24 @@ class Silences:
             self._since.setdefault(target, now)
         return now - self._since.get(target, -math.inf)
 
-    def _answered(self, subject: str) -> None:
-        if self._since:
+    def ended(self, subject: str, error: BaseException | None) -> None:
+        if isinstance(error, (NoAnswer, NoLeader)):
+            error.is_brief = self._silent_s(subject) < ELECTION_S and self._may_be_electing()
+        elif self._since and (error is None or isinstance(error, Exception)):
             self._since.pop(_target_of(subject), None)
+
+
+class _Watching(Struct):
+    """Each request has one, and a generator would cost three times as much."""
+
+    silences: Silences
+    subject: str
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
+        self.silences.ended(self.subject, error)
 
 
 def _target_of(subject: str) -> str:

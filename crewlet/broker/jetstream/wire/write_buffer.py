@@ -62,7 +62,7 @@ def take_back_verdicts(client: Client, stream: str, consumer: str) -> None:
 def write(client: Client) -> None:
     """Write the whole buffer now, in one step as nats-py's flusher does, so the order is kept."""
     if client._pending_data_size > 0 and client._transport is not None:
-        client._transport.writelines(client._pending[:])
+        client._transport.write(b"".join(client._pending))
         client._pending = []
         client._pending_data_size = 0
 
