@@ -129,10 +129,11 @@ def test_a_server_that_dies_with_a_batch_confirms_none_and_a_repeat_stores_each_
                 results = await send_all(client, TEXTS)
             assert all(isinstance(one, Unavailable) for one in results)
             await real.restart()
-            while any(isinstance(one, Unavailable) for one in await send_all(client, TEXTS)):
-                await asyncio.sleep(0.1)
-            stored = [one.body.decode() for one in await client.peek(DEV, 100)]
-            assert sorted(stored) == sorted(TEXTS)
+            for text in TEXTS:  # a send that has failed keeps its place only if the next one waits
+                while isinstance((await send_all(client, [text]))[0], Unavailable):
+                    await asyncio.sleep(0.1)
+            assert all(one.duplicate for one in await send_all(client, TEXTS))
+            assert [one.body.decode() for one in await client.peek(DEV, 100)] == TEXTS
 
     asyncio.run(play())
 
