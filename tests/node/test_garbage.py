@@ -1,4 +1,4 @@
-"""Full garbage collections run on a timer, not when many objects are created."""
+"""Full garbage collections run on a timer, and a turn leaves nothing for them."""
 
 import asyncio
 import gc
@@ -9,6 +9,8 @@ import pytest
 from crewlet.company import parse_company
 from crewlet.node.garbage import EVERY_S, NEVER, YOUNG, collected_seldom, thresholds_for
 from crewlet.testing import run_virtual
+from crewlet.turns.context import node_context
+from tests.turns.durable.shop import play
 
 
 def full() -> int:
@@ -28,6 +30,7 @@ def test_many_new_objects_trigger_no_full_collection() -> None:
             for _ in range(40):
                 kept.append([[number] for number in range(20_000)])
             assert full() == began
+            gc.collect(0)  # a collection inside the next line would age one of its cycles
             young = [weakref.ref(Cycle()) for _ in range(100)]
             made = [[number] for number in range(2 * YOUNG[0])]
             assert all(ref() is None for ref in young)
@@ -77,3 +80,24 @@ def test_the_previous_gc_settings_are_restored() -> None:
             assert gc.get_threshold() == before and gc.get_freeze_count() == 0
 
     run_virtual(main, seed=1)
+
+
+@pytest.mark.certifies(4050)
+def test_a_finished_turn_is_freed_without_a_collection() -> None:
+    made = []
+
+    async def handler(shop, turn):
+        shop.turns.clear()
+        made.extend(map(weakref.ref, (node_context(turn), asyncio.current_task())))
+
+    async def test(shop):
+        gc.disable()
+        try:
+            for number in range(3):
+                await shop.far.request("dev", "hello", id=str(number))
+            await asyncio.sleep(10)
+            assert [ref() for ref in made[:4]] == [None] * 4
+        finally:
+            gc.enable()
+
+    play(handler, test)
