@@ -13,12 +13,11 @@ from crewlet.company.keys import COMPANY_SECTIONS
 from crewlet.company.node_file import NODE_SECTIONS
 from crewlet.company.sections.integrations import VENDORS
 from crewlet.company.sections.program import PROGRAM
-from tests.company.reference import table
+from tests.company.reference import SECTIONS, table
 
 ROOT = Path(__file__).parents[2]
 GUIDE = ROOT / "docs" / "reference" / "company.md"
 SECRET = {"CREWLET_GITHUB_SECRET": "s"}
-SECTIONS = {**COMPANY_SECTIONS, **NODE_SECTIONS}
 
 
 def test_the_demo_is_five_seats_in_two_units_with_a_human_lead() -> None:
@@ -44,7 +43,7 @@ def test_the_example_is_the_demo() -> None:
 @pytest.mark.parametrize("name", SECTIONS)
 def test_the_guide_lists_every_key_as_specified(name: str) -> None:
     guide = GUIDE.read_text(encoding="utf-8")
-    assert f"<!-- keys: {name} -->\n{table(SECTIONS[name])}\n" in guide + "\n"
+    assert f"<!-- keys: {name} -->\n{table(name)}\n" in guide + "\n"
     assert f"# {name}\n" in guide  # what `below` links to
 
 

@@ -1,7 +1,8 @@
-"""Generates the reference of commands, routes and Python names: `make reference`."""
+"""Generates the reference of commands, routes, keys and Python names: `make reference`."""
 
 import inspect
 import textwrap
+from annotationlib import Format
 from importlib import import_module
 from pathlib import Path
 
@@ -13,12 +14,16 @@ from crewlet.turns.contract.artifact_client import ArtifactClient, DataClient
 from crewlet.turns.contract.page_client import PageClient
 from crewlet.turns.contract.work_client import WorkClient
 from tests.cli.test_guide import commands
+from tests.company import reference as company
 from tests.docs.public import LISTED, public_names
 from tests.storage.statelog.served import USING, on_fleet
 
 FOLDER = Path(__file__).parents[2] / "docs" / "reference"
 GENERATED = "`make reference` generates this page from the code."
 SHARED_OPTIONS = ("output", "data", "on")
+READ_PARAMETERS = ("read_level", "min_position", "max_lag_seconds", "max_lag_seq")
+READ_OPTIONS = tuple(f"--{name.replace('_', '-')}" for name in READ_PARAMETERS)
+READS = "[read options](state-logs.md#levels)"
 METHODS = {
     "turn": Turn,
     "turn.work": WorkClient,
@@ -53,20 +58,36 @@ def commands_page():
         "# Command reference\n",
         f"{GENERATED} [The command line](command-line.md) has the output",
         "formats, the exit codes, and the shared options `-o`, `--data` and `--on`.\n",
+        f"The {READS} of a command say how fresh its answer must be. They are",
+        f"{', '.join(f'`{name}`' for name in READ_OPTIONS)}.",
+        "`--op-id` [repeats a write](state-logs.md#writes) whose outcome was unknown.\n",
     ]
     for name, command in sorted(commands(app)):
         context = click.Context(command)
         usage = " ".join(["crewlet", name, *command.collect_usage_pieces(context)[1:]])
-        lines += [f"## {name}\n", f"    {usage}\n", *paragraphs(command.help)]
+        names = {one for option in command.params for one in option.opts}
+        usage += " [READ OPTIONS]" * (set(READ_OPTIONS) <= names)
+        usage += " [--op-id ID]" * ("--op-id" in names)
+        shown = {*(f"--{one}" for one in SHARED_OPTIONS), "--op-id"}
+        shown |= set(READ_OPTIONS) if set(READ_OPTIONS) <= names else set()
+        lines += [f"## {name}\n"]
+        lines += [f"    {usage}\n"] if usage != f"crewlet {name}" else []
+        lines += paragraphs(command.help)
         options = [
             (f"`{record[0]}`", first_paragraph(record[1]))
             for option in command.params
-            if not {f"--{one}" for one in SHARED_OPTIONS} & set(option.opts)
+            if not shown & set(option.opts)
             and isinstance(option, click.Option)
             and (record := option.get_help_record(context))
         ]
         lines += table(("Option", "Meaning"), options) if options else []
     return lines
+
+
+def query(names):
+    if set(READ_PARAMETERS) <= set(names):
+        return ", ".join([*(f"`{one}`" for one in names if one not in READ_PARAMETERS), READS])
+    return ", ".join(f"`{one}`" for one in names)
 
 
 def routes_page():
@@ -84,7 +105,7 @@ def routes_page():
             f"`{method.upper()} {path}`",
             one.get("description", "").removeprefix("Needs the role ").rstrip("."),
             one["summary"],
-            ", ".join(f"`{it['name']}`" for it in one.get("parameters", ()) if it["in"] == "query"),
+            query([it["name"] for it in one.get("parameters", ()) if it["in"] == "query"]),
         )
         for path, methods in sorted(paths.items())
         for method, one in methods.items()
@@ -117,18 +138,34 @@ def call(function):
             default = ...
         return parameter.replace(annotation=parameter.empty, default=default)
 
-    parameters = list(inspect.signature(function).parameters.values())[1:]
+    signature = inspect.signature(function, annotation_format=Format.STRING)
+    parameters = list(signature.parameters.values())[1:]
     return str(inspect.Signature(map(plain, parameters))).replace("Ellipsis", "...")
 
 
 def is_public(name, member):
     """A name in the docs must keep working, so the node's own members stay out."""
     if name == "node":
+        if hasattr(Client, member):
+            return False
         guides = (page.read_text() for page in (FOLDER.parent / "guide").glob("*.md"))
-        return member in ("start", "stop", "stream", "url", "company") or any(
+        return member in ("start", "stop", "url", "company") or any(
             f"node.{member}" in text for text in guides
         )
-    return (name, member) not in (("turn", "at"), ("turn", "desk"))
+    is_blocking = name == "turn" and member.endswith("_blocking")
+    return not is_blocking and (name, member) not in (("turn", "at"), ("turn", "desk"))
+
+
+def notes():
+    """Return a line for each kind of member that would only repeat another row."""
+    blocking = [one for one in dir(Turn) if one[0] != "_" and hasattr(Turn, f"{one}_blocking")]
+    calls = [one for one in dir(Client) if not one.startswith("_") and hasattr(Node, one)]
+    return {
+        "turn": "A handler that runs in a thread adds `_blocking` to these members of `turn`, and "
+        f"does not await them: {', '.join(f'`{one}`' for one in blocking)}.\n",
+        "node": "A `Node` also has these calls of the [client](#client), as `AsyncClient` has "
+        f"them: {', '.join(f'`{one}`' for one in calls)}.\n",
+    }
 
 
 def members(name, kind):
@@ -148,12 +185,13 @@ def python_page():
         "# Python reference\n",
         f"{GENERATED} [The turn](turn.md) has the",
         "fields of a turn, and [Python names](names.md) what stays stable. Await each call of",
-        "`turn.work` and `turn.pages`; in a thread, use their `_blocking` forms.\n",
+        "`turn.work`, `turn.pages`, `turn.artifacts` and `turn.data`.\n",
         "This page has what handlers, hosts and tests need. The public modules have further names,",
         "for brokers, actors and simulations: `help()` describes them, and they stay stable too.\n",
     ]
     for name, kind in METHODS.items():
         lines += [f"## {name}\n", *table(("Member", "Description"), members(name, kind))]
+        lines += [notes()[name]] if name in notes() else []
     for name, listed in LISTED.items():
         module = import_module(name)
         names = listed.split() or public_names(name)
@@ -175,3 +213,4 @@ def text_of(page):
 if __name__ == "__main__":
     for page in PAGES:
         (FOLDER / page).write_text(text_of(page), encoding="utf-8")
+    company.PAGE.write_text(company.with_tables(company.PAGE.read_text("utf-8")), "utf-8")

@@ -11,7 +11,7 @@ WORKSPACES: Final = (
     RemoteCommand(
         words="workspace ls",
         about="List this node's git checkouts and their unpushed work.",
-        more="A checkout is deleted after EXPIRES, unless it has unpushed work.",
+        more="A checkout is deleted after EXPIRES. Its unpushed work is saved first.",
         params=(click.Argument(["handle"], required=False, default=""),),
         columns=columns_of(
             "seat branch state unpushed expires_at:expires path",

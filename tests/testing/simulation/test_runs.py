@@ -169,6 +169,7 @@ def test_a_ledger_that_forgets_is_found(monkeypatch: pytest.MonkeyPatch):
 def test_the_guide_s_examples_run():
     text = (ROOT / "docs/guide/simulating.md").read_text()
     text += (ROOT / "docs/reference/simulation.md").read_text()
+    text += (ROOT / "docs/internals/simulation.md").read_text()
     blocks = re.findall(r"^```python\n(.*?)^```", text, re.MULTILINE | re.DOTALL)
     tests = re.findall(r"^def (test_\w+)\(", "\n".join(blocks), re.MULTILINE)
     assert len(tests) == 4

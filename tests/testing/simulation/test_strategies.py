@@ -26,7 +26,7 @@ from crewlet.turn import Turn
 
 pytestmark = pytest.mark.slow
 
-GUIDE = Path(__file__).parents[3] / "docs" / "reference" / "simulation.md"
+GUIDE = Path(__file__).parents[3] / "docs" / "internals" / "simulation.md"
 ROW = re.compile(r"^\| `(\w+)` \|", re.MULTILINE)
 KINDS = ("crash", "pause", "cut", "move", "leave")
 

@@ -1,4 +1,4 @@
-"""The tables of docs/reference/simulation.md match the checkers, faults and records of the code."""
+"""The tables of both pages simulation.md match the checkers, faults and records of the code."""
 
 import ast
 import inspect
@@ -15,6 +15,7 @@ from actors.simulation.handoff_drills import HandoffDrills
 from actors.simulation.history import KINDS
 
 GUIDE = Path(__file__).parents[3] / "docs" / "reference" / "simulation.md"
+PROMISES = GUIDE.parents[1] / "internals" / "simulation.md"
 ROW = re.compile(r"\| ([SL]\d+) \| (.+) \| (`.+`) \|")
 RECORD = re.compile(r"\| `(\w+)` \| (.+) \|")
 NUMBER = re.compile(r"[SL]\d+")
@@ -24,7 +25,7 @@ PROMISED = [*(f"S{n}" for n in (*range(1, 22), *range(25, 36))), *(f"L{n}" for n
 
 def told() -> dict[str, set[str]]:
     """The guide's checker names for each promise."""
-    rows = [ROW.fullmatch(line) for line in GUIDE.read_text().splitlines()]
+    rows = [ROW.fullmatch(line) for line in PROMISES.read_text().splitlines()]
     return {row[1]: set(re.findall(r"`(\w+)`", row[3])) for row in rows if row is not None}
 
 
