@@ -23,7 +23,7 @@ from crewlet.broker.jetstream.wire.silences import ELECTION_S
 from crewlet.broker.logs import LogRefused
 from crewlet.broker.port import CompanyBroker
 from crewlet.broker.replication import Replication
-from crewlet.broker.server import store_mark
+from crewlet.broker.server import store_owner
 from crewlet.broker.server.embedded import EmbeddedServer
 from crewlet.broker.server.leaf_monitor import LinkWatch
 from crewlet.broker.server.log_monitor import LogTail
@@ -288,22 +288,22 @@ async def _embedded(
         else LeafBroker(server, settings, node_id, tail, lease_ttl_s, seal)
     )
     try:
-        _mark_default_store(data_dir / STORE, store_mark.mark_of(member))
+        _reserve_default_store(data_dir / STORE, store_owner.owner_of(member))
         return await _started(broker)
     except BaseException:
         await broker.stop()
         raise
 
 
-def _mark_default_store(folder: Path, mark: store_mark.Mark | None) -> None:
+def _reserve_default_store(folder: Path, owner: store_owner.StoreOwner | None) -> None:
     """Mark the default store folder as a cluster member's, even if `store_dir` is elsewhere.
 
-    A start without the node file opens this folder. The mark makes that start fail, instead of
-    beginning an empty company.
+    A start without the node file opens this folder. The owner file makes that start fail, instead
+    of beginning an empty company.
     """
     with suppress(OSError):  # such a start could not write there either
-        if mark is not None and not store_mark.has_streams(folder):
-            store_mark.write(folder, mark)
+        if owner is not None and not store_owner.has_streams(folder):
+            store_owner.write(folder, owner)
 
 
 async def _started(broker: CompanyBroker) -> CompanyBroker:

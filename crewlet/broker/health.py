@@ -59,7 +59,7 @@ def damage_of(broker: object) -> Damage | None:
 
 
 def failing_chores_of(broker: object) -> list[Failure]:
-    """Return the failures of the broker's *chores*, its supervised background jobs.
+    """Return the failures of the broker's supervised background jobs.
 
     The node's chores do not include them, because the broker starts before the node.
     """

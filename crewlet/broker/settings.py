@@ -262,7 +262,7 @@ class ClusterMember(Struct, frozen=True):
 
     @property
     def routed(self) -> bool:
-        """Whether the server needs *routes*, as NATS calls its connections to other members.
+        """Whether the server needs connections to other members, which NATS calls routes.
 
         The only member of a cluster gets none, because with routes it would never elect a leader.
         """

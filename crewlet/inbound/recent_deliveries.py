@@ -1,7 +1,7 @@
 """Remembers the webhooks of the last five minutes, to recognise one that a vendor sends again.
 
-With several routing nodes, each delivery gets a *claim*: a row in the shared store that marks it as
-routed. A node that routes alone saves this write, and remembers the delivery in memory.
+With several routing nodes, each delivery is recorded as routed in the shared store. A node that
+routes alone saves this write, and remembers the delivery in memory.
 """
 
 import asyncio
@@ -32,7 +32,7 @@ SKEW_S: Final = 60.0
 """The event stream is read from this much earlier, because the broker has its own clock."""
 
 MOST: Final = 200_000
-"""The most deliveries in memory, about 40 MB. Further ones get claims."""
+"""The most deliveries in memory, about 40 MB. Further ones are stored."""
 
 
 class _Delivery(Struct):
@@ -44,15 +44,15 @@ class _Delivery(Struct):
 _decoder: Final = msgspec.json.Decoder(_Delivery)
 
 
-def claim_key(vendor: str, delivery: str) -> str:
+def dedup_key(vendor: str, delivery: str) -> str:
     """Hash the vendor's delivery id, which may contain characters that store keys cannot."""
     return hashlib.sha256(f"{vendor}\0{delivery}".encode()).hexdigest()[:32]
 
 
 class RecentDeliveries:
-    """The deliveries that this node remembers in memory, in place of claims in the store.
+    """The deliveries that this node remembers in memory, in place of rows in the store.
 
-    A node skips its claims only while every other routing node's session has ended. A node with a
+    A node skips those rows only while every other routing node's session has ended. A node with a
     new session therefore first reads the recent `inbound_delivery` events.
     """
 
@@ -64,7 +64,7 @@ class RecentDeliveries:
         self._until: OrderedDict[str, float] = OrderedDict()  # when each delivery is forgotten
         self._sessions: dict[str, tuple[int, bool]] = {}  # by node: its epoch, and if it has ended
         self._alone = False
-        self._claimed_until = 0.0  # up to then the store may have claims that are not known here
+        self._stored_until = 0.0  # up to then the store may have deliveries that are not known here
         self._loaded_under: int | None = None  # the epoch of the session that has read the events
         self._loading: asyncio.Task[None] | None = None
 
@@ -79,12 +79,12 @@ class RecentDeliveries:
                 raise BrokerError("the recent deliveries could not be read")
         return self._until.get(key, 0.0) > self._clock.monotonic()
 
-    def may_have_claim(self) -> bool:
+    def may_be_stored(self) -> bool:
         """Whether a delivery that is not known here must be looked for in the store."""
-        return not self._is_alone() or self._clock.monotonic() < self._claimed_until
+        return not self._is_alone() or self._clock.monotonic() < self._stored_until
 
     def add(self, key: str) -> bool:
-        """Remember a routed delivery if that is enough. Return True if it needs a claim instead."""
+        """Remember a routed delivery if that is enough. Return True if it must be stored."""
         return not (self._is_alone() and self._remember(key, KEPT_S))
 
     async def stop(self) -> None:
@@ -95,17 +95,17 @@ class RecentDeliveries:
         rows = self._leases.sessions()
         sessions = {one.node: (one.epoch, one.released) for one in rows}
         if sessions != self._sessions:
-            if self._sessions:  # a node that has left may have written claims
-                self._expect_claims()
+            if self._sessions:  # a node that has left may have stored deliveries
+                self._expect_stored()
             members = (member_of(one) for one in rows if not one.released)
             routers = [one.id for one in members if not one.roles or "ingress" in one.roles]
             self._sessions = sessions
             self._alone = routers == [self._node_id]
         return self._alone
 
-    def _expect_claims(self) -> None:
-        """Note that for the next KEPT_S the store may have claims that are not in memory."""
-        self._claimed_until = self._clock.monotonic() + KEPT_S
+    def _expect_stored(self) -> None:
+        """Note that for the next KEPT_S the store may have deliveries that are not in memory."""
+        self._stored_until = self._clock.monotonic() + KEPT_S
 
     def _remember(self, key: str, left_s: float) -> bool:
         """Keep a delivery in memory for `left_s`. Return False if there is no room."""
@@ -114,7 +114,7 @@ class RecentDeliveries:
         while until and next(iter(until.values())) <= now:
             until.popitem(last=False)
         if len(until) >= MOST:
-            self._expect_claims()
+            self._expect_stored()
             return False
         until[key] = max(now + left_s, until.pop(key, 0.0))
         return True
@@ -130,9 +130,9 @@ class RecentDeliveries:
 
     def _loaded(self, body: bytes) -> None:
         """Remember the delivery of one `inbound_delivery` event, unless it is too old."""
-        self._expect_claims()  # a queued delivery is claimed later than its timestamp says
+        self._expect_stored()  # a queued delivery is stored later than its timestamp says
         with suppress(msgspec.MsgspecError):
             one = _decoder.decode(body)
             at = one.timestamp if one.timestamp.tzinfo else one.timestamp.replace(tzinfo=UTC)
             if (left_s := KEPT_S - (self._clock.now() - at).total_seconds()) > 0:
-                self._remember(claim_key(one.vendor, one.delivery), min(left_s, KEPT_S))
+                self._remember(dedup_key(one.vendor, one.delivery), min(left_s, KEPT_S))

@@ -13,7 +13,7 @@ from crewlet.broker.coordination.store import TOKENS
 from crewlet.broker.memory import MemoryBroker
 from crewlet.company.secret import Secret
 from crewlet.web.api import mcp_endpoint, sockets, tokens
-from crewlet.web.api.authenticator import MARK_EVERY_S, Authenticator
+from crewlet.web.api.authenticator import BARRIER_EVERY_S, Authenticator
 from crewlet.web.api.guard import Login, json_body
 from crewlet.web.api.proxy import TrustedProxy
 from crewlet.web.api.tokens import Holder
@@ -222,7 +222,7 @@ async def test_wrong_secrets_put_little_load_on_the_store():
     store.get, store.put = AsyncMock(wraps=store.get), AsyncMock(wraps=store.put)
     assert not any(await asyncio.gather(*(near.auth.check(wrong, "token") for _ in range(500))))
     assert 0 < store.get.call_count < 500 and store.put.call_count <= 2
-    assert now() - began >= MARK_EVERY_S * 0.99
+    assert now() - began >= BARRIER_EVERY_S * 0.99
 
 
 @pytest.mark.parametrize(

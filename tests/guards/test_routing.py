@@ -38,7 +38,7 @@ class Recent:
     async def has(self, key):
         return key in self.keys
 
-    def may_have_claim(self):
+    def may_be_stored(self):
         return not self.alone
 
     def add(self, key):

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 from actors.system import LoopClock
 from crewlet.broker.settings import StreamSettings
 from crewlet.broker.upgrade import Upgrade
-from crewlet.broker.upgrade.claim import FLEET, MIGRATION
+from crewlet.broker.upgrade.lock import FLEET, MIGRATION
 from crewlet.broker.upgrade.migration import OLD_KEY
 
 

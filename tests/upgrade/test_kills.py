@@ -24,7 +24,7 @@ from crewlet.broker.jetstream.batch_write import TTL
 from crewlet.broker.jetstream.wire.connection import NatsConnection
 from crewlet.broker.settings import StreamSettings
 from crewlet.broker.upgrade import Step
-from crewlet.broker.upgrade.claim import FLEET, MIGRATION, Row
+from crewlet.broker.upgrade.lock import FLEET, MIGRATION, Row
 from crewlet.broker.upgrade.migration import Migration
 from crewlet.node.upgrade import STEPS
 from tests.end_to_end.commands import crewlet

@@ -1,4 +1,4 @@
-"""Notices a *rewind*: the broker was restored from an older copy, or replaced.
+"""Notices that the broker was rewound: restored from an older copy, or replaced.
 
 The evidence is the stream of the leases, to which every node writes every few seconds. The client
 remembers the newest messages that it has seen there and looks for them again after each reconnect.
@@ -114,7 +114,7 @@ class RewindDetector:
     for a check. The coordination store uses the attribute `api`, a `CheckedApi`, which does.
 
     After a rewind the detector calls `repair()` until that succeeds. It then makes a new
-    `CheckedApi` and passes it to `begin_era`. An *era* is the time between two rewinds.
+    `CheckedApi` and passes it to `begin_era`.
     """
 
     def __init__(

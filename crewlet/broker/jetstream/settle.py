@@ -1,8 +1,7 @@
 """Tells JetStream the result of each delivery from a shared mailbox: ack, retry or requeue.
 
-That result is called a *verdict* here. It is sent to the delivery's `receipt`, which is JetStream's
-ack subject. A verdict may be lost with a connection, so the last ones are kept and sent again after
-a reconnect.
+The verdict is sent to the delivery's `receipt`, which is JetStream's ack subject. A verdict may be
+lost with a connection, so the last ones are kept and sent again after a reconnect.
 """
 
 import time

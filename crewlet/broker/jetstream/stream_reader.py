@@ -1,8 +1,8 @@
 """Reads streams without a consumer: pages, the newest messages, peeks, and stuck messages.
 
-A message is *stuck* when its durable has delivered it `MAX_DELIVER` times, and so delivers it no
-more. The server does not say which messages those are. But while nothing is in flight, their number
-is the durable's `num_redelivered` (measured on 2.15.1, across restarts and behind the ack floor).
+A message gets stuck when its durable consumer has delivered it `MAX_DELIVER` times. The server does
+not say which messages those are. But while nothing is in flight, their number is the durable's
+`num_redelivered` (measured on 2.15.1, across restarts and behind the ack floor).
 """
 
 import asyncio

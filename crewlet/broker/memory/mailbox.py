@@ -102,7 +102,7 @@ class MemoryMailbox:
         self.last_position = 0
         self.attempts: Sequence[Attempts] = ()
         """What the owner of a leased mailbox recorded last."""
-        self.claim = 0
+        self.fence_epoch = 0
         """The epoch of the owner that may record attempts."""
         self._fresh: deque[Mail] = deque()  # not delivered yet
         self._again: deque[int] = deque()  # the redelivery queue, as positions

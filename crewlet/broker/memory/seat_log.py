@@ -62,8 +62,8 @@ class MemorySeatLog:
             return
         # A lower epoch is normally a former owner's. But epochs begin anew if the leases are lost,
         # so the epoch of the current lease is accepted too.
-        if epoch >= box.claim or await self._leases.is_current(mailbox, epoch):
-            box.claim = epoch
+        if epoch >= box.fence_epoch or await self._leases.is_current(mailbox, epoch):
+            box.fence_epoch = epoch
 
     async def load_attempts(self, mailbox: Mailbox) -> Sequence[Attempts]:
         await self._reach()
@@ -77,7 +77,7 @@ class MemorySeatLog:
     def send_attempts(self, mailbox: Mailbox, record: Sequence[Attempts]) -> None:
         owned = OwnerRecord.of(record)
         box = self._server.find(mailbox)
-        if self.connected and box is not None and box.claim == owned.epoch:
+        if self.connected and box is not None and box.fence_epoch == owned.epoch:
             box.attempts = owned
 
     async def dead_letter(self, delivery: Delivery, reason: str) -> None:

@@ -1,6 +1,6 @@
 """Finds the damaged records in a block file of nats-server 2.15, and the byte that has changed.
 
-A stream's messages are in *blocks* of up to 8 MiB, one record after the other:
+A stream's messages are in blocks of up to 8 MiB, one record after the other:
 
     length (4)  sequence (8)  time (8)  subject's length (2)  subject
     [headers' length (4)  headers]  body  checksum (8)

@@ -24,7 +24,7 @@ from actors.tasks import cancel_and_wait
 from crewlet.broker.health import SERVER_DOWN, Trouble
 from crewlet.broker.jetstream.wire.dial import Address
 from crewlet.broker.server import files as server_files
-from crewlet.broker.server import launch, store_mark
+from crewlet.broker.server import launch, store_owner
 from crewlet.broker.server.config import ServerPlan, configuration
 from crewlet.broker.server.files import LOG
 from crewlet.broker.server.log_monitor import LOOK_S, DiskWatch, LogTail, PeerRefusals
@@ -234,7 +234,7 @@ class EmbeddedServer:
         await self._lock.take()
         try:
             if self._stores:
-                await self._claim_store()
+                await self._lock_store()
             server_files.clean(self._folder)
             self._program = server_files.find_program()
             await server_files.check_version(self._program)
@@ -245,16 +245,16 @@ class EmbeddedServer:
             await self._end()
             raise
 
-    async def _claim_store(self) -> None:
+    async def _lock_store(self) -> None:
         """Check that the store fits this server's role, cluster member or alone, and mark it so."""
         member = self._plan.member
-        if member is not None and (mark := store_mark.mark_of(member)):
-            store_mark.check_member(self._folder, mark)
+        if member is not None and (owner := store_owner.owner_of(member)):
+            store_owner.check_member(self._folder, owner)
             await refuse_namesake(member)
-            store_mark.write(self._folder, mark)
+            store_owner.write(self._folder, owner)
         else:
-            store_mark.check_alone(self._folder)
-            store_mark.note_alone(self._folder)
+            store_owner.check_alone(self._folder)
+            store_owner.note_alone(self._folder)
 
     async def _end(self) -> None:
         try:

@@ -54,9 +54,9 @@ class Space(Struct, frozen=True):
 def disk_usage(folder: Path) -> tuple[int, int, int]:
     """Return total, used and free bytes for the folder or its nearest existing parent. All are 0
     if the file system does not tell, which counts as enough room."""
-    for place in chain([folder], folder.parents):
+    for ancestor in chain([folder], folder.parents):
         try:
-            return shutil.disk_usage(place)
+            return shutil.disk_usage(ancestor)
         except FileNotFoundError:
             continue
         except OSError:

@@ -1,7 +1,7 @@
 """Runs the steps that the stored data lacks, on one node, before any node serves.
 
 1. Refuse if the account lacks a permission, or a node of an older protocol runs.
-2. Claim the migration, or wait for the node that has claimed it.
+2. Take the migration lock, or wait for the node that has it.
 3. Raise the storage format. From here on, earlier versions refuse the data.
 4. Run each step, and then store its name.
 
@@ -23,7 +23,7 @@ from actors.tasks import cancel_and_wait
 from crewlet.broker.coordination.protocol import refuse_older_nodes
 from crewlet.broker.port import CompanyBroker
 from crewlet.broker.settings import StreamSettings
-from crewlet.broker.upgrade.claim import FLEET, MIGRATION, Claim, ClaimLost, Row
+from crewlet.broker.upgrade.lock import FLEET, MIGRATION, LockLost, MigrationLock, Row
 from crewlet.broker.upgrade.step import Step, Upgrade
 from crewlet.errors import StoreUnavailable
 
@@ -31,7 +31,7 @@ OLD_KEY: Final = "protocol"
 """Each fleet of 0.3.0 to 0.9.1 has this row in FLEET. It tells old data from a new fleet."""
 
 RENEWALS: Final = 4
-"""The claim is renewed, and the progress logged, this often in a lease's TTL."""
+"""The lock is renewed, and the progress logged, this often in a lease's TTL."""
 
 TRIES: Final = 5
 AGAIN_S: Final = 2.0
@@ -79,11 +79,11 @@ class Migration:
 
         Raises NodeRefused and BrokerRefused. After Unavailable or StoreUnavailable, the next start
         goes on."""
-        claim = Claim(
+        lock = MigrationLock(
             self.broker.store, self.node_id, ttl_s=self.ttl_s, seal=self.seal, alone=self.alone
         )
         await retry_until_answered(
-            lambda: self._try(claim),
+            lambda: self._try(lock),
             (Unavailable, StoreUnavailable),
             tries=TRIES,
             pause_s=AGAIN_S,
@@ -103,54 +103,54 @@ class Migration:
         await MIGRATION.try_write(store, "", Row(done=self._names))  # another node may be first
         return False
 
-    async def _try(self, claim: Claim) -> None:
+    async def _try(self, lock: MigrationLock) -> None:
         """Migrate if the data needs it, or wait while another node does.
 
-        If this node loses its claim on the way, it tries to take the claim again.
+        If this node loses its lock on the way, it tries to take the lock again.
         """
         if not await self.is_needed():
             return await self._refuse_older_nodes()
         if isinstance(self.broker, Versioned):
             await self.broker.check_upgrade()
         await self._refuse_older_nodes()
-        while await claim.take(self._names):
-            with suppress(ClaimLost):
+        while await lock.take(self._names):
+            with suppress(LockLost):
                 if not await self.is_needed():  # another node has finished it meanwhile
-                    return await claim.release()
-                return await self._migrate(claim)
+                    return await lock.release()
+                return await self._migrate(lock)
         return None
 
     @property
     def _names(self) -> tuple[str, ...]:
         return tuple(step.name for step in self.steps)
 
-    async def _migrate(self, claim: Claim) -> None:
+    async def _migrate(self, lock: MigrationLock) -> None:
         began = self.clock.monotonic()
-        steps = [step for step in self.steps if step.name not in claim.done]
+        steps = [step for step in self.steps if step.name not in lock.done]
         note = "earlier versions refuse this data from now on"
         log.warning("migration_started", steps=len(steps), note=note)
         reached("upgrade_before_format")
-        await self._run(claim, Step("format", lambda _: self._shut_out_older_nodes()), "format")
+        await self._run(lock, Step("format", lambda _: self._shut_out_older_nodes()), "format")
         reached("upgrade_after_format")
         for number, step in enumerate(steps, 1):
             title = f"{number} of {len(steps)}: {step.name}"
             log.warning("migration_step", step=title)
-            await self._run(claim, step, title)
+            await self._run(lock, step, title)
             reached("upgrade_after_step")
-            await claim.finish([step.name])
+            await lock.finish([step.name])
             reached("upgrade_after_step_stored")
-        await claim.release()
+        await lock.release()
         log.warning("migration_finished", took_s=round(self.clock.monotonic() - began, 1))
 
-    async def _run(self, claim: Claim, step: Step, title: str) -> None:
-        """Run the step for as long as the claim can be renewed."""
-        upgrade = Upgrade(self.broker, self.clock, self.settings, claim.check)
-        claim.check()
+    async def _run(self, lock: MigrationLock, step: Step, title: str) -> None:
+        """Run the step for as long as the lock can be renewed."""
+        upgrade = Upgrade(self.broker, self.clock, self.settings, lock.check)
+        lock.check()
         work = asyncio.ensure_future(step.run(upgrade))
         try:
             while not (await asyncio.wait({work}, timeout=self.ttl_s / RENEWALS))[0]:
                 log.warning("migration_progress", step=title, done=upgrade.done, of=upgrade.total)
-                await claim.renew(f"step {title}, {upgrade.done} of {upgrade.total} done")
+                await lock.renew(f"step {title}, {upgrade.done} of {upgrade.total} done")
             await work
         finally:
             if not work.done():

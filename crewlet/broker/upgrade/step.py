@@ -12,20 +12,20 @@ from crewlet.broker.settings import StreamSettings
 class Upgrade:
     """What a step may use. No node serves meanwhile, and no state log or revision is open.
 
-    `check_claim` raises unless this node is still the one that migrates."""
+    `check_lock` raises unless this node is still the one that migrates."""
 
     def __init__(
         self,
         broker: CompanyBroker,
         clock: Clock,
         settings: StreamSettings,
-        check_claim: Callable[[], None] = lambda: None,
+        check_lock: Callable[[], None] = lambda: None,
     ) -> None:
         self.broker = broker
         self.store = broker.store
         self.clock = clock
         self.settings = settings
-        self._check_claim = check_claim
+        self._check_lock = check_lock
         self.done = 0
         self.total = 0
 
@@ -41,7 +41,7 @@ class Upgrade:
 
         async def take() -> None:
             for item in left:
-                self._check_claim()
+                self._check_lock()
                 await work(item)
                 self.done += 1
 

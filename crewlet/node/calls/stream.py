@@ -1,4 +1,4 @@
-"""Streams a task to a reader: the pieces of its *draft*, the text so far, and then its end."""
+"""Streams a task to a reader: its text as it is written, and then its end."""
 
 import asyncio
 import math

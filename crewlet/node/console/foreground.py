@@ -22,7 +22,7 @@ import structlog
 from actors import failpoints
 from actors.ports import BrokerError
 from crewlet import logs
-from crewlet.broker.server import store_mark
+from crewlet.broker.server import store_owner
 from crewlet.common import last_start
 from crewlet.common.wording import counted
 from crewlet.company import Company, DashboardSettings, NodeSettings, parse_company
@@ -163,7 +163,7 @@ def _check_without_node_file(data: Path, settings: NodeSettings) -> None:
     command = shlex.join(["crewlet", "up", *arguments, "--data", str(data)])
     try:
         with suppress(OSError):  # the start explains an unusable folder
-            store_mark.check_alone(data / settings.stream.folder)
+            store_owner.check_alone(data / settings.stream.folder)
     except BrokerRefused as error:
         raise BrokerRefused(f"{error}\nStart it with `{command}`") from None
     if arguments:

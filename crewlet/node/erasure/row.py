@@ -1,6 +1,6 @@
 """Stores each erasure's progress, and the ids of what belongs to its conversation.
 
-Those ids, of messages, turns, logs and so on, are its *parts*. They are stored in *pages*, apart
+Each id, of a message, a turn, a log and so on, is a `Part`. They are stored page by page, apart
 from the erasure's own row. None of these rows has a text of the conversation.
 """
 

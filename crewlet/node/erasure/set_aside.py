@@ -1,7 +1,7 @@
 """Keeps the order of a conversation whose messages have waited for an erasure. No I/O.
 
-Such a message is *set aside*: it returns to the inbox as a retry, so that other conversations pass.
-A newer message of its own conversation could then pass it too.
+Such a message returns to the inbox as a retry, so that other conversations pass. A newer message of
+its own conversation could then pass it too.
 """
 
 from collections.abc import Sequence

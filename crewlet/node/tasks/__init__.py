@@ -14,9 +14,9 @@
 | its dead letter   | the broker               | it has failed for good, until a retry          |
 | `Retried`         | `rows`                   | it was retried, and where a listing shows it   |
 
-A task is a message that `send` or `request` gives to one seat. It is *named* if it has an id of its
-own, and only then has a `TaskRow`. A seat's *owner* is the node that runs the seat now. Only the
-owner knows whether a turn is running, because no row says so.
+A task is a message that `send` or `request` gives to one seat. It has a `TaskRow` only if its
+sender has named it with an id. Only the node that runs the seat knows whether a turn is running,
+because no row says so.
 
 `state` combines these facts into one state, and `service` answers callers on any node. `owner`
 decides cancels and expiries, which `ending` and `undoing` carry out. `signals` stores signals, and

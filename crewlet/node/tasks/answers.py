@@ -2,12 +2,12 @@
 
 One listener hears the events of turns for all callers of a node. It may miss an event, for example
 while the connection is down. So a caller that has heard nothing for REREAD_S, or that comes after
-the send, also reads what is stored. For a *named* task, one that its sender gave an id, that
-includes the task's rows in the store. For other tasks there are only the stored events.
+the send, also reads what is stored. For a task with an id, that includes the task's rows in the
+store. For other tasks there are only the stored events.
 
 The node that runs the seat publishes a task's events itself, and hears them all while it stays
-connected. A caller on that node therefore *rests*: it stops reading until the node has lost its
-connection or the seat. Without that, each waiting caller would poll the store.
+connected. A caller on that node therefore stops reading until the node has lost its connection or
+the seat. Without that, each waiting caller would poll the store.
 """
 
 import asyncio
@@ -45,7 +45,7 @@ The read can wait, because such a task has an earlier result only in a rare case
 was interrupted between publishing the task and writing its row.
 """
 
-REST_S: Final = 600.0
+IDLE_S: Final = 600.0
 """After how long a resting caller reads anyway, in case its task ended without an event."""
 
 MAX_EXPECTED: Final = 128
@@ -111,7 +111,7 @@ class Answers:
         """`own_epoch` returns the epoch of this node's lease on a seat, if it has one."""
         self._core = core
         self._own_epoch = own_epoch
-        self._resting: dict[Waiter, None] = {}
+        self._idling: dict[Waiter, None] = {}
         self._next_look: asyncio.TimerHandle | None = None  # the timer that calls `_look`
         self._ledger = ledger
         self._tasks = TaskRows(core.broker.store, core.clock)
@@ -199,8 +199,8 @@ class Answers:
             await self._catch_up(waiter, timeout_s, with_events=not named, only_rows=is_hasty)
             is_read_put_off = waiter.lacks_progress
         while not (self._stopped and waiter.rows.empty()):
-            is_resting = waiter in self._resting
-            pause_s = FIRST_READ_S if is_read_put_off else REST_S if is_resting else REREAD_S
+            is_idle = waiter in self._idling
+            pause_s = FIRST_READ_S if is_read_put_off else IDLE_S if is_idle else REREAD_S
             try:
                 async with asyncio.timeout(min(pause_s, deadline - now())):
                     row = await waiter.rows.get()
@@ -234,7 +234,7 @@ class Answers:
             self._waiters.setdefault(id, []).append(waiter)
 
     def _remove(self, waiter: Waiter) -> None:
-        self._resting.pop(waiter, None)
+        self._idling.pop(waiter, None)
         for id in waiter.ids:
             self._waiters[id].remove(waiter)
             if not self._waiters[id]:
@@ -270,18 +270,18 @@ class Answers:
         """Whether the node has missed no event of the task since the waiter's last read."""
         return waiter.hearing is not None and waiter.hearing == self._hearing(waiter)
 
-    def _rest(self, waiter: Waiter) -> None:
-        self._resting[waiter] = None
+    def _idle(self, waiter: Waiter) -> None:
+        self._idling[waiter] = None
         if self._next_look is None and not self._stopped:
             self._next_look = asyncio.get_running_loop().call_later(REREAD_S, self._look)
 
     def _look(self) -> None:
         """Wake the resting callers that may have missed an event. One timer serves them all."""
         self._next_look = None
-        resting, self._resting = self._resting, {}
+        resting, self._idling = self._idling, {}
         for waiter in resting:
             if self._has_heard_all(waiter):
-                self._rest(waiter)
+                self._idle(waiter)
             else:
                 waiter.rows.put_nowait(None)
 
@@ -298,9 +298,9 @@ class Answers:
         does not read them even for a suspended task.
         """
         named = is_named(waiter.event_id)
-        was_resting = waiter in self._resting
-        self._resting.pop(waiter, None)
-        is_current = self._has_heard_all(waiter) and not was_resting
+        was_idle = waiter in self._idling
+        self._idling.pop(waiter, None)
+        is_current = self._has_heard_all(waiter) and not was_idle
         try:
             async with asyncio.timeout(max(READ_S, left_s)):
                 if not is_current:
@@ -317,7 +317,7 @@ class Answers:
         if len(self._subscriptions) < len(WATCHED):
             waiter.hearing = None
         if is_current and with_events and self._has_heard_all(waiter):
-            self._rest(waiter)
+            self._idle(waiter)
 
     async def _read_events(self, waiter: Waiter) -> None:
         """Give the newest stored events to all waiters, unless another waiter has just done so."""

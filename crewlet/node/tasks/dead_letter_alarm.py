@@ -27,8 +27,8 @@ from crewlet.company import Company
 from crewlet.events import Event, Trace, types
 from crewlet.events.bodies import DeadLetterStored, TaskAssigned
 from crewlet.events.ids import derived_id, new_span
-from crewlet.node.tasks.dead_letters import finish_cut_replays, row_of, summary_of
-from crewlet.node.tasks.letter_marks import ANNOUNCED, LetterMarks
+from crewlet.node.tasks.dead_letters import finish_interrupted_replays, row_of, summary_of
+from crewlet.node.tasks.failure_marker import ANNOUNCED, FailureMarker
 from crewlet.node.tasks.rows import TaskRows
 from crewlet.storage.event_store.scope import mentions_in
 from crewlet.turns.build import turn_event
@@ -46,10 +46,10 @@ SETTLE_S: Final = 1.0
 """The wait after a broadcast, which arrives before its dead letter can be read."""
 
 NOTICE_TRACE: Final = "dead1e77"
-"""The start of the trace id of a *notice*, the task that reports a dead letter to a seat.
+"""The start of the trace id of the task that reports a dead letter to a seat.
 
-Everything that the notice causes inherits the trace. So if any of that becomes a dead letter too,
-it is recognised and causes no further notice.
+Everything that such a notice causes inherits the trace. So if any of that becomes a dead letter
+too, it is recognised and causes no further notice.
 """
 
 log = structlog.get_logger(__name__)
@@ -65,7 +65,7 @@ class DeadLetterAlarm:
         self._broker = broker
         self._queue = queue
         self._clock = clock
-        self._marks = LetterMarks(broker, clock)
+        self._failure_marker = FailureMarker(broker, clock)
 
     async def run(self, chores: Chores, lease: SeatLease) -> None:
         """Run until cancelled. The broker's broadcast of a new dead letter starts a round."""
@@ -79,7 +79,9 @@ class DeadLetterAlarm:
             )
             await self.announce_new(lease)
 
-        finish = partial(finish_cut_replays, self._broker, Ledger(self._broker.store), self._clock)
+        finish = partial(
+            finish_interrupted_replays, self._broker, Ledger(self._broker.store), self._clock
+        )
         announcing = Chore("dead-letters", announce, POLL_S, wake=stored, linger_s=SETTLE_S)
         try:
             async with asyncio.TaskGroup() as group:
@@ -93,7 +95,7 @@ class DeadLetterAlarm:
         """Announce the dead letters after the cursor, oldest first."""
         store = self._broker.store
         # Mark all their tasks as failed first, because a burst of letters takes long to announce.
-        last = await self._marks.catch_up()
+        last = await self._failure_marker.catch_up()
         if last is None:
             return
         cursor = await ANNOUNCED.get(store)
@@ -118,7 +120,7 @@ class DeadLetterAlarm:
         summary = summary_of(letter)
         continues: tuple[str, ...] = ()
         if dead is not None and row.handle and letter.mailbox == topics.inbox_of(row.handle):
-            await self._marks.mark(letter)
+            await self._failure_marker.mark(letter)
             tasks = TaskRows(self._broker.store, self._clock)
             waiting = await tasks.waiting_on(row.handle, dead)
             continues = tuple(one for one in waiting if one != dead.id)

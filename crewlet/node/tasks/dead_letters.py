@@ -2,7 +2,7 @@
 
 A dead letter is a message that has failed for good. A replay puts a copy back into its mailbox and
 then drops the letter. It first writes a row into the ledger of finished turns, so that a replay
-that a crash has *cut* (interrupted) is finished later, and never runs twice.
+that a crash has interrupted is finished later, and never runs twice.
 """
 
 import asyncio
@@ -107,7 +107,7 @@ def _as_sent(heads: Iterable[LetterHead]) -> list[LetterHead]:
     return sorted(heads, key=lambda head: (head.event.at or head.at, int(head.id)))
 
 
-async def finish_cut_replays(broker: CompanyBroker, ledger: Ledger, clock: Clock) -> None:
+async def finish_interrupted_replays(broker: CompanyBroker, ledger: Ledger, clock: Clock) -> None:
     """Finish each replay that has begun and has not dropped its dead letter, as after a kill.
 
     Raises StoreUnavailable or a BrokerError."""
@@ -160,7 +160,7 @@ async def replay(
     elif handle:
         for seat, key in blocking:
             await ledger.forget(seat, key)
-        # This row marks the replay as begun. After a crash, `finish_cut_replays` finishes it.
+        # With this row, `finish_interrupted_replays` can finish the replay after a crash.
         id = row.message_id
         await ledger.record(handle, [id], turn_id=id, node="", at=clock.now())
     tasks = TaskRows(broker.store, clock)

@@ -1,9 +1,9 @@
 """Streams the text that a running turn has written so far (its draft) to readers on any node.
 
 The draft is only in the memory of the seat's owner, the node that runs the seat. A reader there is
-woken by the write. Another node sends the owner one *question* for all its readers of that seat.
-The owner replies as soon as it has new text for any reader, or after ASK_EVERY_S. Each question has
-the readers' cursors, so the owner keeps no state between questions.
+woken by the write. Another node sends the owner one long poll for all its readers of that seat. The
+owner replies as soon as it has new text for any reader, or after ASK_EVERY_S. Each poll has the
+readers' cursors, so the owner keeps no state between polls.
 """
 
 import asyncio
@@ -29,22 +29,22 @@ It is half the connections of the node's socket, so that readers cannot lock out
 """
 
 ASK_EVERY_S: Final = 0.05
-"""How long a question waits for new text. A reader that comes meanwhile joins the next question."""
+"""How long a poll waits for new text. A reader that comes meanwhile joins the next poll."""
 
 ASK_S: Final = 1.0
 """The time limit for the owner's reply."""
 
 PAUSE_A_READER_S: Final = 0.0006
-"""After a reply with text, the next question waits this long for each reader of the node.
+"""After a reply with text, the next poll waits this long for each reader of the node.
 
-The cost of a question grows with its readers. So with many readers, the node asks less often and
-gets larger pieces.
+The cost of a poll grows with its readers. So with many readers, the node asks less often and gets
+larger pieces.
 """
 
 MAX_WAITING: Final = AT_A_TIME // 2
-"""How many questions may wait on the owner for new text.
+"""How many polls may wait on the owner for new text.
 
-Further ones are answered at once, so that no question is queued behind those that wait.
+Further ones are answered at once, so that no poll is queued behind those that wait.
 """
 
 OWNER_EVERY_S: Final = 0.5
@@ -61,7 +61,7 @@ class TooManyReaders(NodeRefused):
     """The node has MAX_READERS. Another node may have room."""
 
 
-class _Question(Struct, frozen=True):
+class _Poll(Struct, frozen=True):
     """Asks for new text of the seat `handle`. `cursors` has an id and a cursor for each reader.
 
     The reply has each reader's next piece, or None, in the same order. A large reply ends early.
@@ -103,7 +103,7 @@ class DraftReaders:
         self._owner_of = owner_of
         self._seats: dict[str, _Seat] = {}
         self._count = 0  # of readers, for all seats
-        self._waiting_questions = 0
+        self._waiting_polls = 0
         self._served: Subscription | None = None
 
     async def start(self) -> None:
@@ -202,7 +202,7 @@ class DraftReaders:
                     reader.woken.set()
 
     async def _ask_and_pause(self, owner: str, handle: str, readers: list[_Reader]) -> None:
-        """Ask the owner for new text, and wait until the next question is due.
+        """Ask the owner for new text, and wait until the next poll is due.
 
         If the reply had no text, or none came, the next is due ASK_EVERY_S after this one began.
         Otherwise an owner that is gone or replies at once would be asked in a busy loop.
@@ -219,7 +219,7 @@ class DraftReaders:
         ready = [reader for reader in readers if reader.fetched is None]
         if not ready:
             return False
-        body = msgspec.json.encode(_Question(handle, [(one.id, one.cursor) for one in ready]))
+        body = msgspec.json.encode(_Poll(handle, [(one.id, one.cursor) for one in ready]))
         reply = await ask_node(self._core.broker, topics.node_drafts(owner), body, ASK_S)
         pieces = msgspec.json.decode(reply, type=list[Piece | None])
         for reader, piece in zip(ready, pieces, strict=False):
@@ -229,18 +229,18 @@ class DraftReaders:
         return any(pieces)
 
     async def _answer(self, body: bytes) -> bytes:
-        question = msgspec.json.decode(body, type=_Question)
-        pieces = self._read(question)
-        if not any(pieces) and self._waiting_questions < MAX_WAITING:
-            pieces = await self._read_when_new(question)
+        poll = msgspec.json.decode(body, type=_Poll)
+        pieces = self._read(poll)
+        if not any(pieces) and self._waiting_polls < MAX_WAITING:
+            pieces = await self._read_when_new(poll)
         return msgspec.json.encode(pieces)
 
-    async def _read_when_new(self, question: _Question) -> list[Piece | None]:
+    async def _read_when_new(self, poll: _Poll) -> list[Piece | None]:
         """Wait for new text and return it. After ASK_EVERY_S, return a list without any piece."""
         pieces: list[Piece | None] = []
         woken = asyncio.Event()
-        keys = [(question.handle, id) for id, _ in question.cursors]
-        self._waiting_questions += 1
+        keys = [(poll.handle, id) for id, _ in poll.cursors]
+        self._waiting_polls += 1
         try:
             with suppress(TimeoutError), self._drafts.waking(keys, woken):
                 async with asyncio.timeout(ASK_EVERY_S):
@@ -248,18 +248,18 @@ class DraftReaders:
                     while not any(pieces):
                         await woken.wait()
                         woken.clear()
-                        pieces = self._read(question)
+                        pieces = self._read(poll)
         finally:
-            self._waiting_questions -= 1
+            self._waiting_polls -= 1
         return pieces
 
-    def _read(self, question: _Question) -> list[Piece | None]:
+    def _read(self, poll: _Poll) -> list[Piece | None]:
         pieces: list[Piece | None] = []
         chars = 0
-        for id, cursor in question.cursors:
+        for id, cursor in poll.cursors:
             if chars > MAX_REPLY_CHARS:
                 break
-            piece = self._drafts.read((question.handle, id), cursor)
+            piece = self._drafts.read((poll.handle, id), cursor)
             pieces.append(piece)
             chars += 0 if piece is None else len(piece.text)
         return pieces

@@ -1,8 +1,8 @@
 """Pairs each task of a chat with its answer or state, for `crewlet history`. No I/O.
 
-An *exchange* is one such pair. Each recorded event about a task, such as the start of a turn or a
-dead letter, becomes a `Mark`. The first mark that ends the task for good gives its state. If there
-is none, the latest mark does.
+Each recorded event about a task, such as the start of a turn or a dead letter, becomes an
+`Observation`. The first observation that ends the task for good gives its state. If there is none,
+the latest observation does.
 """
 
 from collections.abc import Iterator, Sequence
@@ -34,11 +34,12 @@ _STATES: Final[dict[str, TaskState]] = {
 """A task's state after each outcome. After any other, it waits for its next attempt."""
 
 
-class Mark(Struct, frozen=True, kw_only=True):
+class Observation(Struct, frozen=True, kw_only=True):
     """What one event says about a task.
 
-    A `final` mark ends the task for good. A dead letter is not final, because it can be replayed.
-    With a workspace, `work` describes the turn's changes, and `verdict` is their check's result.
+    A `final` observation ends the task for good. A dead letter is not final, because it can be
+    replayed. With a workspace, `work` describes the turn's changes, and `verdict` is their check's
+    result.
     """
 
     at: datetime
@@ -67,34 +68,38 @@ class Exchanges:
             if not later or later[-1].timestamp - task.timestamp >= SAME_TASK:
                 later.append(task)
                 self.tasks.append(task)
-        self._marks: dict[tuple[str, datetime], Mark] = {}  # by the task's event id and time
+        self._observations: dict[
+            tuple[str, datetime], Observation
+        ] = {}  # by the task's event id and time
 
     def add(self, event: Event) -> None:
         """Apply a recorded event to each task of the page that it is about."""
-        for id, mark in _marks_in(event):
+        for id, observation in _observations_in(event):
             # An id can be reused a week after its task has ended. The event belongs to the newest
             # task with this id that was not sent long after the event.
-            begun = (one for one in self._by_id.get(id, ()) if one.timestamp < mark.at + SAME_TASK)
+            begun = (
+                one for one in self._by_id.get(id, ()) if one.timestamp < observation.at + SAME_TASK
+            )
             if (task := next(begun, None)) is not None:
-                self.mark(task, mark)
+                self.observe(task, observation)
 
-    def mark(self, task: Event, mark: Mark) -> None:
-        """Offer a mark for the task. The earliest final mark wins; without one, the latest does."""
-        known = self.mark_of(task)
+    def observe(self, task: Event, observation: Observation) -> None:
+        """Note an observation. The earliest final one wins; without one, the latest does."""
+        known = self.observation_of(task)
         if known is None:
             wins = True
         elif known.final:
-            wins = mark.final and mark.at < known.at
+            wins = observation.final and observation.at < known.at
         else:
-            wins = mark.final or _order(mark) > _order(known)
+            wins = observation.final or _order(observation) > _order(known)
         if wins:
-            self._marks[task.id, task.timestamp] = mark
+            self._observations[task.id, task.timestamp] = observation
 
-    def mark_of(self, task: Event) -> Mark | None:
-        return self._marks.get((task.id, task.timestamp))
+    def observation_of(self, task: Event) -> Observation | None:
+        return self._observations.get((task.id, task.timestamp))
 
     def has_ended(self, task: Event) -> bool:
-        return (mark := self.mark_of(task)) is not None and mark.final
+        return (observation := self.observation_of(task)) is not None and observation.final
 
     def exchange_of(self, task: Event) -> Exchange:
         asked = Exchange(
@@ -105,32 +110,34 @@ class Exchanges:
             text=task.value("text", str, ""),
             state="waiting",
         )
-        if (mark := self.mark_of(task)) is None:
+        if (observation := self.observation_of(task)) is None:
             return asked
-        state = _STATES.get(mark.outcome, "waiting")
+        state = _STATES.get(observation.outcome, "waiting")
         if state not in ("done", "failed"):
-            return structs.replace(asked, state=state, turn_id=mark.turn_id)
+            return structs.replace(asked, state=state, turn_id=observation.turn_id)
         return structs.replace(
             asked,
             state=state,
-            answer=mark.answer,
-            outcome=mark.outcome,
-            reason=mark.reason if state == "failed" else "",
-            work=mark.work,
-            verdict=mark.verdict,
-            turn_id=mark.turn_id,
+            answer=observation.answer,
+            outcome=observation.outcome,
+            reason=observation.reason if state == "failed" else "",
+            work=observation.work,
+            verdict=observation.verdict,
+            turn_id=observation.turn_id,
         )
 
 
-def _order(mark: Mark) -> tuple[datetime, bool, bool]:
+def _order(observation: Observation) -> tuple[datetime, bool, bool]:
     """Sort by time. At equal times, a turn's start comes first and a dead letter last."""
-    return mark.at, mark.outcome != _STARTED, mark.outcome == DEAD
+    return observation.at, observation.outcome != _STARTED, observation.outcome == DEAD
 
 
-def _marks_in(event: Event) -> Iterator[tuple[str, Mark]]:
-    """Yield the event id of each task that the event is about, with a mark for it."""
+def _observations_in(event: Event) -> Iterator[tuple[str, Observation]]:
+    """Yield the event id of each task that the event is about, with an observation for it."""
     ids = (*event.value("triggers", tuple[str, ...], ()), *event.value("continues", list[str], []))
-    turn = Mark(at=event.timestamp, outcome=_STARTED, turn_id=event.value("turn_id", str, ""))
+    turn = Observation(
+        at=event.timestamp, outcome=_STARTED, turn_id=event.value("turn_id", str, "")
+    )
     match event.type:
         case types.AGENT_TURN_STARTED:
             yield from ((id, turn) for id in ids)
@@ -141,10 +148,10 @@ def _marks_in(event: Event) -> Iterator[tuple[str, Mark]]:
             yield from _ends_in(event, ids, turn).items()
 
 
-def _ends_in(event: Event, ids: Sequence[str], turn: Mark) -> dict[str, Mark]:
-    """Return the mark for each task that the end of a turn affects, by the task's event id.
+def _ends_in(event: Event, ids: Sequence[str], turn: Observation) -> dict[str, Observation]:
+    """Return the observation for each task that the end of a turn affects, by the task's event id.
 
-    If the seat has asked colleagues about a task, the event also has the state of that *inquiry*.
+    If the seat has asked colleagues about a task, the event also has the state of those questions.
     That state replaces the turn's own result, which may be only "I have asked".
     """
     answer = event.value("answer", str, "")
@@ -159,7 +166,7 @@ def _ends_in(event: Event, ids: Sequence[str], turn: Mark) -> dict[str, Mark]:
     return {id: _end(one, answer, turn) for one in results for id in one.callers}
 
 
-def _end(result: InquiryState, turns_answer: str, turn: Mark) -> Mark:
+def _end(result: InquiryState, turns_answer: str, turn: Observation) -> Observation:
     """Return `turn` with this result. A result without an answer of its own gets the turn's."""
     end = structs.replace(turn, outcome=result.outcome, reason=result.reason)
     if result.outcome != FINISHED:

@@ -25,7 +25,7 @@ from crewlet.events.bodies.tasks import task_id_of, tasks_of
 from crewlet.events.ids import derived_id, tasks_among
 from crewlet.events.redaction import ERASED
 from crewlet.node.core import NodeCore
-from crewlet.node.tasks.exchanges import Exchanges, Mark
+from crewlet.node.tasks.exchanges import Exchanges, Observation
 from crewlet.node.tasks.ids import KEPT
 from crewlet.node.tasks.rows import TaskRows
 from crewlet.node.tasks.running import AT_ONCE
@@ -238,14 +238,16 @@ class _PageReader:
         done. If a real turn has finished long ago without an event, its answer is lost.
         """
         worked = await self._ledger.with_result(self._handle, task.id)
-        mark = self._page.mark_of(task)
+        observation = self._page.observation_of(task)
         if worked is None:
             return
         has_had_turn = worked.turn_id.startswith("turn-")
         if not has_had_turn:
-            self._page.mark(task, Mark(at=self._now, outcome=FINISHED, answer="", final=True))
+            self._page.observe(
+                task, Observation(at=self._now, outcome=FINISHED, answer="", final=True)
+            )
             return
-        lacks_end_event = mark is None or mark.at < worked.completed_at
+        lacks_end_event = observation is None or observation.at < worked.completed_at
         if lacks_end_event and worked.completed_at + EVENT_LATE < self._now:
             self._is_complete = False
             self._from_rows[task.id, task.timestamp] = _unknown(self._page.exchange_of(task))
@@ -256,7 +258,9 @@ class _PageReader:
         exchange = self._page.exchange_of(task)
         # Without any event about it, a task reads `waiting`. That is a guess once the task is so
         # old that the rows which would show its end may have been erased.
-        has_lost_its_row = self._page.mark_of(task) is None and task.timestamp + KEPT < self._now
+        has_lost_its_row = (
+            self._page.observation_of(task) is None and task.timestamp + KEPT < self._now
+        )
         return _unknown(exchange) if has_lost_its_row else exchange
 
     def _decoded(self, page: EventDetailPage) -> list[Event]:

@@ -33,7 +33,7 @@ class TaskIds:
         # releases lack it, and their age is unknown.
         if row.at is None or now < row.at + KEPT:
             return False
-        # The *ledger* records finished turns. Its row for a task has the task's result, or no
+        # The ledger records finished turns. Its row for a task has the task's result, or no
         # result while the task's turn is suspended.
         ledger_row = await self._ledger.with_result(row.handle, event_id)
         if ledger_row is not None:

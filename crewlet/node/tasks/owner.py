@@ -3,9 +3,8 @@
 Only that node knows whether a task has a turn now. It stops such a turn, ends a task that has none,
 and drops the messages of ended tasks before they get a turn.
 
-A task may last longer than its first message. It can wait for a *run*, such as an approval, or for
-an *inquiry*, a question to colleagues. The run's end or the reply then *continues* the task. The
-*triggers* of a turn are the ids of the messages that it works for.
+A task may last longer than its first message. It can wait for a long run, such as an approval, or
+for a colleague's reply. The message that ends such a wait then continues the task.
 
 A cancel can race with the start of a turn. A turn first enters `_serving` and then looks for
 cancels. A cancel is first stored and then looks for a turn. So one of them always sees the other,
@@ -33,8 +32,8 @@ from crewlet.events.ids import is_derived, is_named, tasks_among
 from crewlet.node.tasks.cancels import KEPT, Cancel, SeatCancels
 from crewlet.node.tasks.ending import HOST, TaskEnder, messages_of, open_runs
 from crewlet.node.tasks.expiry import Expiry, has_begun, is_expired
+from crewlet.node.tasks.failure_marker import FailureMarker
 from crewlet.node.tasks.host import TaskHost
-from crewlet.node.tasks.letter_marks import LetterMarks
 from crewlet.node.tasks.rows import TaskRows
 from crewlet.node.tasks.state import Activity
 from crewlet.node.tasks.steps import stored_steps
@@ -72,7 +71,7 @@ class TaskOwner:
 
     def __init__(self, host: TaskHost) -> None:
         self._host = host
-        self.marks = LetterMarks(host.broker, host.clock)
+        self.failure_marker = FailureMarker(host.broker, host.clock)
         self._ender = TaskEnder(host)
         self._rows = TaskRows(host.store, host.clock)
         self._inquiries = InquiryStore(host.store)
@@ -375,7 +374,7 @@ class TaskOwner:
         delivery = message.delivery
         if not is_named(message.id) or delivery.count == 1:
             return False
-        await self.marks.catch_up()
+        await self.failure_marker.catch_up()
         row = await self._rows.get(message.id)
         if row is None or not row.dead_letter:
             return False

@@ -102,8 +102,8 @@ class TaskTracker:
     def in_inquiry(self, inquiry: InquiryState, turn: Progress) -> Progress:
         """Return the update for a task whose seat has asked colleagues.
 
-        The *inquiry* is all those questions, up to the seat's final answer. The outcome and the
-        answer come from the inquiry, and not from the single `turn`.
+        The outcome and the answer come from the inquiry, which spans all turns up to the final
+        answer, and not from the single `turn`.
         """
         self.messages.update(inquiry.due)
         self._due = set(inquiry.due)

@@ -1,4 +1,4 @@
-"""Finds the tasks of a seat that may be running, and their places in a listing."""
+"""Finds the tasks of a seat that may be running, and their sort keys in a listing."""
 
 import asyncio
 from collections.abc import Iterable
@@ -16,7 +16,7 @@ AT_ONCE: Final = 16
 """How many tasks are read at a time."""
 
 
-async def running_places(
+async def running_sort_keys(
     host: TaskHost, handle: str, suspended: SuspendedTasks, serving: Iterable[str]
 ) -> list[tuple[int, str]]:
     """Return the inbox position and the id of each such task, in order.
@@ -27,17 +27,17 @@ async def running_places(
     others = set(serving)
     for inquiry in await InquiryStore(host.store).all():
         others.update(() if inquiry.result else inquiry.callers)
-    unread = {task for task, place in known.items() if place is None}
+    unread = {task for task, sort_key in known.items() if sort_key is None}
     unread.update(task for task in others if is_named(task) and task not in known)
     rows = TaskRows(host.store, host.clock)
-    places = []
+    sort_keys = []
 
     async def read(task: str) -> None:
         row = await rows.get(task)
         if row is None or not row.id or row.handle != handle:
             return
         if task not in known:
-            places.append((row.position, row.id))
+            sort_keys.append((row.position, row.id))
         elif await has_ended(task):
             suspended.discard(task)
         elif task in known:
@@ -51,7 +51,7 @@ async def running_places(
 
     for some in batched(unread, AT_ONCE, strict=False):
         await asyncio.gather(*map(read, some))
-    return sorted([*places, *filter(None, known.values())])
+    return sorted([*sort_keys, *filter(None, known.values())])
 
 
 async def stored_suspensions(host: TaskHost, handle: str) -> SuspendedTasks:

@@ -36,15 +36,15 @@ from crewlet.node.revisions.roster import Roster
 from crewlet.node.tasks.cancels import Cancel, SeatCancels
 from crewlet.node.tasks.dead_letters import summary_of
 from crewlet.node.tasks.ending import SEAT_REMOVED, TaskEnder
+from crewlet.node.tasks.failure_marker import take
 from crewlet.node.tasks.host import TaskHost
 from crewlet.node.tasks.ids import TaskIds
-from crewlet.node.tasks.letter_marks import take
 from crewlet.node.tasks.listing import SeatView, TaskList
 from crewlet.node.tasks.open_work import messages_in
 from crewlet.node.tasks.owner import OUTAGES, TaskOwner
 from crewlet.node.tasks.retry import retry
 from crewlet.node.tasks.rows import TaskRow, TaskRows
-from crewlet.node.tasks.running import AT_ONCE, running_places
+from crewlet.node.tasks.running import AT_ONCE, running_sort_keys
 from crewlet.node.tasks.send import check_seat
 from crewlet.node.tasks.signals import Signals
 from crewlet.node.tasks.state import (
@@ -190,7 +190,7 @@ class Tasks:
         between the two writes would find that result, and not run.
         """
         # Mark the tasks as failed first, or a crash after the drop would leave them `waiting`.
-        await self.owner.marks.mark(letter)
+        await self.owner.failure_marker.mark(letter)
         if not await self._host.broker.drop_dead_letter(letter.id):
             return False
         handle = topics.handle_of(letter.mailbox.topic)
@@ -207,7 +207,7 @@ class Tasks:
             return status
         activity = (await self._ask(Question("look", handle, id), LOOK_S)).activity
         if not activity.is_running:  # its turn may have ended since the read
-            await self.owner.marks.catch_up()
+            await self.owner.failure_marker.catch_up()
             facts = await self._facts(handle, id)
         return status_of(handle, id, structs.replace(facts, activity=activity))
 
@@ -298,7 +298,7 @@ class Tasks:
             question = Question("view_waiting" if state == "waiting" else "view", handle, "")
             view = (await self._ask(question, VIEW_S)).view or silent
         facts, status = partial(self._facts, handle), partial(self.status, handle)
-        listing = TaskList(self._host, handle, facts, status, view, self.owner.marks)
+        listing = TaskList(self._host, handle, facts, status, view, self.owner.failure_marker)
         return await listing.page(state, limit, after)
 
     async def delayed(self, handle: str = "") -> list[DelayedTask]:
@@ -429,7 +429,7 @@ class Tasks:
         view = SeatView(waits=await host.waits(handle), serving=await self.owner.serving(handle))
         if question.verb == "view_waiting" or self.owner.seat(handle) is None:  # it was removed
             return view
-        running = await running_places(host, handle, host.runs.suspended, view.serving)
+        running = await running_sort_keys(host, handle, host.runs.suspended, view.serving)
         return structs.replace(view, running=running)
 
     async def _retry(self, handle: str, event_id: str, id: str) -> Answer:
@@ -437,7 +437,7 @@ class Tasks:
             return Answer(may_have_acted=True)
         self._retrying.add(event_id)
         try:
-            await self.owner.marks.catch_up()
+            await self.owner.failure_marker.catch_up()
             facts = await self._facts(handle, id)
             note = await retry(self._host, event_id, facts.task, status_of(handle, id, facts))
         finally:
@@ -447,7 +447,7 @@ class Tasks:
     async def _cancel(self, seat: SeatCancels, event_id: str, question: Question) -> Answer:
         await seat.load()
         activity = await self.owner.look(seat, event_id)
-        await self.owner.marks.catch_up()
+        await self.owner.failure_marker.catch_up()
         facts = structs.replace(await self._facts(seat.handle, question.id), activity=activity)
         note = why_not_cancelled(status_of(seat.handle, question.id, facts), activity)
         cancel = Cancel(question.id, question.by, self._host.clock.now())

@@ -47,10 +47,10 @@ log = structlog.get_logger(__name__)
 class Custody:
     """The steps for one batch. Each may fail or be interrupted anywhere, and be repeated."""
 
-    def __init__(self, node_id: str, staging: Staging, claims: Store, record: EventStore) -> None:
+    def __init__(self, node_id: str, staging: Staging, owners: Store, record: EventStore) -> None:
         self._node = node_id
         self._staging = staging
-        self._claims = claims
+        self._owners = owners
         self._record = record
 
     async def take(self, batch: Batch, body: bytes) -> None:
@@ -69,7 +69,7 @@ class Custody:
 
     async def _resolve(self, batch: Batch) -> None:
         """Claim a staged batch, insert it if this node is its owner, and remove it from staging."""
-        if (await OWNERS.claim(self._claims, batch.id, self._node)).value == self._node:
+        if (await OWNERS.claim(self._owners, batch.id, self._node)).value == self._node:
             await self._record.insert([bytes(event) for event in batch.events])
         await self._staging.remove(batch.id)
 

@@ -42,24 +42,26 @@ class Batch(Struct, frozen=True):
 class Handover:
     """Its `chore` sends what `add` has queued. Events that are never sent are noted as gaps.
 
-    `mark` is a file with the time before which all events were sent, and a clean stop deletes it.
-    So a process that finds it knows that its predecessor may have lost events.
+    `progress_file` is a file with the time before which all events were sent, and a clean stop
+    deletes it. So a process that finds it knows that its predecessor may have lost events.
     """
 
-    def __init__(self, broker: Broker, gaps: Gaps, clock: Clock, mark: Path | None) -> None:
+    def __init__(
+        self, broker: Broker, gaps: Gaps, clock: Clock, progress_file: Path | None
+    ) -> None:
         self._broker = broker
         self._gaps = gaps
         self._clock = clock
-        self._mark = mark
+        self._progress_file = progress_file
         self._waiting: deque[tuple[int, bytes]] = deque()  # time in microseconds, and JSON
         self._bytes = 0
         self.chore = Chore("hand-over", self._send_all, None, linger_s=LINGER_S)
         self._batch: Batch | None = None
         self._ensured = False
-        if mark is not None:
+        if progress_file is not None:
             with contextlib.suppress(OSError, ValueError):
-                gaps.note(int(mark.read_text()), micros(clock.now()), KILLED)
-        self._write_mark()
+                gaps.note(int(progress_file.read_text()), micros(clock.now()), KILLED)
+        self._write_progress()
 
     def add(self, event: Event, body: bytes) -> None:
         """Queue a published event, or note a gap if the queue is full. Never waits."""
@@ -81,9 +83,9 @@ class Handover:
         if self._waiting:
             log.warning("record_not_handed_over", events=len(self._waiting))
             self._lose(len(self._waiting))
-        if self._mark is not None:
+        if self._progress_file is not None:
             with contextlib.suppress(OSError):
-                self._mark.unlink()
+                self._progress_file.unlink()
 
     async def _send_all(self) -> None:
         while self._waiting:
@@ -100,7 +102,7 @@ class Handover:
             else:
                 self._remove(len(batch.events))
             self._batch = None
-            self._write_mark()
+            self._write_progress()
 
     async def _send(self, batch: Batch) -> None:
         mailbox = topics.custody()
@@ -128,10 +130,10 @@ class Handover:
         times = self._remove(count)
         self._gaps.note(min(times), max(times), NOT_SENT, dropped=count)
 
-    def _write_mark(self) -> None:
-        if self._mark is not None:
+    def _write_progress(self) -> None:
+        if self._progress_file is not None:
             sent_until = self._waiting[0][0] if self._waiting else micros(self._clock.now())
             with contextlib.suppress(OSError):  # overwritten in place: a kill never empties it
-                self._mark.touch(mode=0o600)
-                with self._mark.open("r+") as file:
+                self._progress_file.touch(mode=0o600)
+                with self._progress_file.open("r+") as file:
                     file.write(f"{sent_until:020}")

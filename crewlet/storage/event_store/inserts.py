@@ -68,7 +68,7 @@ def _rows(db: apsw.Connection, into: str, rows: Sequence[tuple[Any, ...]], then:
     done = 0
     for size in _SIZES:
         while len(rows) - done >= size:
-            marks = ",".join([f"({','.join('?' * len(rows[0]))})"] * size)
+            placeholders = ",".join([f"({','.join('?' * len(rows[0]))})"] * size)
             values = tuple(chain.from_iterable(rows[done : done + size]))
-            db.execute(f"INSERT {into} VALUES {marks} {then}", values)
+            db.execute(f"INSERT {into} VALUES {placeholders} {then}", values)
             done += size

@@ -49,7 +49,7 @@ class LedgerKeys:
 
     def add(self, keys: Iterable[str]) -> None:
         for key in keys:
-            at, bit = _place(key)
+            at, bit = _bit_of(key)
             self._bits[at] |= bit
 
     def is_free(self, seat: str, key: str, fence: Fence | None) -> bool:
@@ -57,7 +57,7 @@ class LedgerKeys:
         tenure = self._tenures.get(seat)
         if tenure is None or not tenure.listed or tenure.fence != fence:
             return False
-        at, bit = _place(key)
+        at, bit = _bit_of(key)
         return not self._bits[at] & bit
 
     def completed(self, seat: str, fence: Fence) -> bool:
@@ -75,7 +75,7 @@ class LedgerKeys:
             tenure.listed = True
 
 
-def _place(key: str) -> tuple[int, int]:
+def _bit_of(key: str) -> tuple[int, int]:
     """Return the index of the key's byte in the filter, and the mask of its bit."""
     at, bit = divmod(zlib.crc32(key.encode()) % BITS, 8)
     return at, 1 << bit

@@ -1,7 +1,7 @@
 """A waiting line that admits a turn once all its limits have room, such as its seat's `rate`.
 
 pace.py defines the limits. Some time passes between a turn's admission and its start. During that
-time the turn has a *place* reserved at each limit, so that two turns cannot both take the last one.
+time the turn has a slot reserved at each limit, so that two turns cannot both take the last one.
 """
 
 import asyncio
@@ -12,11 +12,11 @@ from msgspec import Struct
 
 
 class Admission:
-    """The places that an admitted turn has reserved. The turn's pipeline says when to free them.
+    """The slots that an admitted turn has reserved. The turn's pipeline says when to free them.
 
     Two stacks hold the callbacks that free them. `until_slot` is closed once the turn has one of
     the node's slots for running turns, and `until_start` when its handler is about to be called.
-    `close` frees all places that are left.
+    `close` frees all slots that are left.
     """
 
     def __init__(self, count_start: Callable[[], Awaitable[None]]) -> None:
@@ -40,7 +40,7 @@ class Admission:
 
 
 class Limit:
-    """One condition that turns wait for. `admitted` counts the turns with a place reserved here.
+    """One condition that turns wait for. `admitted` counts the turns with a slot reserved here.
 
     `has_room` says whether one more turn fits. It must count the admitted turns as started.
     """
@@ -60,7 +60,7 @@ class _Waiter(Struct, frozen=True, eq=False):
 class Line:
     """Admits turns whose limits all have room: chats first, otherwise in the order of arrival.
 
-    A turn reserves all its places at once, or none. If it held one while it waited for another, it
+    A turn reserves all its slots at once, or none. If it held one while it waited for another, it
     would keep out a turn that needs only the first.
     """
 

@@ -1,7 +1,7 @@
 """Lets the turns of a seat with `rate` or `background` wait until they may start.
 
 `rate` limits a seat's turns in a period, such as ten a minute. `background` keeps a seat from
-taking the last of the node's *slots*, the places for running turns.
+taking the last of the node's slots for running turns.
 
 A turn waits here before its delivery attempt is recorded, and before the stages of its pipeline. So
 a hold, a hand-off or a crash during the wait uses up no attempt, and the stages see what people
@@ -39,10 +39,9 @@ SOONEST_S: Final = 0.001
 """The shortest timer. One that fires a little early would otherwise be set again in a spin."""
 
 SLOW_S: Final = 1.0
-"""A rate is *slow* if it leaves at least this long for each turn.
+"""A rate that leaves at least this long for each turn stores its starts for the next owner.
 
-Only slow rates store their starts for the seat's next owner. That costs at most one write a second
-on average.
+ That costs at most one write a second on average.
 """
 
 STARTS: Final = StoreTable(

@@ -7,7 +7,7 @@ from crewlet.events.ids import is_named
 from crewlet.turns.ledger.store import Worked, message_of
 from crewlet.turns.runs.state_machine import Run
 
-type Places = dict[str, tuple[int, str] | None]
+type SortKeys = dict[str, tuple[int, str] | None]
 """By a task's event id: its position in the inbox and its id, or None until a listing has read
 them. So the rows of thousands of tasks are not read again for each page."""
 
@@ -19,11 +19,11 @@ class SuspendedTasks:
     """
 
     def __init__(self) -> None:
-        self._by_seat: defaultdict[str, Places] = defaultdict(dict)
+        self._by_seat: defaultdict[str, SortKeys] = defaultdict(dict)
         self._seats: dict[str, str] = {}  # by task
 
-    def of(self, handle: str) -> Places:
-        """Return the seat's own dict, in which the caller may note places."""
+    def of(self, handle: str) -> SortKeys:
+        """Return the seat's own dict, in which the caller may note sort keys."""
         return self._by_seat[handle]
 
     def begin(self, handle: str, runs: Iterable[Run]) -> None:
@@ -34,7 +34,7 @@ class SuspendedTasks:
             self.add(run)
 
     def add(self, run: Run) -> None:
-        """Note a run's tasks. Their places are read again, because a retry gives a new one."""
+        """Note a run's tasks. Their sort keys are read again, because a retry gives a new one."""
         for task in filter(is_named, run.origin.triggers):
             self._by_seat[run.handle][task] = None
             self._seats[task] = run.handle

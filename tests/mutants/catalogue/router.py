@@ -26,7 +26,7 @@ def claimed_before_the_wakes(patch: Patches) -> None:
     route = Router._route
 
     async def claim(service: Router, event: Any, raw: Any, parsed: Any) -> Any:
-        await service._store.put(CLAIMS, router._claim(raw), event.id.encode())
+        await service._store.put(CLAIMS, router._dedup_key(raw), event.id.encode())
         return await route(service, event, raw, parsed)
 
     patch.set(Router, "_route", claim)

@@ -58,7 +58,7 @@ def recent_deliveries_are_not_loaded(patch: Patches) -> None:
 @TIER.fault(repeat("survivor"), repeat("full"), lines=(130,))
 def claims_are_ignored_when_alone(patch: Patches) -> None:
     """A node that is alone reads no claims, although some have not expired."""
-    patch.set(RecentDeliveries, "_expect_claims", lambda recent: None)
+    patch.set(RecentDeliveries, "_expect_stored", lambda recent: None)
 
 
 @TIER.fault(

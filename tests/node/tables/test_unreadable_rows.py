@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager, suppress
 import pytest
 
 from crewlet.broker.coordination.unreadable import UnreadableRow
-from crewlet.broker.upgrade.claim import MIGRATION
+from crewlet.broker.upgrade.lock import MIGRATION
 from crewlet.company import parse_company
 from crewlet.errors import CrewletError
 from crewlet.node import Node

@@ -139,7 +139,7 @@ def test_a_finished_task_does_not_run_again_for_the_letter_that_a_kill_has_left(
     async def test(fleet):
         await send(fleet, "fail for good", "a")
         await stored(fleet, 1)
-        monkeypatch.setattr(alarm, "finish_cut_replays", lambda *_: asyncio.sleep(0), False)
+        monkeypatch.setattr(alarm, "finish_interrupted_replays", lambda *_: asyncio.sleep(0), False)
         monkeypatch.setattr("tests.node.tasks.fleet.Nak", lambda *_, **__: "mended")
         letter = await cut_replay(fleet, monkeypatch, "drop_dead_letter")
         await fleet.reaches("a", "done")

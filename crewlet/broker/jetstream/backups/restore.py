@@ -48,7 +48,7 @@ from crewlet.broker.snapshots import PLAN, Plan, file_of
 from crewlet.errors import BrokerRefused
 
 MARKER: Final = "CREWLET_RESTORE"
-CLAIMS: Final = "crewlet.RESTORE.marker"
+LOCK_SUBJECT: Final = "crewlet.RESTORE.marker"
 QUESTION: Final = "crewlet.RESTORE.running"
 ASK_S: Final = 1.0
 CONSUMER_S: Final = 3.0
@@ -127,7 +127,7 @@ class Restore:
         return False
 
     async def _begin(self, plan: Plan) -> bool:
-        """Claim the restore, waiting while another node has it. Return whether to restore.
+        """Lock the restore, waiting while another node has it. Return whether to restore.
 
         False means that another node has done it, or that the broker already has this backup's
         history and newer data.
@@ -141,8 +141,8 @@ class Restore:
                 restored = waited and await self._info(names.AGENT)
                 if restored or not await self._is_empty(plan, filled):
                     return False
-                await self._topology.ensure(self._topology.unlimited(MARKER, CLAIMS))
-            elif await self._claim(marker["state"]["last_seq"]):
+                await self._topology.ensure(self._topology.unlimited(MARKER, LOCK_SUBJECT))
+            elif await self._take_lock(marker["state"]["last_seq"]):
                 break
             else:
                 waited = True
@@ -179,7 +179,7 @@ class Restore:
             f"and go without the backup, move away {self._folder} and the folder `state` beside it"
         )
 
-    async def _claim(self, last: int) -> bool:
+    async def _take_lock(self, last: int) -> bool:
         """Append this node's address to MARKER, and return whether this node has the restore now.
 
         `last` is the sequence of MARKER's last message. If the node named there still runs, it
@@ -187,12 +187,12 @@ class Restore:
         """
         try:
             if last:
-                claim = await self._api.call(f"STREAM.MSG.GET.{MARKER}", {"seq": last})
-                owner = base64.b64decode(claim["message"]["data"]).decode()
+                holder = await self._api.call(f"STREAM.MSG.GET.{MARKER}", {"seq": last})
+                owner = base64.b64decode(holder["message"]["data"]).decode()
                 if owner == self._address or await self._is_connected(owner):
                     return owner == self._address
             expected = {"Nats-Expected-Last-Sequence": str(last)}
-            await self._api.ask(CLAIMS, self._address.encode(), headers=expected)
+            await self._api.ask(LOCK_SUBJECT, self._address.encode(), headers=expected)
         except NoResponders:  # that node has ended the restore meanwhile
             return False
         except ApiError as error:

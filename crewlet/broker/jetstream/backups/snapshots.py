@@ -63,7 +63,7 @@ def _subjects(tables: Sequence[StoreTable[Any]], stream: str, backup: str) -> tu
     return tuple(names.keys_beginning(one.bucket, one.stored_key()) for one in chosen)
 
 
-def place_of(stream: str) -> tuple[int, int, str]:
+def restore_order(stream: str) -> tuple[int, int, str]:
     """Return the sort key that gives the order in which streams are copied.
 
     `_FIRST` comes first, then the state logs, then the rest. So a blob that a log refers to, and
@@ -76,7 +76,7 @@ def place_of(stream: str) -> tuple[int, int, str]:
 
 async def our_streams(api: Api) -> list[str]:
     found = [name async for name in api.pages("STREAM.NAMES", "streams")]
-    return sorted((name for name in found if name.startswith(OURS)), key=place_of)
+    return sorted((name for name in found if name.startswith(OURS)), key=restore_order)
 
 
 async def snapshot(

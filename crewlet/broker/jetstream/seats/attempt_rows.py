@@ -1,9 +1,9 @@
-"""The bucket `attempts`: a row and a claim for each seat's mailbox (docs/internals/adr/0036).
+"""The bucket `attempts`: a row and a fence for each seat's mailbox (docs/internals/adr/0036).
 
 The row tells the seat's next owner how often each message was tried (in its body) and which are
 settled (in a header). An earlier owner that still runs must not overwrite it. So each owner first
-writes a claim with the epoch of its lease, and the server accepts a write of the row only while
-that claim is the latest.
+writes a fence with the epoch of its lease, and the server accepts a write of the row only while
+that fence is the latest.
 
 Turns that begin while a write is under way share the next one (`shared_rows.py`).
 """
@@ -30,7 +30,7 @@ from actors.tasks import Tasks
 from crewlet.broker.jetstream import names
 from crewlet.broker.jetstream.batch_write import EXPECT, EXPECT_OF
 from crewlet.broker.jetstream.seats import shared_rows
-from crewlet.broker.jetstream.seats.shared_rows import WRITER, Row, claim_of, last_on
+from crewlet.broker.jetstream.seats.shared_rows import WRITER, Row, fence_subject, last_on
 from crewlet.broker.jetstream.wire.api import (
     MEETS_ANOTHER,
     WRONG_SEQUENCE,
@@ -71,18 +71,18 @@ class Settled(Struct, frozen=True):
     stored_by: datetime
 
 
-class _Claim(NamedTuple):
-    """The claiming owner's lease epoch, and the claim's sequence in the bucket's stream."""
+class _Fence(NamedTuple):
+    """The owner's lease epoch, and the fence's sequence in the bucket's stream."""
 
     epoch: int
     sequence: int
 
 
-_UNCLAIMED: Final = _Claim(0, 0)
+_NO_FENCE: Final = _Fence(0, 0)
 
 
 class AttemptRows:
-    """Reads and writes the rows and claims.
+    """Reads and writes the rows and fences.
 
     The caller sets `has_lease(mailbox, epoch)`, which says whether the seat's lease has that epoch.
     """
@@ -91,7 +91,7 @@ class AttemptRows:
         self.has_lease: Callable[[Mailbox, int], Awaitable[bool]] = _no_lease
         self._api = api
         self._connection = api.connection
-        self._claims: dict[Mailbox, _Claim] = {}
+        self._fences: dict[Mailbox, _Fence] = {}
         self._unconfirmed: dict[Mailbox, Row] = {}  # only the newest row is ever repeated
         self._repeats = Tasks()
         self._writer = new_token()
@@ -103,17 +103,17 @@ class AttemptRows:
         self._under_way: asyncio.Future[NatsMessage] | None = None  # the reply to the last one
 
     async def claim(self, mailbox: Mailbox, epoch: int) -> None:
-        """Make earlier owners' writes fail from now on, unless a later owner has the claim."""
-        await _until_decided(partial(self._claim, mailbox, epoch))
+        """Make earlier owners' writes fail from now on, unless a later owner has the fence."""
+        await _until_decided(partial(self._write_fence, mailbox, epoch))
 
     async def load(self, mailbox: Mailbox) -> tuple[Sequence[Attempts], Settled | None]:
         """Return the mailbox's attempts and what is settled. An unreadable row counts as none."""
         with as_port_errors():
             # In this order, because a part leaves its row only after the own row was written.
-            claim = await last_on(self._api, claim_of(mailbox.topic))
-            part = await self._part(mailbox, claim)
+            fence = await last_on(self._api, fence_subject(mailbox.topic))
+            part = await self._part(mailbox, fence)
             own = await last_on(self._api, _row_of(mailbox))
-        if claim is not None and part is not None and _is_newer(part, claim, own):
+        if fence is not None and part is not None and _is_newer(part, fence, own):
             return _decoded(mailbox, part.attempts, part.settled)
         return ((), None) if own is None else _decoded(mailbox, own.body, own.headers.get(SETTLED))
 
@@ -140,7 +140,7 @@ class AttemptRows:
         await waiter
 
     async def delete(self, mailbox: Mailbox) -> None:
-        """Delete the mailbox's row. Its claim stays, because the seat keeps its owner."""
+        """Delete the mailbox's row. Its fence stays, because the seat keeps its owner."""
         self._due.pop(mailbox, None)
         self._parts.pop(mailbox.topic, None)
         await self._api.call(f"STREAM.PURGE.{names.ATTEMPTS}", {"filter": _row_of(mailbox)})
@@ -154,53 +154,53 @@ class AttemptRows:
         settled = msgspec.json.encode(Settled(record.settled, stored_by)).decode()
         return Row(record.epoch, next(self._numbers), msgspec.json.encode(list(record)), settled)
 
-    # -- claims -------------------------------------------------------------------------
+    # -- fences -------------------------------------------------------------------------
 
-    async def _claim(self, mailbox: Mailbox, epoch: int) -> None:
-        subject = claim_of(mailbox.topic)
+    async def _write_fence(self, mailbox: Mailbox, epoch: int) -> None:
+        subject = fence_subject(mailbox.topic)
         stored = await last_on(self._api, subject)
-        claim = _UNCLAIMED if stored is None else _Claim(_epoch_of(stored), stored.sequence)
+        fence = _NO_FENCE if stored is None else _Fence(_epoch_of(stored), stored.sequence)
         # A higher epoch means a later owner, unless the leases were lost and epochs began anew.
-        if claim.epoch > epoch and not await self.has_lease(mailbox, epoch):
-            log.warning("attempts_fenced", mailbox=str(mailbox), epoch=epoch, by=claim.epoch)
-            if self._claims.get(mailbox, _UNCLAIMED).epoch == epoch:
-                self._claims[mailbox] = claim
+        if fence.epoch > epoch and not await self.has_lease(mailbox, epoch):
+            log.warning("attempts_fenced", mailbox=str(mailbox), epoch=epoch, by=fence.epoch)
+            if self._fences.get(mailbox, _NO_FENCE).epoch == epoch:
+                self._fences[mailbox] = fence
             self._parts.pop(mailbox.topic, None)
             return
-        if stored is None or (claim.epoch, stored.headers.get(WRITER)) != (epoch, self._writer):
+        if stored is None or (fence.epoch, stored.headers.get(WRITER)) != (epoch, self._writer):
             if stored is not None:
                 await self._move_part(mailbox, stored)
-            headers = {EXPECT: str(claim.sequence), WRITER: self._writer}
+            headers = {EXPECT: str(fence.sequence), WRITER: self._writer}
             answer = await self._api.ask(subject, b"%d" % epoch, headers=headers)
-            claim = _Claim(epoch, answer["seq"])
+            fence = _Fence(epoch, answer["seq"])
             self._parts.pop(mailbox.topic, None)
-        self._claims[mailbox] = claim
+        self._fences[mailbox] = fence
 
-    async def _move_part(self, mailbox: Mailbox, claim: Stored) -> None:
-        """Copy the part that counts under this claim to the mailbox's own row, if it is newer."""
-        if (part := await self._part(mailbox, claim)) is None:
+    async def _move_part(self, mailbox: Mailbox, fence: Stored) -> None:
+        """Copy the part that counts under this fence to the mailbox's own row, if it is newer."""
+        if (part := await self._part(mailbox, fence)) is None:
             return
-        if _is_newer(part, claim, await last_on(self._api, _row_of(mailbox))):
-            headers = _headers(mailbox, part, claim.headers[WRITER], claim.sequence)
+        if _is_newer(part, fence, await last_on(self._api, _row_of(mailbox))):
+            headers = _headers(mailbox, part, fence.headers[WRITER], fence.sequence)
             await self._api.ask(_row_of(mailbox), part.attempts, headers=headers)
             reached("after_attempts_moved")
 
-    async def _part(self, mailbox: Mailbox, claim: Stored | None) -> Row | None:
-        """Return the mailbox's part that was written under this claim, if there is one."""
-        if claim is None or not (writer := claim.headers.get(WRITER)):
+    async def _part(self, mailbox: Mailbox, fence: Stored | None) -> Row | None:
+        """Return the mailbox's part that was written under this fence, if there is one."""
+        if fence is None or not (writer := fence.headers.get(WRITER)):
             return None
         parts = self._parts
         if writer != self._writer:
             parts = shared_rows.parts_of(await last_on(self._api, shared_rows.subject_of(writer)))
         part = parts.get(mailbox.topic)
-        return part if part is not None and part.epoch == _epoch_of(claim) else None
+        return part if part is not None and part.epoch == _epoch_of(fence) else None
 
     def _fenced(self, mailbox: Mailbox, row: Row) -> dict[str, str] | None:
-        """The row's headers with its condition; None if another owner has the claim."""
-        claim = self._claims.get(mailbox, _UNCLAIMED)
-        if claim.epoch != row.epoch:
+        """The row's headers with its condition; None if another owner has the fence."""
+        fence = self._fences.get(mailbox, _NO_FENCE)
+        if fence.epoch != row.epoch:
             return None
-        return _headers(mailbox, row, self._writer, claim.sequence)
+        return _headers(mailbox, row, self._writer, fence.sequence)
 
     # -- the shared row -----------------------------------------------------------------
 
@@ -234,7 +234,7 @@ class AttemptRows:
 
     def _add_part(self, mailbox: Mailbox, row: Row) -> bool:
         """Make the row a part of the shared one. Return False if it must go to its own."""
-        is_ours = self._claims.get(mailbox, _UNCLAIMED).epoch == row.epoch
+        is_ours = self._fences.get(mailbox, _NO_FENCE).epoch == row.epoch
         if not is_ours or row.size > shared_rows.MAX_PART_BYTES:
             return False
         if not self._parts.pop(mailbox.topic, None) and len(self._parts) >= shared_rows.MAX_PARTS:
@@ -292,8 +292,8 @@ class AttemptRows:
             if (headers := self._fenced(mailbox, row)) is not None:
                 await self._api.ask(_row_of(mailbox), row.attempts, headers=headers, wait_s=SAVE_S)
         except ApiError as error:
-            if error.code == WRONG_SEQUENCE:  # there is a later owner, or the claim was lost
-                await self._claim(mailbox, row.epoch)
+            if error.code == WRONG_SEQUENCE:  # there is a later owner, or the fence was lost
+                await self._write_fence(mailbox, row.epoch)
             raise
         self._confirmed(mailbox, row)
 
@@ -339,9 +339,9 @@ def _answer_in(reply: asyncio.Future[NatsMessage]) -> Literal["stored", "refused
     return "refused" if b'"error"' in reply.result().data else "stored"
 
 
-def _is_newer(part: Row, claim: Stored, own: Stored | None) -> bool:
-    """Whether a part is newer than the own row. Another writer's row is older than the claim."""
-    if own is None or own.headers.get(WRITER) != claim.headers[WRITER]:
+def _is_newer(part: Row, fence: Stored, own: Stored | None) -> bool:
+    """Whether a part is newer than the own row. Another writer's row is older than the fence."""
+    if own is None or own.headers.get(WRITER) != fence.headers[WRITER]:
         return True
     number = own.headers.get(NUMBER, "")
     return not number.isdigit() or part.number > int(number)
@@ -358,19 +358,19 @@ def _decoded(
         return (), None
 
 
-def _headers(mailbox: Mailbox, row: Row, writer: str, claim: int) -> dict[str, str]:
-    """The headers of an own row, which is stored only while the claim has this sequence."""
+def _headers(mailbox: Mailbox, row: Row, writer: str, fence: int) -> dict[str, str]:
+    """The headers of an own row, which is stored only while the fence has this sequence."""
     return {
         SETTLED: row.settled,
         WRITER: writer,
         NUMBER: str(row.number),
-        EXPECT: str(claim),
-        EXPECT_OF: claim_of(mailbox.topic),
+        EXPECT: str(fence),
+        EXPECT_OF: fence_subject(mailbox.topic),
     }
 
 
-def _epoch_of(claim: Stored) -> int:
-    return int(claim.body) if claim.body.isdigit() else 0
+def _epoch_of(fence: Stored) -> int:
+    return int(fence.body) if fence.body.isdigit() else 0
 
 
 def _row_of(mailbox: Mailbox) -> str:

@@ -1,8 +1,8 @@
 """The row of attempts that one client shares among the mailboxes whose turns begin together.
 
-It has a *part* for each such mailbox, until the mailbox's own row is as new. The server cannot
-check several claims in one write. Instead each claim names its writer, and a part counts only
-while the mailbox's claim names the writer of that row (docs/internals/adr/0048).
+It has an entry for each such mailbox, until the mailbox's own row is as new. The server cannot
+check several fences in one write. Instead each fence names its writer, and an entry counts only
+while the mailbox's fence names the writer of that row (docs/internals/adr/0048).
 """
 
 from typing import Final
@@ -15,7 +15,7 @@ from crewlet.broker.jetstream import names
 from crewlet.broker.jetstream.wire.api import Api, Stored
 
 WRITER: Final = "Crewlet-Writer"
-"""The header of a claim that names its client, by a random token."""
+"""The header of a fence that names its client, by a random token."""
 
 MAX_PARTS: Final = 128
 MAX_PART_BYTES: Final = 1024
@@ -47,7 +47,7 @@ def subject_of(writer: str) -> str:
     return names.keys_of(names.ATTEMPTS_BUCKET, f"shared.{writer}")
 
 
-def claim_of(topic: str) -> str:
+def fence_subject(topic: str) -> str:
     return names.keys_of(names.ATTEMPTS_BUCKET, f"claim.{topic}")
 
 
@@ -76,7 +76,7 @@ async def delete_unused(api: Api) -> None:
 
 async def _is_used(api: Api, shared: Stored) -> bool:
     for topic in parts_of(shared):
-        claim = await last_on(api, claim_of(topic))
-        if claim is not None and subject_of(claim.headers.get(WRITER, "")) == shared.subject:
+        fence = await last_on(api, fence_subject(topic))
+        if fence is not None and subject_of(fence.headers.get(WRITER, "")) == shared.subject:
             return True
     return False

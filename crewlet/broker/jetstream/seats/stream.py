@@ -6,10 +6,10 @@ them are one row for each mailbox in the bucket `attempts`.
 
 A position is a sequence number of the stream. Each client keeps an index of the mailboxes that
 exist and of the newest position on each topic, so that an idle seat costs no requests. The server
-*announces* each stored message to each client, which keeps the index current (`announcements.py`).
+announces each stored message to each client, which keeps the index current (`announcements.py`).
 
-Another group that reads a seat's topic gets a copy in a stream of its own (`copies.py`). A *digest*
-here is the short hash that names a mailbox in the subject of its marker.
+Another group that reads a seat's topic gets a copy in a stream of its own (`copies.py`). The
+subject of a marker names its mailbox by a short hash, `digest`.
 """
 
 import asyncio

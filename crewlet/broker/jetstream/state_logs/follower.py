@@ -1,8 +1,8 @@
 """Follows a state log through an ephemeral consumer without acks.
 
-A *pull* is a request for the next records. Two are open at all times, so a new record is delivered
-at once. Deliveries are numbered (`Receipt.turn`), and the heartbeats of a pull repeat the last
-number, so a lost delivery is noticed.
+Two pull requests for the next records are open at all times, so a new record is delivered at once.
+Deliveries are numbered (`Receipt.turn`), and the heartbeats of a pull repeat the last number, so a
+lost delivery is noticed.
 """
 
 import asyncio

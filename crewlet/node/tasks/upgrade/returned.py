@@ -3,7 +3,7 @@
 A timer either releases a delayed task (`due`) or ends one that has waited too long (`expiry`).
 
 A deletion in the store writes a tombstone, which expires. If the old value is still stored behind
-it, the deleted timer then *returns*, and would run its task again. 0.9.0 left the value there, and
+it, the deleted timer then reappears, and would run its task again. 0.9.0 left the value there, and
 a killed broker can put it back (docs/internals/adr/0039).
 
 A timer is judged ended only on evidence, because removing one that waits would lose its task.

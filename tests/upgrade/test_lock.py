@@ -11,7 +11,7 @@ from actors.system import LoopClock, run_virtual
 from crewlet.broker.memory import MemoryBroker
 from crewlet.broker.settings import StreamSettings
 from crewlet.broker.upgrade import Step
-from crewlet.broker.upgrade.claim import Claim
+from crewlet.broker.upgrade.lock import MigrationLock
 from crewlet.broker.upgrade.migration import Migration
 from crewlet.errors import StoreUnavailable
 from crewlet.node.upgrade import STEPS
@@ -90,7 +90,7 @@ def test_of_three_nodes_one_runs_the_steps_in_order_and_the_others_show_its_prog
 
 
 def test_a_node_that_comes_to_claim_just_after_the_last_step_announces_no_migration(monkeypatch):
-    take = Claim.take
+    take = MigrationLock.take
 
     async def take_late(claim, steps):
         await asyncio.sleep(100 if claim._row.node == "n2" else 0)
@@ -100,7 +100,7 @@ def test_a_node_that_comes_to_claim_just_after_the_last_step_announces_no_migrat
         fleet = await Fleet().made_old()
         assert await asyncio.gather(fleet.start("n1"), fleet.start("n2")) == [60] * 2
 
-    monkeypatch.setattr(Claim, "take", take_late)
+    monkeypatch.setattr(MigrationLock, "take", take_late)
     with capture_logs() as logs:
         run_virtual(main)
     assert [line["event"] for line in logs].count("migration_started") == 1
@@ -135,8 +135,8 @@ def test_a_node_that_cannot_renew_its_claim_stops_its_step_before_another_takes_
             await (real(claim, progress) if claim._row.node == "n2" else is_cut_off.wait())
 
         with pytest.MonkeyPatch.context() as patch:
-            real = Claim.renew
-            patch.setattr(Claim, "renew", renew)
+            real = MigrationLock.renew
+            patch.setattr(MigrationLock, "renew", renew)
             await fleet.start("n2", "a")
         is_cut_off.set()
         await first

@@ -3,8 +3,8 @@
 import pytest
 from structlog.testing import capture_logs
 
-from crewlet.broker.server import store_mark
-from crewlet.broker.server.store_mark import MARK, Mark
+from crewlet.broker.server import store_owner
+from crewlet.broker.server.store_owner import OWNER_FILE, StoreOwner
 from crewlet.broker.settings import ClusterMember, ClusterSettings
 from crewlet.cli.common.node_client import not_running
 from crewlet.common import last_start
@@ -12,7 +12,7 @@ from crewlet.errors import BrokerRefused
 
 pytestmark = pytest.mark.certifies(1610, 1611)
 
-ONE = Mark("n1", "acme")
+ONE = StoreOwner("n1", "acme")
 
 
 @pytest.fixture
@@ -24,43 +24,43 @@ def store(tmp_path):
 
 
 def test_a_marked_store_opens_only_as_its_member(store):
-    store_mark.check_member(store, ONE)
-    store_mark.write(store, ONE)
-    store_mark.check_member(store, ONE)
+    store_owner.check_member(store, ONE)
+    store_owner.write(store, ONE)
+    store_owner.check_member(store, ONE)
     with pytest.raises(BrokerRefused, match="--node"):
-        store_mark.check_alone(store)
-    for other in (Mark("n2", "acme"), Mark("n1", "staging")):
+        store_owner.check_alone(store)
+    for other in (StoreOwner("n2", "acme"), StoreOwner("n1", "staging")):
         with pytest.raises(BrokerRefused, match="belongs to n1 in the cluster acme"):
-            store_mark.check_member(store, other)
+            store_owner.check_member(store, other)
 
 
 def test_the_only_member_of_a_cluster_runs_alone():
-    assert store_mark.mark_of(ClusterMember("n1", ClusterSettings(peers=("a:1",)), "")) is None
+    assert store_owner.owner_of(ClusterMember("n1", ClusterSettings(peers=("a:1",)), "")) is None
 
 
 def test_a_name_can_be_corrected_until_the_store_has_streams(tmp_path):
-    store_mark.write(tmp_path, Mark("n1", "amce"))
-    store_mark.check_member(tmp_path, ONE)
+    store_owner.write(tmp_path, StoreOwner("n1", "amce"))
+    store_owner.check_member(tmp_path, ONE)
     with pytest.raises(BrokerRefused):
-        store_mark.check_alone(tmp_path)
+        store_owner.check_alone(tmp_path)
 
 
 @pytest.mark.parametrize("content", [b"", b"\0" * 9, b"[]", b'{"node": "\xff"}', b'{"node": 1}'])
 def test_a_damaged_mark_still_says_that_the_store_is_a_members(store, content):
-    (store / MARK).write_bytes(content)
-    store_mark.check_member(store, ONE)
+    (store / OWNER_FILE).write_bytes(content)
+    store_owner.check_member(store, ONE)
     with pytest.raises(BrokerRefused):
-        store_mark.check_alone(store)
+        store_owner.check_alone(store)
 
 
 def test_an_unmarked_store_runs_alone_with_a_warning_and_then_cannot_join(store):
     for _ in range(2):
-        store_mark.check_alone(store)
+        store_owner.check_alone(store)
         with capture_logs() as lines:
-            store_mark.note_alone(store)
+            store_owner.note_alone(store)
         assert [line["event"] for line in lines] == ["broker_member_runs_alone"]
     with pytest.raises(BrokerRefused, match="without its cluster"):
-        store_mark.check_member(store, ONE)
+        store_owner.check_member(store, ONE)
 
 
 def test_the_hint_for_a_stopped_node_has_its_node_file(store):

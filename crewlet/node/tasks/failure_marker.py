@@ -27,7 +27,7 @@ ANNOUNCED: Final = StoreTable(
 """The last dead letter that the fleet has announced. The tasks up to it are already marked."""
 
 
-class LetterMarks:
+class FailureMarker:
     """Marks the rows, and remembers up to which dead letter this node has done so."""
 
     def __init__(self, broker: CompanyBroker, clock: Clock) -> None:

@@ -20,7 +20,7 @@ LOG_EVERY_S: Final = 5.0
 log = structlog.get_logger(__name__)
 
 
-class ClaimLost(Exception):
+class LockLost(Exception):
     """Another node may have taken over the migration."""
 
 
@@ -41,7 +41,7 @@ class Row(Struct, frozen=True, kw_only=True, omit_defaults=True):
 MIGRATION: Final = StoreTable(FLEET, "migration", Row, until="for good", erasure="no_text")
 
 
-class Claim:
+class MigrationLock:
     """Lets one node migrate while the others wait. Its methods raise StoreUnavailable.
 
     A holder with the same `seal` ran on this data folder, so it is dead. So is any holder if the
@@ -61,7 +61,7 @@ class Claim:
     async def take(self, steps: Collection[str]) -> bool:
         """Wait until this node may migrate. False if another one has done all `steps` meanwhile.
 
-        Another node's claim is taken over once its row has not changed for the row's `ttl_s`.
+        Another node's lock is taken over once its row has not changed for the row's `ttl_s`.
         """
         loop = asyncio.get_running_loop()
         seen_revision = 0
@@ -78,7 +78,7 @@ class Claim:
             if self._is_free(row) or loop.time() - seen_at >= row.ttl_s:
                 try:
                     await self._write(replace(self._row, done=row.done))
-                except ClaimLost:
+                except LockLost:
                     continue
                 return True
             if loop.time() >= log_at:
@@ -87,20 +87,20 @@ class Claim:
             await asyncio.sleep(POLL_S)
 
     def check(self) -> None:
-        """Raise ClaimLost if the process has stood still for so long that another may take over."""
+        """Raise LockLost if the process has stood still for so long that another may take over."""
         if asyncio.get_running_loop().time() >= self._valid_until:
-            raise ClaimLost
+            raise LockLost
 
     async def renew(self, progress: str) -> None:
-        """Extend the claim, and store `progress` for waiting nodes to log. Raises ClaimLost."""
+        """Extend the lock, and store `progress` for waiting nodes to log. Raises LockLost."""
         await self._write(replace(self._row, progress=progress))
 
     async def finish(self, steps: Iterable[str]) -> None:
-        """Store that these steps are done. Raises ClaimLost."""
+        """Store that these steps are done. Raises LockLost."""
         await self._write(replace(self._row, done=(*self._row.done, *steps)))
 
     async def release(self) -> None:
-        """Give up the claim, and keep the steps that are done. Raises ClaimLost."""
+        """Give up the lock, and keep the steps that are done. Raises LockLost."""
         await self._store_row(Row(done=self._row.done))
 
     def _is_free(self, row: Row) -> bool:
@@ -117,4 +117,4 @@ class Claim:
         try:
             self._revision = await MIGRATION.write(self._store, "", row, self._revision)
         except Conflict:
-            raise ClaimLost from None
+            raise LockLost from None

@@ -1,4 +1,4 @@
-"""Marks a broker's store with the cluster member that it belongs to, and refuses a mismatch.
+"""Records the cluster member that a broker's store belongs to, and refuses a mismatch.
 
 nats-server opens any store. A member's store that runs alone becomes a second company, and when it
 joins again, the cluster silently drops what it has stored meanwhile. Two members that start from
@@ -16,7 +16,7 @@ from crewlet.broker.settings import ClusterMember
 from crewlet.common import disk
 from crewlet.errors import BrokerRefused
 
-MARK: Final = "member.json"
+OWNER_FILE: Final = "member.json"
 GUIDE: Final = "docs/guide/fleet.md"
 _EMPTY: Final = (
     "an empty data folder while the other members run. Keep the old folder, because the others "
@@ -26,7 +26,7 @@ _EMPTY: Final = (
 log = structlog.get_logger(__name__)
 
 
-class Mark(Struct, frozen=True):
+class StoreOwner(Struct, frozen=True):
     """The member that last ran on a store. If the file is damaged, its names are unknown."""
 
     node: str = ""
@@ -37,9 +37,9 @@ class Mark(Struct, frozen=True):
         return f"{self.node} in the cluster {self.cluster}" if self.node else "a cluster's member"
 
 
-def mark_of(member: ClusterMember | None) -> Mark | None:
-    """Return the mark for this member's store. None for a server without peers."""
-    return Mark(member.server, member.settings.name) if member and member.routed else None
+def owner_of(member: ClusterMember | None) -> StoreOwner | None:
+    """Return this member as a store's owner. None for a server without peers."""
+    return StoreOwner(member.server, member.settings.name) if member and member.routed else None
 
 
 def check_alone(folder: Path) -> None:
@@ -53,16 +53,17 @@ def check_alone(folder: Path) -> None:
         )
 
 
-def check_member(folder: Path, wanted: Mark | None = None) -> None:
+def check_member(folder: Path, wanted: StoreOwner | None = None) -> None:
     """Raise BrokerRefused if the store has messages that are not those of the member `wanted`."""
     if not has_streams(folder):  # so a wrong name can be corrected during the first boot
         return
-    found = _read(folder) or Mark()
+    found = _read(folder) or StoreOwner()
     if found.ran_alone:
         raise BrokerRefused(
             f"{folder} has run without its cluster, which would drop "
             "the tasks, answers, items, tokens and pauses of that time. To give those up, start "
-            f"this member with {_EMPTY}. If all members have run alone, delete the {MARK} of each"
+            f"this member with {_EMPTY}. If all members have run alone, delete the "
+            f"{OWNER_FILE} of each"
         )
     if not _has_cluster_files(folder):
         raise BrokerRefused(
@@ -89,15 +90,15 @@ def note_alone(folder: Path) -> None:
             f"stop it, and start the member with --node and {_EMPTY}"
         )
         log.warning("broker_member_runs_alone", folder=str(folder), note=note)
-        write(folder, Mark(ran_alone=True))
+        write(folder, StoreOwner(ran_alone=True))
 
 
-def write(folder: Path, mark: Mark) -> None:
-    """Store the mark in the folder, unless it is there already. Raises OSError."""
-    if _read(folder) != mark:
+def write(folder: Path, owner: StoreOwner) -> None:
+    """Store the owner in the folder, unless it is there already. Raises OSError."""
+    if _read(folder) != owner:
         folder.mkdir(parents=True, exist_ok=True, mode=0o700)
-        with disk.replacing(folder / MARK) as file:
-            file.write(msgspec.json.encode(mark))
+        with disk.replacing(folder / OWNER_FILE) as file:
+            file.write(msgspec.json.encode(owner))
 
 
 def has_streams(folder: Path) -> bool:
@@ -108,11 +109,11 @@ def _has_cluster_files(folder: Path) -> bool:
     return (folder / "jetstream" / "$SYS" / "_js_").is_dir()
 
 
-def _read(folder: Path) -> Mark | None:
-    """Return the store's mark: None without one, and a mark without names if it is damaged."""
+def _read(folder: Path) -> StoreOwner | None:
+    """Return the store's owner: None without one, and an owner without names if it is damaged."""
     try:
-        return msgspec.json.decode((folder / MARK).read_bytes(), type=Mark)
+        return msgspec.json.decode((folder / OWNER_FILE).read_bytes(), type=StoreOwner)
     except FileNotFoundError, NotADirectoryError:
         return None
     except msgspec.DecodeError, UnicodeDecodeError:
-        return Mark()
+        return StoreOwner()
