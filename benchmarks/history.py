@@ -11,6 +11,7 @@ import time
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
 from datetime import UTC, datetime, timedelta
+from pathlib import Path
 from statistics import median
 from typing import Final
 
@@ -42,7 +43,7 @@ async def measure(report: Report, sizes: tuple[int, int]) -> None:
         "a page from the middle": ("long", middle, PAGE),
         "a conversation of one task": ("customer-1", "", 1),
     }
-    async with _filled(sizes[0]) as small, _filled(sizes[1]) as large:
+    async with filled(sizes[0]) as (small, _), filled(sizes[1]) as (large, _):
         for name, page in pages.items():
             rounds = [[await _page_ms(node, *page) for node in (small, large)] for _ in range(41)]
             _compare(report, name, sizes, rounds)
@@ -61,18 +62,27 @@ async def _answer(turn: Turn) -> str:
 
 
 @asynccontextmanager
-async def _filled(turns: int) -> AsyncIterator[Node]:
-    company = parse_company("{name: Bench, roles: [{name: dev}]}")
+async def filled(turns: int) -> AsyncIterator[tuple[Node, Path]]:
+    """Yield a node that has had so many turns, and its data folder."""
     with tempfile.TemporaryDirectory() as data:
-        async with Node(company, turn=_answer, data=data, web=False) as node:
-            start = node.clock.now() - SPAN
-            for first in range(0, turns, BATCH):
-                numbers = range(first, min(first + BATCH, turns))
-                events = [one for n in numbers for one in _turn(n, start + SPAN * n / turns)]
-                await node.record.insert(list(map(encode, events)), durable=False)
-                kept = (one for one in events if one.type != TaskAssigned.TYPE)
-                await asyncio.gather(*(_retain(node, one) for one in kept))
-            yield node
+        async with open_node(Path(data)) as node:
+            await add_turns(node, turns)
+            yield node, Path(data)
+
+
+def open_node(data: Path) -> Node:
+    company = parse_company("{name: Bench, roles: [{name: dev}]}")
+    return Node(company, turn=_answer, data=data, web=False)
+
+
+async def add_turns(node: Node, turns: int) -> None:
+    start = node.clock.now() - SPAN
+    for first in range(0, turns, BATCH):
+        numbers = range(first, min(first + BATCH, turns))
+        events = [one for n in numbers for one in _turn(n, start + SPAN * n / turns)]
+        await node.record.insert(list(map(encode, events)), durable=False)
+        kept = (one for one in events if one.type != TaskAssigned.TYPE)
+        await asyncio.gather(*(_retain(node, one) for one in kept))
 
 
 async def _retain(node: Node, event: Event) -> None:
