@@ -49,8 +49,11 @@ class ReviewsOf(Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class PartsOf(Struct, frozen=True, forbid_unknown_fields=True):
+    """Without `files`, the answer has all but the diff itself, and takes no call of git."""
+
     key: str
     binary: bool = False
+    files: bool = True
 
 
 class DiffOf(Struct, frozen=True, forbid_unknown_fields=True):
@@ -206,7 +209,7 @@ async def parts_diff(host: Host, args: PartsOf, caller: Caller) -> Rows:
     from crewlet.features.landing.checks.people.parts import diff_of_parts  # as in `review`
 
     try:
-        yield await diff_of_parts(host, args.key, binary=args.binary)
+        yield await diff_of_parts(host, args.key, binary=args.binary, has_files=args.files)
     except LogRefusal as error:
         raise refused(error) from None
     except (GitFailed, SeatBlocked, OSError) as error:

@@ -43,12 +43,18 @@ class Diff(Struct, frozen=True):
 
 
 class PartsDiff(Struct, frozen=True):
-    """The work of the items `parts` together. A file comes again if its changes do not join."""
+    """The work of the items `parts` together. A file comes again if its changes do not join.
+
+    `unmerged` are those of `parts` whose work is not merged, and has no yes either. `listing` is a
+    digest of the commits, so it changes whenever the diff does.
+    """
 
     parts: list[str]
     files: list[FileDiff]
     more_files: int
     more_parts: bool = False
+    unmerged: list[str] = []
+    listing: str = ""
 
 
 async def diff_of(

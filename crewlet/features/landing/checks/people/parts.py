@@ -8,7 +8,10 @@ from collections.abc import Sequence
 from itertools import accumulate
 from typing import Final
 
+from msgspec.structs import replace
+
 from actors.admin import Refused
+from crewlet.agents.conversation.log_store import digest_of
 from crewlet.agents.workspaces.repository import Repository
 from crewlet.features.landing.checks.git.combined import Span, combined
 from crewlet.features.landing.checks.git.diff import ALL_BYTES, FileDiff, PartsDiff
@@ -24,12 +27,24 @@ MAX_PARTS: Final = 200
 """The most parts of one goal that are read, at all depths together."""
 
 
-async def diff_of_parts(host: Host, key: str, *, binary: bool) -> PartsDiff:
+async def diff_of_parts(host: Host, key: str, *, binary: bool, has_files: bool) -> PartsDiff:
     """Return the combined diff of the item `key` and all its parts, within the limits of size.
 
     Raises Refused, LogRefusal, StoreUnavailable, SeatBlocked, GitFailed and OSError.
     """
-    landings, keys, has_more = await _landings(host, key)
+    by_item, has_more = await _landings(host, key)
+    landings = {one.id: one for own in by_item.values() for one in own}.values()
+    commits = sorted(f"{one.head} {one.merge and one.merge.commit}" for one in landings)
+    found = PartsDiff(
+        parts=list(by_item),
+        files=[],
+        more_files=0,
+        more_parts=has_more,
+        unmerged=[part for part, own in by_item.items() if any(map(_is_left, own))],
+        listing=digest_of(" ".join(commits).encode())[:16],
+    )
+    if not has_files:
+        return found
     by_repo = defaultdict[str, list[Landing]](list)
     for landing in sorted(landings, key=lambda landing: landing.changed_at):
         by_repo[canonical_url(host, landing.repo)].append(landing)
@@ -43,16 +58,19 @@ async def diff_of_parts(host: Host, key: str, *, binary: bool) -> PartsDiff:
     running_totals = accumulate(len(one.patch) for one in files[:MAX_FILES])
     count_that_fits = sum(total <= ALL_BYTES for total in running_totals)
     shown = files[:count_that_fits]
-    return PartsDiff(keys, shown, omitted + len(files) - len(shown), more_parts=has_more)
+    return replace(found, files=shown, more_files=omitted + len(files) - len(shown))
 
 
-async def _landings(host: Host, key: str) -> tuple[list[Landing], list[str], bool]:
+def _is_left(landing: Landing) -> bool:
+    return landing.state != "merged" and not landing.approved_by
+
+
+async def _landings(host: Host, key: str) -> tuple[dict[str, list[Landing]], bool]:
     """Walk the item and its parts, up to MAX_PARTS.
 
-    Return their branches, the keys of the items that have any, and whether parts were left out.
+    Return the branches of each item that has any, by its key, and whether parts were left out.
     """
-    landings: dict[str, Landing] = {}
-    keys = []
+    by_item = {}
     unread = deque([key])
     has_more = False
     for _ in range(MAX_PARTS + 1):
@@ -65,9 +83,8 @@ async def _landings(host: Host, key: str) -> tuple[list[Landing], list[str], boo
         has_more = has_more or item.child_count > len(item.children)
         found = await LandingStore(host.store).of_item(item.id)
         if own := [landing for landing in found if _counts(landing, item.state)]:
-            keys.append(item.key)
-            landings |= {landing.id: landing for landing in own}
-    return list(landings.values()), keys, has_more or bool(unread)
+            by_item[item.key] = own
+    return by_item, has_more or bool(unread)
 
 
 def _counts(landing: Landing, state: str) -> bool:
