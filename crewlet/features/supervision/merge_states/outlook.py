@@ -47,7 +47,10 @@ def _last_of(words: Sequence[Act]) -> str:
     if last.field == UNDO:
         return f"{last.by} undid the work {last.where}"
     done = {"no": "refused it", "brake": "held it", "off": "ended automerge"}
-    wrote = "named it in a message" if last.operation == MENTION else f"wrote {last.where}"
+    did = {"": "wrote", "comment": "wrote", "state": "moved the card"}.get(
+        last.field, "made a change"
+    )
+    wrote = "named it in a message" if last.operation == MENTION else f"{did} {last.where}"
     return f"{last.by} {done.get(last.effect, wrote)}"
 
 

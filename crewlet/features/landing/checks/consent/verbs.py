@@ -62,9 +62,13 @@ class OfConversation(Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class AutomergeIn(Struct, frozen=True):
-    """`automerge` is the name of the person who has set it, or '' if it is not in force."""
+    """`automerge` is the name of the person who has set it, or '' if it is not in force.
+
+    `others` are the people whose words or no the caller's `automerge` would not end.
+    """
 
     automerge: str
+    others: tuple[str, ...] = ()
 
 
 def _the_key(args: OfItem | Automerge) -> str:
@@ -167,7 +171,10 @@ async def automerge_in(host: Host, args: OfConversation, caller: Caller) -> Rows
             found = await read_consent(host, blank, exact=False)
     except LogRefusal as error:
         raise refused(error) from None
-    yield AutomergeIn(found.automerge)
+    by = author_of(host.company(), caller)
+    own = person_named(host.company(), by.seat or by.name)
+    others = (one.by for one in found.words if one.by != own and one.effect != "brake")
+    yield AutomergeIn(found.automerge, tuple(dict.fromkeys(others)))
 
 
 def _consents(host: Host) -> ConsentService:
