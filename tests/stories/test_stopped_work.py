@@ -5,7 +5,6 @@ import threading
 
 import pytest
 
-from crewlet.features.work.tracker.reads.progress import CHASE
 from tests.features.landing.checks.embedded import embedded
 from tests.features.landing.checks.shop import WITHIN_S, claim, mend, unclaimed, work
 from tests.features.landing.forge.team import working
@@ -77,7 +76,7 @@ def test_a_chased_agent_cannot_end_a_hold(forge, keys, is_review_first):
             review(team, pull)
         assert is_asked(team, key, pull)
         merges_only_as_told(team, key, pull)
-        assert CHASE in team.requests[key][-1]
+        assert "nothing will move" in team.requests[key][-1]
         assert "done or review may merge it" in team.requests[key][-1]
         assert len(team.requests[key]) == 8
 
@@ -153,7 +152,7 @@ def test_a_hold_that_comes_with_the_reopening_counts(forge, keys):
         last = asked.messages[-1]
         if last["role"] == "tool":
             return "It waits for Ada."
-        return claim("done" if CHASE in str(asked.messages) else "doing")(key)
+        return claim("done" if "nothing will move" in str(asked.messages) else "doing")(key)
 
     with working(forge, **keys, **SOON) as team:
         key, _, pull, head = opened(team)

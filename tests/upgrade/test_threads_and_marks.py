@@ -8,7 +8,7 @@ from functools import partial
 import msgspec
 import pytest
 
-from crewlet.features.landing.checks.machine.upgrade import upgraded
+from crewlet.features.landing.checks.upgrade.fields import upgraded
 from crewlet.features.landing.forge.links import ForgeLink
 from crewlet.features.landing.forge.posts import Wording
 from crewlet.features.landing.forge.upgrade import as_act

@@ -299,4 +299,3 @@ def test_a_merge_is_told_once_and_closes_no_item_with_unread_news():
     expect(step(APPROVED, replace(merged, in_turn=True)), "Record SetState")
     expect(step(APPROVED, replace(merged, has_news=True)), "Record Comment")
     assert step(MERGED, merged) == MERGED
-    assert step(START, inputs.Adopted(MERGED)) == MERGED

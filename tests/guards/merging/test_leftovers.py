@@ -14,6 +14,7 @@ from crewlet.features.landing.checks.machine import inputs, leftover_rules, sent
 from crewlet.features.landing.checks.machine.landing import LastTurn
 from crewlet.features.landing.checks.machine.rules import step
 from crewlet.features.landing.checks.people import colleagues
+from crewlet.features.landing.checks.upgrade.fields import was_overlooked
 from crewlet.features.supervision.report import branches
 from crewlet.turns.inquiries.rules import reply_id
 from crewlet.turns.runs.state_machine import Origin
@@ -111,10 +112,10 @@ def test_stranded_work_needs_a_yes_from_then_on():
     claim = inputs.Answered(source=TASK, base="main", claim="new")
     expect(after(landing, claim, passes()), state="waiting")
     old = replace(after(replace(ALONE, source=ASKED), passes()), unmerged="")
-    expect(step(old, inputs.Overlooked()), unmerged="a")
+    assert was_overlooked(old)
     expect(step(old, inputs.Stranded(())), state="waiting", helps="ENG-1")
     for other in (after(ALONE, passes("off")), PASSED, ALONE, replace(OFFERED, unmerged="")):
-        expect(step(other, inputs.Overlooked()), unmerged="")
+        assert not was_overlooked(other)
     for other in (OFFERED, replace(HELD, work=ALONE.work), replace(HELD, work=FAILED.work)):
         expect_stale(other, inputs.Stranded(()))
 
@@ -197,7 +198,7 @@ def test_the_report_has_the_newest_branches_of_its_period(monkeypatch):
 
 def test_failed_work_and_an_items_work_were_not_overlooked():
     old = replace(OFFERED, state="withdrawn", unmerged="")
-    expect(step(old, inputs.Overlooked()), unmerged="a")
+    assert was_overlooked(old)
     failed = replace(old.work, check=replace(old.check, verdict="failed"))
     for other in (replace(old, work=failed), replace(old, items=(ITEM,))):
-        assert not leftover_rules.was_overlooked(other)
+        assert not was_overlooked(other)

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from crewlet.features.landing.checks.machine.landing import Landing, Pass
 from crewlet.features.landing.checks.machine.snapshot import with_head
 from crewlet.features.landing.checks.machine.transitions import after_acts, offered, with_check
-from crewlet.features.landing.checks.machine.upgrade import upgraded
+from crewlet.features.landing.checks.upgrade.fields import upgraded
 from tests.features.landing.checks.exploration import having
 from tests.guards.merging.rows import (
     BY_REVIEW,

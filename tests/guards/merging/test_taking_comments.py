@@ -10,11 +10,9 @@ from actors.delivery import MAX_BATCH
 from crewlet.errors import StoreUnavailable
 from crewlet.features.approvals.answers import decide
 from crewlet.features.landing.checks.consent import comments
-from crewlet.features.landing.checks.machine import inputs
 from crewlet.features.landing.checks.merging.controller import LandingController
 from crewlet.turns.runs.request import Verdict
 from crewlet.turns.runs.state_machine import IllegalInput
-from tests.features.landing.checks.exploration import START
 from tests.features.landing.checks.test_keeper import controller_of, in_shop, offer, say
 from tests.features.work.wakes.scene import ADA, ROOT
 
@@ -55,7 +53,8 @@ def test_a_go_ahead_that_may_mean_two_branches_merges_neither():
         await say(team, row, "no")
         controller = controller_of(team)
         other = replace(row, work=replace(row.work, branch="other"), state="declined", request="")
-        await controller.apply(replace(START, work=other.work), inputs.Adopted(other))
+        await controller.store.write(None, other, 0)
+        await controller.load()
         assert not (await after(team, row, "crewlet approve")).yes
         assert not (await controller.apply(other)).yes
 

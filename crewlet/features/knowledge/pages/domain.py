@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from crewlet.features.knowledge.pages import commands, names, questions, upgrade
+from crewlet.features.knowledge.pages import commands, compaction, names, questions
 from crewlet.features.knowledge.pages.apply import apply
 from crewlet.features.knowledge.pages.schema import SCHEMA
 from crewlet.framework.domains.written_by import TURNS, written_by
@@ -24,7 +24,7 @@ PAGES: Final = Domain(
     max_record_bytes=3 * names.MAX_BODY_BYTES,
     schema=SCHEMA,
     apply=apply,
-    migrate=upgrade.migrate,
+    migrate=compaction.migrate,
     commands=(
         commands.SET_SPACE,
         commands.CREATE,

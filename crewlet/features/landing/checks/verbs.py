@@ -120,7 +120,7 @@ async def review(host: Host, args: ReviewsOf, caller: Caller) -> Rows:
     **SEAT_ACT,
 )
 async def decide(host: Host, args: Decision, caller: Caller) -> Rows:
-    from crewlet.features.landing.checks import upgrade  # these import the tracker
+    # Imported here, so that loading this module does not load the tracker.
     from crewlet.features.landing.checks.consent.outdated import expect_shown
     from crewlet.features.landing.checks.consent.set_aside import restore
 
@@ -143,7 +143,7 @@ async def decide(host: Host, args: Decision, caller: Caller) -> Rows:
         raise Refused("not_so", f"{args.handle} is just starting; try again")
     repo = host.company().workspaces[args.handle].repo
     try:
-        landing = await upgrade.row_of_branch(controller, work.branch, args.of.upper(), repo)
+        landing = await controller.of_branch(repo, work.branch, args.of.upper())
         if verdict.answer == "yes":
             run_id = args.of if args.of.startswith("approval-") else ""
             landing = await expect_shown(

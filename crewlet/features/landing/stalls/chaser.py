@@ -17,7 +17,7 @@ from crewlet.agents.conversation.transcripts.listing import turns_back
 from crewlet.agents.conversation.transcripts.service import Transcripts
 from crewlet.features.landing.stalls import questions, rules, survey
 from crewlet.features.landing.stalls.rules import Chase
-from crewlet.features.work.tracker.reads.progress import CHASE, CHASE_MARK, OpenItem
+from crewlet.features.work.tracker.reads.progress import CHASE_MARK, OpenItem
 from crewlet.features.work.tracker.writes.commands import ADD_COMMENT, AddComment
 from crewlet.framework.feature import Host
 from crewlet.sources.native import NODE, TRACKER
@@ -25,6 +25,8 @@ from crewlet.storage.history.arguments import EventsArgs
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.storage.statelog.envelope import SYSTEM, Author
 from crewlet.storage.statelog.operation_id import derived_op_id
+
+_STALLED: Final = "nothing will move this item"
 
 CONFIRM_S: Final = 1.0
 """The wait before a second look. A turn that has just ended is not on its item yet."""
@@ -61,10 +63,10 @@ async def _comment(host: Host, chase: Chase) -> None:
     item = chase.progress.item
     assert item.assignee is not None
     if chase.ask:
-        text = f"{item.assignee} was reminded once, and still {CHASE}. What should happen to it?"
+        text = f"{item.assignee} was reminded once, and still {_STALLED}. What should happen to it?"
         comment = AddComment(key=item.key, text=text, ask=chase.ask)
     else:
-        text = f"@{item.assignee} {CHASE}. Finish it, or say what it waits for."
+        text = f"@{item.assignee} {_STALLED}. Finish it, or say what it waits for."
         comment = AddComment(key=item.key, text=text, mentions=(item.assignee,))
     outsider = not await _was_for_insiders(host, chase.progress)
     by = Author(name=NODE, role=SYSTEM, turn=CHASE_MARK, outsider=outsider)

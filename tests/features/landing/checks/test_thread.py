@@ -16,8 +16,8 @@ from crewlet.features.landing.checks.machine.advice import Audience
 from crewlet.features.landing.checks.machine.landing import NEVER, HandledComment, Pass
 from crewlet.features.landing.checks.machine.pull import Head, Pull, PullRequest, Review
 from crewlet.features.landing.checks.machine.thread import Asked, Thread, judged
-from crewlet.features.landing.checks.machine.upgrade import upgraded
 from crewlet.features.landing.checks.machine.verdict import Finding
+from crewlet.features.landing.checks.upgrade.fields import upgraded
 from crewlet.turns.runs.request import Verdict
 from tests.features.approvals.test_grammar import without_command
 from tests.features.landing.checks.exploration import ITEM, START, having, work

@@ -4,6 +4,7 @@ from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from random import Random
 
+import msgspec
 import pytest
 from msgspec.structs import replace
 
@@ -28,6 +29,7 @@ from crewlet.features.landing.checks.machine.pull import (
 )
 from crewlet.features.landing.checks.machine.transitions import with_check
 from crewlet.features.landing.checks.machine.verdict import Finding
+from crewlet.features.landing.checks.upgrade.fields import upgraded
 from crewlet.features.landing.forge.description import END, body_of
 from crewlet.turns.runs.request import Verdict
 from tests.features.landing.checks.exploration import having
@@ -351,7 +353,8 @@ def test_a_yes_waives_only_the_jobs_that_its_request_named(first, state):
 def test_a_waiver_of_the_last_release_names_no_job_and_still_holds(waiver, jobs):
     story = Story()
     story.read(jobs=jobs, minutes=130)
-    story.landing = snapshot.with_head(story.landing, waiver=waiver)
+    fields = msgspec.to_builtins(snapshot.with_head(story.landing, waiver=waiver))
+    story.landing = snapshot.with_head(story.landing, waiver=upgraded(fields).pull.head.waiver)
     story.answer()
     assert story.read(jobs=jobs) == "merge"
 

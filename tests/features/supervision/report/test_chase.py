@@ -237,17 +237,7 @@ def test_a_chase_is_counted_whatever_its_words(monkeypatch):
         await night.new(assignee="dev", wait_s=500)
         assert await night.chases() == ["", "ada"]
 
-    monkeypatch.setattr(chaser, "CHASE", "the item rests")
-    play(test)
-
-
-def test_a_chase_of_an_earlier_release_counts():
-    async def test(night):
-        await night.new(assignee="dev")
-        node = Author(name="crewlet", role="system")
-        await night.comment("@dev nothing will move this item.", by=node, wait_s=200)
-        assert await night.chases() == ["", "ada"]
-
+    monkeypatch.setattr(chaser, "_STALLED", "the item rests")
     play(test)
 
 

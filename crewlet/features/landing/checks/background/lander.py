@@ -29,7 +29,6 @@ from crewlet.agents.workspaces.git import GitFailed
 from crewlet.agents.workspaces.tree import Damaged
 from crewlet.common.chores import Chore
 from crewlet.errors import CrewletError
-from crewlet.features.landing.checks import upgrade
 from crewlet.features.landing.checks.background.leftovers import Leftovers, has_mail, is_idle
 from crewlet.features.landing.checks.consent import answers
 from crewlet.features.landing.checks.consent.hints import tell_on_items
@@ -95,7 +94,7 @@ class Lander:
 
     async def run(self) -> None:
         await self._controller.load()
-        await upgrade.catch_up(self._controller)
+
         await answers.take_published(self._controller)
         self._loaded_at = self._now()
         # This runs separately from `_look`, so that a slow fetch delays no person's answer.

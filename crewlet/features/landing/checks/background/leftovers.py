@@ -15,7 +15,6 @@ from typing import Final
 from crewlet import topics
 from crewlet.agents.workspaces.clone import HEADS
 from crewlet.agents.workspaces.repository import Repository
-from crewlet.features.landing.checks import upgrade
 from crewlet.features.landing.checks.git.repositories import is_same_repo
 from crewlet.features.landing.checks.machine import inputs, leftover_rules
 from crewlet.features.landing.checks.machine.landing import Landing
@@ -76,7 +75,7 @@ class Leftovers:
         for note in await controller.store.unmerged(self._seat):
             if not note.is_left or now - note.at <= WATCHED:
                 await controller.load_unmerged(note.id)
-        await upgrade.note_overlooked(controller)
+
         self._is_loaded = True
 
     async def _offer_if_stranded(self, landing: Landing) -> None:
@@ -96,7 +95,7 @@ class Leftovers:
             return
         if await is_idle(self._host, landing):
             ids = (*landing.source.given_up, *(one.id for one in channels))
-            await self._apply(landing, inputs.Stranded(ids, self._may_have_guests()))
+            await self._apply(landing, inputs.Stranded(ids, may_have_guests(self._host)))
 
     async def _has_ended(self, landing: Landing) -> bool:
         """Whether the branch's task is over: no item, question or message can lead to a turn."""
@@ -106,21 +105,14 @@ class Leftovers:
         return all(one.state == "closed" for one in channels) and await is_idle(self._host, landing)
 
     async def _ending_of(self, landing: Landing) -> inputs.Input:
-        """Return the input for a branch whose task has ended: forget it, offer it, or report it."""
+        """Return the input for a branch whose task has ended: forget it, or report it."""
         if "dropped" in await self._item_states(landing):
             return inputs.Cleared()
-        is_help = landing.state == "passed" and leftover_rules.is_help(landing)
-        if is_help and self._host.is_agent_or_program(self._seat):  # from an older release
-            return inputs.Stranded((), self._may_have_guests())
         return inputs.LeftOver(self._host.clock.now())
 
     async def _item_states(self, landing: Landing) -> set[str]:
         items = [await read_item(self._host.state_logs, key, stale=True) for key in landing.keys]
         return {item.state for item in items if item is not None}
-
-    def _may_have_guests(self) -> bool:
-        """Whether an outsider could have written on an item. Only a turn knows if one did."""
-        return any(spec.forge for spec in self._host.company().workspaces.values())
 
     async def _gone(self, repository: Repository, landings: list[Landing]) -> list[Landing]:
         """Return the branches that a person has deleted or merged. One fetch serves all."""
@@ -147,6 +139,11 @@ class Leftovers:
                 if await apply(None) == landing:
                     await apply(given)
         await self._controller.load_unmerged(landing.id)
+
+
+def may_have_guests(host: Host) -> bool:
+    """Whether an outsider could have written on an item. Only a turn knows if one did."""
+    return any(spec.forge for spec in host.company().workspaces.values())
 
 
 async def is_idle(host: Host, landing: Landing) -> bool:

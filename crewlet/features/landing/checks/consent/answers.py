@@ -8,14 +8,15 @@ from contextlib import suppress
 
 from crewlet.broker.queue.decode import event_of
 from crewlet.features.approvals.answers import TakeVerdicts
-from crewlet.features.landing.checks import upgrade
 from crewlet.features.landing.checks.consent import comments
 from crewlet.features.landing.checks.machine import inputs
 from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.merging.controller import LandingController
 from crewlet.features.landing.checks.people import requests
+from crewlet.sources.native import TRACKER
 from crewlet.turns.pending import PendingTurn
 from crewlet.turns.runs.events import ENDS, ended
+from crewlet.turns.runs.publication import Publication
 from crewlet.turns.runs.request import Verdict
 from crewlet.turns.runs.state_machine import Run
 
@@ -31,13 +32,24 @@ async def take(controller: LandingController, run: Run) -> None:
         return
     verdict = run.request.verdict
     with suppress(inputs.Stale):
-        landing = await upgrade.row_of_request(controller, run, asked)
+        landing = await _landing_of(controller, run, asked)
         if verdict is not None:
             decided = inputs.Decided(asked.commit, asked.base, verdict, run.run_id)
             landing = await controller.apply(landing, decided)
         if landing.request == run.run_id and landing.state in ("waiting", "approved"):
             return
     await requests.end(controller.host, controller.seat, run.run_id, is_taken=verdict is not None)
+
+
+async def _landing_of(controller: LandingController, run: Run, asked: Publication) -> Landing:
+    """Return the landing that a request is about. Raises Stale if the seat has no such landing."""
+    spec = controller.host.company().workspaces.get(controller.seat)
+    item = run.origin.work_item
+    key = item.id if item is not None and item.backend == TRACKER else ""
+    blank = await controller.blank_landing(spec.repo if spec else "", asked.branch, key)
+    if not blank.repo or asked.landing not in ("", blank.id):
+        raise inputs.Stale("the seat has another repository now")
+    return await controller.apply(blank)
 
 
 async def take_all(controller: LandingController) -> None:
@@ -93,6 +105,7 @@ async def take_published(controller: LandingController) -> None:
 
 async def take_from_mail(controller: LandingController, work: PendingTurn) -> None:
     """Apply the answers among a turn's messages, and remove them so that they start no turn."""
+    await controller.ready()
     for message in work.messages:
         if (event := event_of(message)).type in ENDS:
             run = await controller.host.runs.find(controller.seat, event.value("run_id", str, ""))

@@ -21,7 +21,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from crewlet.broker.coordination.unreadable import UnreadableRow
-from crewlet.features.landing.checks.lineage import upgrade
+from crewlet.features.landing.checks.lineage import derived_origins
 from crewlet.features.landing.checks.lineage.read_cache import ReadCache
 from crewlet.features.landing.checks.machine.acts import Act
 from crewlet.features.landing.checks.machine.consent import Edge, name_of_item
@@ -173,7 +173,7 @@ class Ancestors:
         """If the task `name` is a colleague's question, walk on to where that was asked."""
         asker = await self._stored(origin.conversation)
         if asker is None and origin.was_asked:
-            asker = await upgrade.asker_of(self._host, origin.conversation)
+            asker = await derived_origins.asker_of(self._host, origin.conversation)
         if asker is not None:
             await self._link(name, asker, seen, is_filing=True)
         elif origin.was_asked:
@@ -213,7 +213,7 @@ class Ancestors:
             self.gaps.append(f"the goal {item.purged_goal}, which was purged")
         if not item.filing.turn:
             return
-        if origin := await self._stored(item.filing.turn) or upgrade.filer_of(item):
+        if origin := await self._stored(item.filing.turn) or derived_origins.filer_of(item):
             await self._link(
                 name_of_item(item.id), origin, seen, item.filing.position, is_filing=True
             )

@@ -18,7 +18,6 @@ from crewlet.features.landing.checks.machine.landing import (
     HandledComment,
     Hold,
     Item,
-    Landing,
     LastTurn,
     Mender,
     Move,
@@ -273,10 +272,6 @@ class Stranded(Input, frozen=True):
     """An outsider may have written on the item that the work is for."""
 
 
-class Overlooked(Input, frozen=True):
-    """A search has found passed work whose stored landing is no longer listed."""
-
-
 class LeftOver(Input, frozen=True):
     """The task has ended, and nothing is going to offer its passed work."""
 
@@ -306,9 +301,3 @@ class Reapplied(Input, frozen=True):
     """The node is about to push `commit`, which makes the item's undone change again."""
 
     commit: str
-
-
-class Adopted(Input, frozen=True):
-    """upgrade.py has built the whole landing from an older release's records."""
-
-    landing: Landing

@@ -27,19 +27,6 @@ def is_at_rest(landing: Landing) -> bool:
     return landing.state != "waiting" and landing.hold is None
 
 
-def was_overlooked(landing: Landing) -> bool:
-    """Whether passed work without an open item was put aside, but not noted as `unmerged`."""
-    if (
-        landing.unmerged
-        or landing.check is None
-        or landing.check.verdict != "passed"
-        or not landing.is_unattended
-    ):
-        return False
-    is_meant_to_merge = bool(landing.check.obstacle)  # with `merge: off` there is no obstacle
-    return is_meant_to_merge and landing.state in ("passed", "withdrawn")
-
-
 def is_help(landing: Landing) -> bool:
     """Whether the agent did this work at a colleague's request, for the colleague's item.
 
@@ -63,10 +50,6 @@ def as_help(landing: Landing, *, has_guest: bool) -> Landing:
     origin = replace(source.origin, work_item=None)
     source = replace(source, origin=origin, is_trusted=source.is_trusted and not has_guest)
     return replace(needing_yes(landing, sentences.asked_for(key)), source=source, helps=key)
-
-
-def overlooked(landing: Landing, given: inputs.Overlooked) -> Landing:
-    return with_pass(landing) if was_overlooked(landing) else landing
 
 
 def stranded(landing: Landing, given: inputs.Stranded) -> Landing:

@@ -419,11 +419,6 @@ def _merged(landing: Landing, given: inputs.Merged) -> Landing:
     return merged(unclaimed(landing) if given.has_news else landing, found, in_turn=given.in_turn)
 
 
-def _adopted(landing: Landing, given: inputs.Adopted) -> Landing:
-    """Replace the landing by one that was built from an older release's records."""
-    return given.landing
-
-
 def _expect_check(landing: Landing, found: Finding, *, in_turn: bool) -> None:
     """Raise Stale if the verdict is outdated.
 
@@ -468,9 +463,7 @@ RULES: Final[dict[type[Input], Callable[[Landing, Any], Landing]]] = {
     inputs.Moved: _moved,
     inputs.Refused: _refused,
     inputs.Merged: _merged,
-    inputs.Adopted: _adopted,
     inputs.Stranded: leftover_rules.stranded,
-    inputs.Overlooked: leftover_rules.overlooked,
     inputs.LeftOver: leftover_rules.left_over,
     inputs.Cleared: leftover_rules.cleared,
     inputs.Reverted: undo_rules.reverted,

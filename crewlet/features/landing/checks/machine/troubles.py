@@ -18,9 +18,6 @@ NAME_CHARS: Final = 80
 MAX_NAMES: Final = 50
 """A waiver for more jobs of one kind covers all of that kind."""
 
-_BOTH_OF_E80F399E: Final = "slow and red"
-"""How an earlier release stored a waiver of both kinds."""
-
 
 class Trouble(Struct, frozen=True):
     """One kind of problem with CI, a `text` about it for people, and the names of its `jobs`."""
@@ -71,7 +68,7 @@ def waiver_of(troubles: Iterable[Trouble]) -> str:
 
 def covers(waiver: str, troubles: Iterable[Trouble]) -> bool:
     """Whether the stored waiver names each of these troubles."""
-    waived = {"slow", "red"} if waiver == _BOTH_OF_E80F399E else set(waiver.split("\n"))
+    waived = set(waiver.split("\n"))
     return all(one.kind in waived or waived.issuperset(_lines(one)) for one in troubles)
 
 

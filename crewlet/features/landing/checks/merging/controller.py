@@ -30,6 +30,7 @@ from crewlet.features.work.tracker.lookup import read_item
 from crewlet.framework.feature import Host
 
 type Apply = Callable[[Input | None], Awaitable[Landing]]
+type Prepare = Callable[[], Awaitable[None]]
 
 
 class LandingController:
@@ -39,16 +40,20 @@ class LandingController:
     - `doing` has a phrase for what the lander is doing with each.
     - `unmerged` has those with passed work and no open item, for background/leftovers.py.
     - `changed` wakes the lander.
+    - `ready` must be awaited before the store is searched for a landing.
 
     Methods raise Stale and Fenced. After any other error, a landing may be stored with effects that
     were not carried out. The next call for that landing carries them out.
     """
 
-    def __init__(self, host: Host, seat: str, fence: Fence | None, bases: BaseLocks) -> None:
+    def __init__(
+        self, host: Host, seat: str, fence: Fence | None, bases: BaseLocks, ready: Prepare
+    ) -> None:
         self.host = host
         self.seat = seat
         self.fence = fence
         self.bases = bases
+        self.ready = ready
         self.store = LandingStore(host.store)
         self.landings: dict[str, Landing] = {}
         self.unmerged: dict[str, Landing] = {}
@@ -76,6 +81,7 @@ class LandingController:
         The id derives from the repository's URL. If a landing spells the same repository
         differently, its spelling is used.
         """
+        await self.ready()
         blank = new_landing(repo, self.seat, branch)
         if blank.id in self.landings or await self.store.get(blank.id):
             return blank
@@ -86,8 +92,13 @@ class LandingController:
                 return new_landing(landing.repo, self.seat, branch)
         return blank
 
+    async def of_branch(self, repo: str, branch: str, key: str) -> Landing:
+        """Return the branch's stored landing, or an empty one. `key` names its item, or is ''."""
+        return await self.apply(await self.blank_landing(repo, branch, key))
+
     async def load(self) -> None:
         """Read the seat's open landings from the store into `landings`."""
+        await self.ready()
         for id in await self.store.listed(self.seat):
             async with self._lock(id):
                 with suppress(UnreadableRow):  # it stays listed, and each input for it fails
@@ -175,6 +186,8 @@ class LandingControllers:
 
     def __init__(self, host: Host) -> None:
         self._host = host
+        self.before_use: Prepare = partial(asyncio.sleep, 0)
+        """A later feature may set it, to prepare the stored landings."""
         self._bases: BaseLocks = defaultdict(BaseLock)
         self._controllers: dict[str, LandingController] = {}
 
@@ -186,7 +199,7 @@ class LandingControllers:
         known = self._controllers.get(seat)
         if known is not None and known.fence == fence:
             return known
-        controller = LandingController(self._host, seat, fence, self._bases)
+        controller = LandingController(self._host, seat, fence, self._bases, self.before_use)
         if known is None or _revision(known.fence) < _revision(fence):
             self._controllers[seat] = controller
         return controller

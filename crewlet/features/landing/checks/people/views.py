@@ -1,7 +1,4 @@
-"""Describes an item's branches and their verdicts for `crewlet work show` and the dashboard.
-
-It reads their stored landings, and the records of older releases that have no landing yet.
-"""
+"""Describes an item's branches and their verdicts for `crewlet work show` and the dashboard."""
 
 from typing import TYPE_CHECKING
 
@@ -14,7 +11,6 @@ from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.machine.sentences import not_quoted, quote_of
 from crewlet.features.landing.checks.people.items import CLOSED
 from crewlet.features.landing.checks.storage.landings import LandingStore
-from crewlet.features.landing.checks.upgrade_work import is_newer, read_work
 from crewlet.framework.feature import Host
 
 if TYPE_CHECKING:
@@ -28,11 +24,6 @@ async def work_of(host: Host, item: Detail) -> list[Work]:
     for landing in landings:
         if await _can_be_restored(host, landing, item):
             found[landing.branch] = _with_choices(host, found[landing.branch], is_mergeable=True)
-    for key in item.all_keys:
-        for work in await read_work(host.store, key):
-            if is_newer(work, found.get(work.branch)):
-                is_mergeable = work.verdict == "passed" and item.state == "review"
-                found[work.branch] = _with_choices(host, work, is_mergeable=is_mergeable)
     return [work for work in found.values() if work.files or work.unpushed or work.check]
 
 

@@ -70,11 +70,6 @@ UNMERGED: Final = StoreTable(_BRIEF, "unmerged.{handle}.{id}", Unmerged, erasure
 HELP: Final = StoreTable(_BRIEF, "help.{name}.{id}", MARK, erasure="no_text")
 """Lists work that a colleague has asked for on an item."""
 
-SEARCHED: Final = StoreTable(
-    LANDINGS, "searched.{handle}", datetime, until="for good", erasure="no_text"
-)
-"""When all landings of the seat were last searched for work that UNMERGED lacks."""
-
 MERGED: Final = StoreTable(MERGES, "merged.{day}.{id}.{head}", Landing, erasure="redact")
 """The log of merges, by day: each landing as it was at its merge, without commits and files."""
 

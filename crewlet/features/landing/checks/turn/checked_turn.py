@@ -18,7 +18,6 @@ from crewlet.agents.workspaces.git import GitFailed
 from crewlet.agents.workspaces.tree import Damaged
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.errors import CrewletError
-from crewlet.features.landing.checks import upgrade
 from crewlet.features.landing.checks.git.trial import Trials, workspaces_of
 from crewlet.features.landing.checks.git.work import work_on
 from crewlet.features.landing.checks.machine import inputs
@@ -104,9 +103,7 @@ class CheckedTurn:
         await self._controller.apply(landing, inputs.Pushed(work, items, has_outsider=has_outsider))
 
     async def _landing(self, turn: Turn, branch: Branch) -> Landing:
-        return await upgrade.row_of_branch(
-            self._controller, branch.name, item_of(turn), self._spec.repo
-        )
+        return await self._controller.of_branch(self._spec.repo, branch.name, item_of(turn))
 
     async def _review(self, turn: Turn, log: ConversationLog) -> str:
         """Check the work behind an answer. Return a message for the agent, or '' to accept it."""

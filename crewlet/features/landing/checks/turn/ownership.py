@@ -9,14 +9,12 @@ from datetime import datetime
 from typing import Final
 
 from crewlet.agents.conversation.log_store import digest_of
-from crewlet.agents.workspaces.service import branches_of
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.features.landing.checks.git.repositories import is_same_repo
 from crewlet.features.landing.checks.git.trial import workspaces_of
 from crewlet.features.landing.checks.machine import inputs
 from crewlet.features.landing.checks.machine.landing import Landing, new_landing
 from crewlet.features.landing.checks.merging.controller import LandingController
-from crewlet.features.landing.checks.upgrade_work import read_work
 from crewlet.features.work.tracker.results import Detail
 from crewlet.sources.native import TRACKER
 from crewlet.turns.contract.turn import Turn
@@ -62,30 +60,13 @@ class Ownership:
         return landing.branch
 
     async def _landings(self) -> list[Landing]:
-        """Return the branches that were made for the item, including those in older records."""
+        """Return the item's own branches, and not those of other conversations that claim it.
+
+        A branch with a pull request counts too, as its reviews reach the agent in the item's turns.
+        """
+        await self._controller.ready()
         landings = await self._controller.store.of_item(self._item.id)
-        for work in await read_work(self._controller.host.store, self._item.key):
-            spec = self._controller.host.company().workspaces.get(work.seat, self._spec)
-            if all(landing.branch != work.branch for landing in landings):
-                is_aside = work.seat not in self._assignees()
-                landing = Landing(
-                    repo=spec.repo, work=work, starts=(work.start,), is_aside=is_aside
-                )
-                landings.append(landing)
-        return list(filter(self._was_made_for_item, landings))
-
-    def _was_made_for_item(self, landing: Landing) -> bool:
-        """Whether the branch is the item's own, and not another conversation's that claims it."""
-        if landing.has_pull:  # its reviews reach the agent in the item's turns
-            return True
-        if landing.made_for:
-            return landing.made_for == self._item.id
-        # An older release stored no `made_for`. The name decides then: `crewlet/SEAT/...`.
-        return landing.branch in branches_of(landing.branch.split("/")[1], self._conversation)
-
-    def _assignees(self) -> set[str | None]:
-        former = (one.old for one in self._item.history if one.field == "assignee")
-        return {self._item.assignee, *former}
+        return [one for one in landings if one.has_pull or one.made_for == self._item.id]
 
     def _handed_over(self, landings: list[Landing]) -> list[Landing]:
         """Return the branches of former assignees that this seat may take over."""
@@ -122,7 +103,7 @@ class Ownership:
         name, is_used = await self._workspaces.usual_branch(
             self._seat, self._conversation, repository
         )
-        if not await self._has_landing(name) and (not is_used or self._has_worked_on(name)):
+        if not await self._has_landing(name) and (not is_used or self._has_checkout(name)):
             return name
         stem = f"crewlet/{self._seat}/{self._item.key.lower()[-40:]}"
         while True:
@@ -136,14 +117,11 @@ class Ownership:
         landing = await self._controller.store.get(blank.id)
         return landing is not None and bool(landing.made_for or landing.items)
 
-    def _has_worked_on(self, branch: str) -> bool:
-        """Whether this seat has used the branch for this item, although no landing records that.
+    def _has_checkout(self, branch: str) -> bool:
+        """Whether this seat has a checkout of the branch for this item.
 
-        Older releases stored no landings.
+        Such a branch has no landing if the turn has ended before it could store one.
         """
-        turns = (one for one in self._item.turns if one.seat == self._seat)
-        if any(one.tokens or one.outcome == "ack" for one in turns):
-            return True
         opened = datetime.fromisoformat(self._item.opened_at)
         records = self._workspaces.records(self._seat).values()
         return any(one.origin.branch == branch and one.used >= opened for one in records)

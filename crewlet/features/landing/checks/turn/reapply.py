@@ -51,9 +51,8 @@ async def reapply(
         state.taken_out += f" {sentences.NOT_REAPPLIED}"  # a push would reopen a closed item
         return
     repository = await workspaces_of(turn).repository(spec)
-    blank = await controller.blank_landing(spec.repo, state.item_branch, item.key)
     with suppress(inputs.Stale):  # another seat has the branch
-        landing = await controller.apply(blank)
+        landing = await controller.of_branch(spec.repo, state.item_branch, item.key)
         author = origin_of(turn.seat, repository.url, landing.branch)
         note = await _Reapplying(controller, repository, landing, author).run(merges, item.undone)
         state.taken_out += f" {note}"

@@ -13,10 +13,9 @@ from msgspec.structs import replace
 from crewlet.agents.trust.insiders import from_insiders
 from crewlet.agents.turn_workspace import workspace_for
 from crewlet.agents.workspaces.git import GitFailed
-from crewlet.agents.workspaces.service import branches_of, conversation_of
+from crewlet.agents.workspaces.service import conversation_of
 from crewlet.company import Company
 from crewlet.company.sections.workspace import WorkspaceSpec
-from crewlet.features.landing.checks import upgrade
 from crewlet.features.landing.checks.git.trial import workspaces_of
 from crewlet.features.landing.checks.judging.undoing import undone_by
 from crewlet.features.landing.checks.lineage.reader import read_consent
@@ -30,7 +29,6 @@ from crewlet.features.landing.checks.turn.ownership import Ownership
 from crewlet.features.landing.checks.turn.reapply import reapply
 from crewlet.features.work.tracker.lookup import item_of, read_item
 from crewlet.features.work.tracker.results import Detail
-from crewlet.sources.native import TRACKER
 from crewlet.turns.context import conversation_in, runs_model
 from crewlet.turns.contract.branch import MergeRecord, listed, shown
 from crewlet.turns.contract.turn import Turn, state_of
@@ -60,7 +58,7 @@ async def _merge_of(
     this turn begins before the node has noticed the squash.
     """
     with suppress(inputs.Stale):  # another seat has the branch
-        landing = await upgrade.row_of_branch(controller, branch, item_of(turn), spec.repo)
+        landing = await controller.of_branch(spec.repo, branch, item_of(turn))
         if spec.merges and landing.work.verdict == "passed" and not landing.has_pull:
             repository = await workspaces_of(turn).repository(spec)
             if found := await squashed(repository, landing, base):
@@ -83,9 +81,6 @@ async def _blocker(controller: LandingController, item: Detail) -> Blocker:
     names = [one.branch for one in unmerged if not one.pull_request]
     # Its turn may not have ended yet.
     names += (landing.branch for landing in landings if not landing.head)
-    if item.assignee and item.turns and not landings and not work:
-        # From a release without landings.
-        names += branches_of(item.assignee, f"{TRACKER}:{item.key}")
     starts = (start for landing in landings if landing.branch in names for start in landing.starts)
     return Blocker(item.key, item.state, tuple(names), tuple(starts))
 
@@ -123,7 +118,7 @@ async def starting(
         if item is not None or spec.merges:
             with suppress(inputs.Stale):  # another seat has the branch, so this one cannot push it
                 key = item_of(turn)
-                landing = await upgrade.row_of_branch(controller, workspace.branch, key, spec.repo)
+                landing = await controller.of_branch(spec.repo, workspace.branch, key)
                 started = _started(turn, workspace, item)
                 if item is None:
                     started = await _with_chat(controller, turn, landing, started)
@@ -138,7 +133,7 @@ async def starting(
         if state_of(turn).safety_stop and spec.merges:
             with suppress(inputs.Stale):
                 branch = workspace.branch
-                landing = await upgrade.row_of_branch(controller, branch, item_of(turn), spec.repo)
+                landing = await controller.of_branch(spec.repo, branch, item_of(turn))
                 await controller.apply(landing, inputs.Flagged())
 
 

@@ -29,12 +29,6 @@ MAX_CLOSED: Final = 500
 MAX_QUESTION_CHARS: Final = 500
 MAX_ANSWER_CHARS: Final = 2000
 
-CHASE: Final = "nothing will move this item"
-"""The words by which an older *chase* is recognised, one without CHASE_MARK.
-
-A chase is the node's comment on an item that has stalled.
-"""
-
 CHASE_MARK: Final = "chase"
 """Stored as the `turn` of a chase's comment, to mark it. A tag would change the item's version."""
 
@@ -160,8 +154,8 @@ def _progress(tables: Tables, item: Item) -> OpenItem:
     )
     chases = tables.all(
         "SELECT at_us FROM comment WHERE item = ? AND author = ? AND seat = ''"
-        " AND (turn = ? OR turn = '' AND instr(text, ?)) ORDER BY number DESC LIMIT 2",
-        (item.id, NODE, CHASE_MARK, CHASE),
+        " AND turn = ? ORDER BY number DESC LIMIT 2",
+        (item.id, NODE, CHASE_MARK),
     )
     assignment = tables.one(
         "SELECT turn FROM history WHERE item = ? AND field = 'assignee' ORDER BY position DESC",

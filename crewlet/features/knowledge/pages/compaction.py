@@ -1,4 +1,7 @@
-"""Converts a copy of the pages that has each text whole, as those of 0.2.0 and new ones do."""
+"""Stores the earlier texts of each page as deltas, in a copy that has them whole.
+
+Each new copy begins with the tables of schema.py, which has no table for deltas.
+"""
 
 from collections.abc import Iterator
 from typing import Final

@@ -13,16 +13,30 @@ import msgspec
 import structlog
 from msgspec.structs import replace
 
-from crewlet.broker.coordination.store import Entry
-from crewlet.broker.coordination.table import StoreTable
+from crewlet.broker.coordination.store import CONVERSATIONS, LANDINGS, Entry
+from crewlet.broker.coordination.table import MARK, StoreTable
 from crewlet.broker.coordination.unreadable import UnreadableRow
 from crewlet.broker.upgrade import Step, Upgrade
 from crewlet.features.landing.checks.machine.acts import Act
+from crewlet.features.landing.checks.machine.evidence import Work
 from crewlet.features.landing.checks.machine.landing import Landing
-from crewlet.features.landing.checks.machine.upgrade import upgraded
 from crewlet.features.landing.checks.storage.acts import IN_CONVERSATIONS, ActLog, conversation_key
 from crewlet.features.landing.checks.storage.landings import BY_BRANCH, BY_ITEM, MERGED, table_of
+from crewlet.features.landing.checks.upgrade.fields import upgraded
 from crewlet.sources.native import TRACKER
+
+PENDING: Final = StoreTable(
+    LANDINGS, "unconverted", MARK, until="the landings are first used", erasure="no_text"
+)
+"""It exists until feature.py has done its part of the conversion."""
+
+WORK: Final = StoreTable(CONVERSATIONS, "=work.{item}", list[Work], erasure="published")
+"""The branches of an item in 0.3.1. Releases 0.4.0 to 0.9.1 copied their landings here."""
+
+SEARCHED: Final = StoreTable(
+    LANDINGS, "searched.{handle}", datetime, until="the landings are first used", erasure="no_text"
+)
+"""The seats whose forgotten branches a release from 0.8.0 to 0.11.0 has already looked for."""
 
 log = structlog.get_logger(__name__)
 
@@ -31,6 +45,7 @@ async def _convert_all(upgrade: Upgrade) -> None:
     for table in (BY_BRANCH, BY_ITEM, MERGED):
         entries = await upgrade.store.list(table.bucket, table.stored_key())
         await upgrade.each(entries, partial(_convert, upgrade, table))
+    await PENDING.put(upgrade.store, "", True)
 
 
 async def _convert(upgrade: Upgrade, table: StoreTable[Landing], entry: Entry) -> None:
@@ -51,7 +66,7 @@ async def _convert(upgrade: Upgrade, table: StoreTable[Landing], entry: Entry) -
 
 
 async def _move_messages(upgrade: Upgrade, landing: Landing, said: list[dict[str, Any]]) -> None:
-    """Give the chat of unmerged work a landing of marks, with the messages that the landing had."""
+    """Give the chat of unmerged work an `ActLog`, with the messages that the landing had."""
     if not (landing.chat and landing.has_edits) or landing.chat.startswith(f"{TRACKER}:"):
         return
     acts = [
@@ -70,7 +85,7 @@ async def _move_messages(upgrade: Upgrade, landing: Landing, said: list[dict[str
         return replace(stored.adding(*new), at=max(stored.at, landing.changed_at))
 
     key = conversation_key(landing.seat, landing.chat)
-    with suppress(UnreadableRow):  # such a landing holds the work by itself
+    with suppress(UnreadableRow):  # such a row holds the work by itself
         await IN_CONVERSATIONS.change(upgrade.store, key, added, ActLog(began=landing.changed_at))
 
 

@@ -7,6 +7,7 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
+from crewlet.agents.workspaces.service import branches_of
 from crewlet.features.approvals.approvals import run_id_of
 from crewlet.features.landing.checks.machine.acts import Act
 from crewlet.features.landing.checks.machine.landing import ENDED, NEVER, Landing, Pass
@@ -16,6 +17,7 @@ from crewlet.features.landing.checks.machine.transitions import (
     with_act,
     with_check,
 )
+from crewlet.sources.native import TRACKER
 
 _FOREIGN: Final = "It has commits of a person, so a person decides."
 _WORDS_STAND: Final = re.compile(
@@ -33,8 +35,9 @@ def upgraded(fields: dict[str, Any]) -> Landing:
     """
     if "acts" in fields:
         return msgspec.convert(fields, Landing)
+    fields = _with_waivers_in_lines(fields)
     kept = {name: one for name, one in fields.items() if name not in ("yes", "words", "refused")}
-    landing = _with_acts(msgspec.convert(kept, Landing), fields)
+    landing = with_made_for(_with_acts(msgspec.convert(kept, Landing), fields))
     if landing.pull is not None and landing.pull.compared.doubt == _FOREIGN:
         compared = replace(landing.pull.compared, has_foreign=True)
         landing = replace(landing, pull=replace(landing.pull, compared=compared))
@@ -43,6 +46,16 @@ def upgraded(fields: dict[str, Any]) -> Landing:
     if landing.state == "waiting" and landing.check is not None:
         landing = replace(landing, offer=_WORDS_STAND.sub("", landing.check.obstacle).strip())
     return _with_pass(landing if "claim" in fields else _from_flags(landing, fields))
+
+
+def _with_waivers_in_lines(fields: dict[str, Any]) -> dict[str, Any]:
+    """Give each kind of trouble a line. Commit e80f399e stored two kinds in one phrase."""
+    changed = {}
+    for name, value in fields.items():
+        changed[name] = _with_waivers_in_lines(value) if isinstance(value, dict) else value
+        if name in ("waiver", "waives") and value == "slow and red":
+            changed[name] = "slow\nred"
+    return changed
 
 
 def _with_acts(landing: Landing, fields: dict[str, Any]) -> Landing:
@@ -120,3 +133,25 @@ def _has_no_turn_since_its_request(landing: Landing) -> bool:
     """
     parts = (landing.id, landing.source.step, landing.head, str(landing.requests - 1))
     return landing.answered == run_id_of("approval", *parts)
+
+
+def was_overlooked(landing: Landing) -> bool:
+    """Whether passed work without an open item was put aside, but not noted as `unmerged`."""
+    if (
+        landing.unmerged
+        or landing.check is None
+        or landing.check.verdict != "passed"
+        or not landing.is_unattended
+    ):
+        return False
+    is_meant_to_merge = bool(landing.check.obstacle)  # with `merge: off` there is no obstacle
+    return is_meant_to_merge and landing.state in ("passed", "withdrawn")
+
+
+def with_made_for(landing: Landing) -> Landing:
+    """Fill in `made_for`, which 0.4.0 lacks. The branch's name decides: `crewlet/SEAT/...`."""
+    seat = landing.branch.removeprefix("crewlet/").partition("/")[0]
+    for item in () if landing.made_for else landing.items:
+        if landing.branch in branches_of(seat, f"{TRACKER}:{item.key}"):
+            return replace(landing, made_for=item.id)
+    return landing

@@ -1,8 +1,8 @@
-"""Works out where work came from, if a release up to 0.10.0 has begun it.
+"""Works out where work came from if no `Origin` is stored for it.
 
-Before a merge, the node looks for objections in the item or conversation whose turn filed or asked
-for the work. Those releases did not store that origin, so it is derived from other records. If it
-cannot be, a person decides.
+None is stored while no seat of the company merges, and the sweep erases those of closed work. The
+origin is then derived from the tracker or from a colleague's question. If it cannot be, a person
+decides.
 """
 
 from crewlet.features.landing.checks.lineage.questions import questions_behind
@@ -16,7 +16,7 @@ from crewlet.turns.context import log_of_event
 def filer_of(item: Traced) -> Origin | None:
     """Return the origin of `item`: the other item on which a turn was working when it filed it.
 
-    Return None if there is none. For a turn in a chat, the old releases kept no record.
+    Return None if there is none. The tracker does not record a turn's chat.
     """
     if not item.filed_on:
         return None
