@@ -16,8 +16,8 @@ from crewlet.company.templates import TEMPLATES, Team
 from crewlet.errors import ConfigError
 from crewlet.features.landing.forge.forges import address_for
 from crewlet.features.outbound.connection import server_of
+from crewlet.features.outbound.destination import Destination
 from crewlet.features.outbound.failure import PostFailed
-from crewlet.features.outbound.place import Place
 from crewlet.node.reconcile import parsed
 from crewlet.node.revisions.revision import Revision
 
@@ -124,7 +124,9 @@ def test_a_gitlab_token_without_its_host_is_an_error_that_names_the_key():
 @pytest.mark.parametrize("site", ["", "gitlab.com", "git.acme.example"])
 def test_a_stored_revision_with_such_a_token_opens_and_sends_it_nowhere(site):
     with pytest.raises(PostFailed) as failure:
-        server_of(stored(text_with(GITLAB)).posting, Place(vendor="gitlab", item="a#1", site=site))
+        server_of(
+            stored(text_with(GITLAB)).posting, Destination(vendor="gitlab", item="a#1", site=site)
+        )
     assert "`api_urls.gitlab`" in failure.value.fix
 
 

@@ -20,7 +20,7 @@ from crewlet.features.spending.budgets import BudgetExhausted, Budgets, Remainin
 from crewlet.features.spending.budgets.account import (
     KEPT,
     Account,
-    Claim,
+    AccountReservation,
     ItemBudget,
     Spender,
     Total,
@@ -251,12 +251,14 @@ async def test_an_items_budget_counts_its_past_and_holds_while_the_item_is_unrea
     assert await books.left("d") == Remaining(3000)
 
 
-def claim_of(amount, **more):
-    return Claim(amount, (*windows_at(START, "UTC").values(), TOTAL), START, "a", **more)
+def reservation_of(amount, **more):
+    return AccountReservation(
+        amount, (*windows_at(START, "UTC").values(), TOTAL), START, "a", **more
+    )
 
 
 @pytest.mark.parametrize(
-    ("later", "unfinished", "day", "month", "claims"),
+    ("later", "unfinished", "day", "month", "reservations"),
     [
         (-SECOND, None, (0, 7), (0, 7), 1),
         (0 * SECOND, None, (7, 0), (7, 0), 1),
@@ -267,14 +269,14 @@ def claim_of(amount, **more):
     ],
 )
 def test_a_reservation_counts_in_its_own_windows_also_after_a_clean_up(
-    later, unfinished, day, month, claims
+    later, unfinished, day, month, reservations
 ):
-    account = Account(claims={"1": claim_of(Amount(7), unfinished=unfinished)})
+    account = Account(reservations={"1": reservation_of(Amount(7), unfinished=unfinished)})
     account.prune(at := START + later)
     budget = Budget("company", (), (Limit("day", "tokens", 9), Limit("month", "tokens", 9)))
     usages = account.usages(budget, windows_at(at, "UTC"), at)
     assert [(one.spent, one.reserved) for one in usages] == [day, month]
-    assert len(account.claims) == claims
+    assert len(account.reservations) == reservations
 
 
 def test_an_ended_window_stays_a_day_for_slow_clocks_and_no_longer():
@@ -285,29 +287,29 @@ def test_an_ended_window_stays_a_day_for_slow_clocks_and_no_longer():
 
 @pytest.mark.parametrize(("usd", "micro_usd"), [(0.000002, 2), (None, 0)])
 def test_a_dead_nodes_call_is_booked_as_its_estimate(usd, micro_usd):
-    account = Account(claims={"1": claim_of(Amount(90, 90), unfinished=UNFINISHED)})
+    account = Account(reservations={"1": reservation_of(Amount(90, 90), unfinished=UNFINISHED)})
     account.lapse("1", Round(input_tokens=5, cost_usd=usd))
     account.prune(START + KEPT)
-    assert (account.totals["total"].lapsed, account.claims) == (Amount(5, micro_usd), {})
+    assert (account.totals["total"].lapsed, account.reservations) == (Amount(5, micro_usd), {})
     assert not account.settle("1", Amount(1))
 
 
 @pytest.mark.parametrize(("recorded", "added"), [(100, 30), (70, 0), (5, 0)])
 def test_the_past_of_an_item_is_not_counted_twice(recorded, added):
     total = Total(TOTAL.ends, Amount(0, 10), Amount(0, 20))
-    account = Account({"total": total}, {"1": claim_of(Amount(0, 40))})
+    account = Account({"total": total}, {"1": reservation_of(Amount(0, 40))})
     assert account.count_at_least(Amount(0, recorded)) == bool(added)
     assert total.settled == Amount(0, 10 + added)
 
 
 def test_only_one_account_keeps_the_rounds_that_a_crash_would_lose():
     spender = Spender("n1", "p", "a", "t", START)
-    claims = {
-        "outer": claim_of(Amount(), spender=spender, publishes=True),
-        "inner": claim_of(Amount(), spender=spender),
-        "older": claim_of(Amount(), publishes=True),
+    reservations = {
+        "outer": reservation_of(Amount(), spender=spender, publishes=True),
+        "inner": reservation_of(Amount(), spender=spender),
+        "older": reservation_of(Amount(), publishes=True),
     }
-    account = Account(claims=claims)
+    account = Account(reservations=reservations)
     for id in ("outer", "inner", "older", "settled", "outer"):
         account.keep_round(id, "phase", Round(input_tokens=5))
     assert [one.tokens for one in account.unpublished["phase"].rounds] == [10]
@@ -315,8 +317,8 @@ def test_only_one_account_keeps_the_rounds_that_a_crash_would_lose():
 
 def test_a_reservation_of_yesterday_hides_none_of_today():
     today = windows_at(START + KEPT, "UTC")
-    old = claim_of(Amount(1))
-    account = Account(claims={"old": old, "new": replace(old, windows=(today["day"],))})
+    old = reservation_of(Amount(1))
+    account = Account(reservations={"old": old, "new": replace(old, windows=(today["day"],))})
     (usage,) = account.usages(Budget("company", (), (Limit("day", "tokens", 9),)), today, START)
     assert usage.spent == 1
 

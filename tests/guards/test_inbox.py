@@ -35,7 +35,7 @@ def item(state="doing", assignee="dev", asks="", waits_for=(), **more):
         waits_for=list(waits_for),
         questions=[OpenQuestion(1, "dev", name) for name in asks.split()],
     )
-    fields = {"changed": START, "active": START, "assigned": START, "chases": (T1, T2)} | more
+    fields = {"changed": START, "active": START, "assigned": START, "reminders": (T1, T2)} | more
     return OpenItem(id="1", item=summary, questions={1: ("Which?", ())}, **fields)
 
 
@@ -47,7 +47,7 @@ def facts(dev="idle", at_work="", waits="", **more):
     known = Facts(
         company=ACME,
         now=START + timedelta(seconds=600),
-        chased_from=START,
+        reminded_from=START,
         seats=seats,
         with_mail=set(),
         pending={HERE: Wait(waits, "the reason")} if waits else {},
@@ -65,7 +65,7 @@ def commented(by):
         (item(), facts(), "stalled", "stalled"),
         (item(), facts(at_work="ops"), "stalled", "stalled"),
         (item(stopped=T1, last_acts=commented("ada")), facts(), "stalled", None),
-        (item(chases=(T1,)), facts(), "stalled", None),
+        (item(reminders=(T1,)), facts(), "stalled", None),
         (item("done"), facts(), "stalled", None),
         (item(), facts(at_work="dev"), "working", None),
         (item(asks="ops"), facts(at_work="ops"), "working", None),
@@ -116,26 +116,29 @@ WITHOUT_PEOPLE = parse_company(COMPANY.replace("kind: human, ", "") + "stalled_a
 @pytest.mark.parametrize(
     ("progress", "known", "asked"),
     [
-        (item(chases=()), facts(), [""]),
-        (item(chases=(T1,)), facts(), ["ada"]),
+        (item(reminders=()), facts(), [""]),
+        (item(reminders=(T1,)), facts(), ["ada"]),
         (item(), facts(), []),
         (item(assigned=T1), facts(), ["ada"]),
         (item(last_acts=commented("ada")), facts(), [""]),
         (item(last_acts=commented("ops")), facts(), []),
-        (item(chases=(), active=T1), facts(), []),
-        (item(chases=()), facts(chased_from=T1), []),
-        (item(chases=()), facts("working"), []),
-        (item(chases=(), assignee="job"), facts(), []),
-        (item(chases=()), facts(company=NEVER), []),
-        (item(chases=(T1,)), facts(company=WITHOUT_PEOPLE), []),
+        (item(reminders=(), active=T1), facts(), []),
+        (item(reminders=()), facts(reminded_from=T1), []),
+        (item(reminders=()), facts("working"), []),
+        (item(reminders=(), assignee="job"), facts(), []),
+        (item(reminders=()), facts(company=NEVER), []),
+        (item(reminders=(T1,)), facts(company=WITHOUT_PEOPLE), []),
     ],
 )
 def test_a_stalled_item_wakes_its_agent_once_and_then_asks_a_person(progress, known, asked):
-    assert [one.ask for one in rules.chases([progress, progress], known)] == asked
+    assert [one.ask for one in rules.reminders_due([progress, progress], known)] == asked
 
 
 def test_the_backlog_of_one_seat_does_not_hide_that_of_another():
-    assert len(rules.chases([item(chases=()), item(chases=(), assignee="ops")], facts())) == 2
+    assert (
+        len(rules.reminders_due([item(reminders=()), item(reminders=(), assignee="ops")], facts()))
+        == 2
+    )
 
 
 @pytest.mark.parametrize(
@@ -167,4 +170,4 @@ def test_an_alarm_is_left_out_only_if_another_row_says_it(code, seats, is_listed
 
 def test_a_stalled_item_goes_to_the_person_who_answers_for_its_agent():
     text = COMPANY.replace("[dev, ops]", "[ops]") + "  - {name: Bob, kind: human, manages: [dev]}\n"
-    assert rules.next_chase(item(chases=(T1,)), parse_company(text)).ask == "bob"
+    assert rules.next_reminder(item(reminders=(T1,)), parse_company(text)).ask == "bob"

@@ -62,7 +62,7 @@ async def test_only_an_answer_to_a_thread_or_an_agent_saves_the_row(
     store, monkeypatch, state, how, kind, sender, answer, has_row
 ):
     place = "a thread" if kind == POST else None
-    monkeypatch.setattr(turn_end, "answer_place", AsyncMock(return_value=place))
+    monkeypatch.setattr(turn_end, "answer_destination", AsyncMock(return_value=place))
     await end(turn_of(type=kind, sender=sender), Ack(answer=answer), **state)
     assert rows(store) == [how] * has_row
 

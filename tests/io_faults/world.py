@@ -111,7 +111,7 @@ class World:
         for row in await self.observer.store.list(TIMERS):
             yield f"the timer {row.key}"
         for account in await self.accounts():
-            if any(claim.amount.tokens for claim in account.claims.values()):
+            if any(reservation.amount.tokens for reservation in account.reservations.values()):
                 yield "a reservation in a budget"
         for node in self.nodes:
             if node.turns.free_slots != node.turns.slots or node.turns.all_running():

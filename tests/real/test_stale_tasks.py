@@ -7,7 +7,7 @@ import pytest
 
 from crewlet import topics
 from crewlet.features.work.schedule import events
-from crewlet.features.work.schedule.claims import Claim, key_of
+from crewlet.features.work.schedule.dispatches import Dispatch, key_of
 from crewlet.features.work.schedule.fires import Fire
 from tests.agents.programs.company import until
 from tests.doubles import Failure
@@ -21,7 +21,7 @@ async def test_a_try_with_a_refused_key_does_not_count_as_begun(start, model):
         fire = Fire(*acme.company.schedules, datetime(2024, 2, 29, hour, tzinfo=UTC))
         now = datetime.now(UTC)
         key = key_of(fire, "dev")
-        claim = Claim(key=key, label=fire.label, target="dev", at=now, due=now, node="n")
+        claim = Dispatch(key=key, label=fire.label, target="dev", at=now, due=now, node="n")
         await acme.node.queue.publish(topics.inbox("dev"), events.task(fire, claim))
 
     async def answered():

@@ -6,8 +6,8 @@ import msgspec
 import pytest
 
 from crewlet.broker.coordination.store import FIRES
-from crewlet.features.work.schedule.claims import key_for
-from crewlet.features.work.schedule.upgrade import COPY_CLAIMS
+from crewlet.features.work.schedule.dispatches import key_for
+from crewlet.features.work.schedule.upgrade import COPY_DISPATCHES
 from tests.features.work.schedule.schedule_bench import in_a_world
 from tests.features.work.schedule.test_late_fires import COMPANY, FIRST, MINUTE, work
 from tests.upgrade.steps import run_step
@@ -26,7 +26,7 @@ def test_an_old_claim_outlasts_its_two_days(is_done, labels):
         await store.put(FIRES, key, msgspec.json.encode(old | {"done": is_done, "kept": True}))
         await store.put(FIRES, "broken", b"[")
         for _ in range(2):
-            await run_step(COPY_CLAIMS, store)
+            await run_step(COPY_DISPATCHES, store)
         await world.until(FIRST + timedelta(days=9))
         await work(world, world.now() + MINUTE)
         assert await world.labels() == labels

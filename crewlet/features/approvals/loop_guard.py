@@ -1,7 +1,7 @@
 """The pipeline stage that stops agents who keep waking one another in a conversation.
 
 Suppose two agents answer each other's comments without end. The conversation's row in the store
-lists each such comment, as a *cause*. An act of a person, or a change of state, clears the list.
+lists each comment that has woken a seat. An act of a person, or a change of state, clears the list.
 
 At the limit, the row names one seat, which asks a person in a long run. Until the answer, the
 conversation's messages for all seats are moved into that run. A yes returns them to their inboxes.

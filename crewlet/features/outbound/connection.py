@@ -20,13 +20,13 @@ from crewlet.company.sections.answers import ACCOUNTS, GITEA_API, PUBLIC_URLS, P
 from crewlet.company.sections.directory import fold
 from crewlet.features.outbound import mattermost, slack
 from crewlet.features.outbound.api import VendorApi, open_client
+from crewlet.features.outbound.destination import Destination
 from crewlet.features.outbound.failure import PostFailed
 from crewlet.features.outbound.gitea import GiteaThread
 from crewlet.features.outbound.github import GitHubThread
 from crewlet.features.outbound.github_discussion import GitHubDiscussion
 from crewlet.features.outbound.gitlab import GitLabThread
 from crewlet.features.outbound.jira import JiraThread
-from crewlet.features.outbound.place import Place
 from crewlet.features.outbound.text import Posts, fitted, posts_for
 from crewlet.features.outbound.thread import ChatThread, Comment, VendorThread, marker_of_part
 
@@ -43,11 +43,11 @@ LONG_TEXT: Final = 10_000
 """A text with more characters is converted in a thread, so that it does not stall the node."""
 
 
-CHAT_THREADS: Final[Mapping[str, Callable[[VendorApi, Place], ChatThread]]] = {
+CHAT_THREADS: Final[Mapping[str, Callable[[VendorApi, Destination], ChatThread]]] = {
     "slack": slack.SlackThread,
     "mattermost": mattermost.MattermostThread,
 }
-_THREADS: Final[Mapping[str, Callable[[VendorApi, Place], VendorThread]]] = {
+_THREADS: Final[Mapping[str, Callable[[VendorApi, Destination], VendorThread]]] = {
     "github": GitHubThread,
     "gitlab": GitLabThread,
     "gitea": GiteaThread,
@@ -62,7 +62,7 @@ log = structlog.get_logger(__name__)
 class Connection:
     """Reads and posts comments as one seat, at one vendor. Its methods raise PostFailed.
 
-    A `Place` is an issue, a pull request or a chat thread.
+    A `Destination` is an issue, a pull request or a chat thread.
 
     - `mention`: the format of a mention, with `{}` for the account.
     - `may_use_threads`: a long text may be converted in a worker thread.
@@ -88,9 +88,9 @@ class Connection:
         self.account = seat.account(ACCOUNTS[vendor][0])
         self._accounts = {fold(seat.account(kind)) for kind in ACCOUNTS[vendor]} - {""}
 
-    async def comments(self, place: Place, since: datetime) -> Sequence[Comment]:
-        """Return the place's comments since that time, and perhaps some earlier ones."""
-        thread = self._thread(place)
+    async def comments(self, destination: Destination, since: datetime) -> Sequence[Comment]:
+        """Return the destination's comments since that time, and perhaps some earlier ones."""
+        thread = self._thread(destination)
         try:
             return await thread.comments(since - MAX_SKEW)
         except PostFailed as failure:
@@ -119,7 +119,7 @@ class Connection:
         return convert()
 
     async def post(
-        self, place: Place, posts: Posts, marker: str, found: Sequence[Comment] = ()
+        self, destination: Destination, posts: Posts, marker: str, found: Sequence[Comment] = ()
     ) -> str:
         """Send the posts in order, and return the URL of the first.
 
@@ -131,16 +131,18 @@ class Connection:
         for index in range(max(urls, default=-1) + 1, len(markers)):
             await asyncio.sleep(BETWEEN_POSTS_S if index else 0)
             try:
-                urls[index] = (await self._post(place, posts.texts[index], markers[index])).url
+                urls[index] = (
+                    await self._post(destination, posts.texts[index], markers[index])
+                ).url
             except PostFailed as failure:
                 # If earlier parts were posted, the next try must search for them first.
                 failure.unknown |= index > 0
                 raise
         return urls[min(urls)]
 
-    async def _post(self, place: Place, text: str, marker: str) -> Comment:
+    async def _post(self, destination: Destination, text: str, marker: str) -> Comment:
         """Send one post. Log an error if the token turns out to be another account's."""
-        thread = self._thread(place)
+        thread = self._thread(destination)
         try:
             comment = await thread.post(text, marker)
         except PostFailed as failure:
@@ -154,39 +156,49 @@ class Connection:
             )
         return comment
 
-    async def at_or_direct[T](self, place: Place, post: Callable[[Place], Awaitable[T]]) -> T:
-        """Call `post` for the place, or else for a direct channel with the person who asked.
+    async def at_or_direct[T](
+        self, destination: Destination, post: Callable[[Destination], Awaitable[T]]
+    ) -> T:
+        """Call `post` for the destination, or else for a direct channel with the person who asked.
 
         A person can send a command in a channel that the seat's account cannot post in, or outside
         any channel.
         """
-        if place.item:
+        if destination.item:
             try:
-                return await post(place)
+                return await post(destination)
             except PostFailed as failure:
-                if failure.kind != "permanent" or not place.asker:
+                if failure.kind != "permanent" or not destination.asker:
                     raise
-        return await post(await self._direct_with(place.asker))
+        return await post(await self._direct_with(destination.asker))
 
-    async def direct_place(self, person: Seat) -> Place:
+    async def direct_destination(self, person: Seat) -> Destination:
         return await self._direct_with(person.account(ACCOUNTS[self._vendor][0]))
 
-    async def _direct_with(self, account: str) -> Place:
+    async def _direct_with(self, account: str) -> Destination:
         channel = await self.chat().direct_channel(self.account, account)
-        return Place(vendor=self._vendor, item=channel)
+        return Destination(vendor=self._vendor, item=channel)
 
-    def chat(self, place: Place | None = None) -> ChatThread:
-        """Return the chat thread at `place`. This works only for a chat vendor.
+    def chat(self, destination: Destination | None = None) -> ChatThread:
+        """Return the chat thread at `destination`. This works only for a chat vendor.
 
-        A call that is about accounts needs no place.
+        A call that is about accounts needs no destination.
         """
-        return CHAT_THREADS[self._vendor](self.api, place or Place(vendor=self._vendor, item=""))
+        return CHAT_THREADS[self._vendor](
+            self.api, destination or Destination(vendor=self._vendor, item="")
+        )
 
-    def _thread(self, place: Place) -> VendorThread:
-        if place.vendor == "github" and self.api.url.endswith(GITEA_API) and place.kind == "pull":
-            return GiteaThread(self.api, place)  # `github` may point at a Gitea
-        make = GitHubDiscussion if place.kind == "discussion" else _THREADS[place.vendor]
-        return make(self.api, place)
+    def _thread(self, destination: Destination) -> VendorThread:
+        if (
+            destination.vendor == "github"
+            and self.api.url.endswith(GITEA_API)
+            and destination.kind == "pull"
+        ):
+            return GiteaThread(self.api, destination)  # `github` may point at a Gitea
+        make = (
+            GitHubDiscussion if destination.kind == "discussion" else _THREADS[destination.vendor]
+        )
+        return make(self.api, destination)
 
     async def _mention(self, person: Seat) -> str:
         """Return a mention of the person, or their plain name if they have no usable account."""
@@ -205,20 +217,20 @@ class Connection:
 async def connect(
     company: Company,
     handle: str,
-    place: Place,
+    destination: Destination,
     clock: Clock,
     transport: Any,
     reveal: HeaderValue = as_written,
 ) -> AsyncIterator[Connection]:
-    """Open the seat's connection to the vendor of `place`.
+    """Open the seat's connection to the vendor of `destination`.
 
     `reveal` turns the configured token into the one to send. Raises PostFailed if the seat has no
     token, or the token would go to the wrong server.
     """
-    vendor = place.vendor
+    vendor = destination.vendor
     seat = company.seat(handle)
     token = company.posting.token(handle, vendor)
-    url = server_of(company.posting, place)
+    url = server_of(company.posting, destination)
     if seat is None or token is None:
         fix = f"add `tokens.{vendor}` to its role, or write `answers: record`"
         raise PostFailed("setup", f"{handle} has no {vendor} token", fix=fix)
@@ -247,15 +259,17 @@ def _form(vendor: str, url: str, secret: str) -> str:
     return "[~accountid:{}]" if is_cloud else "[~{}]"
 
 
-def server_of(posting: Posting, place: Place) -> str:
+def server_of(posting: Posting, destination: Destination) -> str:
     """Return the URL of the vendor's API.
 
     Raises PostFailed if the company file names no server, and the vendor has no public one or the
     event came from another. That server's token would otherwise be sent to the public service.
     """
-    vendor = place.vendor
-    is_public = not place.site or f".{place.site}".endswith(f".{vendor}.com")
+    vendor = destination.vendor
+    is_public = not destination.site or f".{destination.site}".endswith(f".{vendor}.com")
     if vendor not in posting.urls and not (vendor in PUBLIC_URLS and is_public):
-        reason = f"the event comes from {place.site[:100] or vendor}, and the file names no server"
+        reason = (
+            f"the event comes from {destination.site[:100] or vendor}, and the file names no server"
+        )
         raise PostFailed("setup", reason, fix=f"set `api_urls.{vendor}` in the company file")
     return posting.url(vendor)

@@ -6,8 +6,8 @@ from typing import Final
 from crewlet.agents.trust.threads import Post, Thread, ThreadUnreadable
 from crewlet.common.redaction import redacted
 from crewlet.company.sections.answers import ACCOUNTS
+from crewlet.features.outbound.destination import destination_of, posts_in
 from crewlet.features.outbound.failure import PostFailed
-from crewlet.features.outbound.place import place_of, posts_in
 from crewlet.features.outbound.poster import Poster
 from crewlet.features.outbound.thread import Comment
 from crewlet.framework.feature import Host
@@ -24,20 +24,20 @@ async def earlier_posts(host: Host, poster: Poster, turn: Turn) -> Thread | None
     Return None if the turn is not in a chat. It reads with the seat's own token, and raises
     ThreadUnreadable. Implements `ReadThread`.
     """
-    place = place_of(turn.conversation.conversation_identity, turn.events)
-    if place is None or place.vendor not in CHATS:
+    destination = destination_of(turn.conversation.conversation_identity, turn.events)
+    if destination is None or destination.vendor not in CHATS:
         return None
     delivered = posts_in(turn.events)
     last = delivered[-1] if delivered else ""
-    can_read = poster.can_post(turn.seat.handle, place.vendor)
-    may_be_a_reply = CHATS[place.vendor].hides_replies and can_read
+    can_read = poster.can_post(turn.seat.handle, destination.vendor)
+    may_be_a_reply = CHATS[destination.vendor].hides_replies and can_read
     # No earlier posts exist outside a thread, or if the turn's message is the thread's first. Some
     # chats do not say that a message is a reply, so there the thread is read anyway.
-    if not place.thread or (delivered == [place.thread] and not may_be_a_reply):
+    if not destination.thread or (delivered == [destination.thread] and not may_be_a_reply):
         return Thread(last=last)
     try:
-        async with poster.connect(turn.seat.handle, place) as connection:
-            found = await connection.chat(place).whole()
+        async with poster.connect(turn.seat.handle, destination) as connection:
+            found = await connection.chat(destination).whole()
     except PostFailed as failure:
         raise ThreadUnreadable(redacted(str(failure))) from None
     # A message may be on two pages.
@@ -47,7 +47,7 @@ async def earlier_posts(host: Host, poster: Poster, turn: Turn) -> Thread | None
         in_order = in_order[: ids.index(last)]
     posts = [
         Post(
-            _author(host, place.vendor, one),
+            _author(host, destination.vendor, one),
             one.at,
             one.shown or _NO_TEXT,
             one.id,

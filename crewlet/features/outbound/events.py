@@ -6,7 +6,13 @@ from typing import Final
 from crewlet.events import Event, Trace, types
 from crewlet.events.bodies import AnswerPost
 from crewlet.events.ids import derived_id
-from crewlet.features.outbound.post_tool import ALREADY_WROTE, LEFT_OUT, POSTED, SHORTENED, OwedPost
+from crewlet.features.outbound.post_tool import (
+    ALREADY_WROTE,
+    LEFT_OUT,
+    POSTED,
+    SHORTENED,
+    PendingPost,
+)
 from crewlet.turns.contract.tool import ToolResult
 
 _REASONS: Final = {
@@ -19,7 +25,7 @@ _REASONS: Final = {
 def answer_event(
     handle: str,
     conversation: str,
-    owed: OwedPost,
+    pending: PendingPost,
     result: ToolResult,
     answer: str,
     at: datetime,
@@ -35,7 +41,7 @@ def answer_event(
     reason = result.text.splitlines()[-1] if result.failed else _REASONS.get(outcome, "")
     verb = "posted" if posted else "did not post all of" if outcome == SHORTENED else "did not post"
     body = AnswerPost(
-        turn_id=owed.turn_id,
+        turn_id=pending.turn_id,
         agent_role=handle,
         conversation_key=conversation,
         outcome=outcome,
@@ -45,5 +51,5 @@ def answer_event(
         summary=f"{handle} {verb} its answer in {conversation}{'' if posted else f': {reason}'}",
     )
     event_type = types.ANSWER_POSTED if posted else types.ANSWER_NOT_POSTED
-    event_id = derived_id(event_type, owed.marker)
+    event_id = derived_id(event_type, pending.marker)
     return Event.new(event_type, id=event_id, at=at, trace=trace.child(), body=body)

@@ -8,8 +8,8 @@ from msgspec import Struct
 
 from crewlet.features.outbound import lists
 from crewlet.features.outbound.api import VendorApi
+from crewlet.features.outbound.destination import Destination
 from crewlet.features.outbound.github import GitHubThread, comment_of
-from crewlet.features.outbound.place import Place
 from crewlet.features.outbound.thread import Comment, moment
 from crewlet.sources import fields
 
@@ -34,9 +34,9 @@ class LineComment(Struct, frozen=True):
 class GiteaThread(GitHubThread):
     """Implements `VendorThread`. The API has no replies to line comments."""
 
-    def __init__(self, api: VendorApi, place: Place) -> None:
-        super().__init__(api, Place(vendor=place.vendor, item=place.item))
-        self._is_pull = place.kind == "pull"
+    def __init__(self, api: VendorApi, destination: Destination) -> None:
+        super().__init__(api, Destination(vendor=destination.vendor, item=destination.item))
+        self._is_pull = destination.kind == "pull"
 
     async def comments(self, since: datetime) -> Sequence[Comment]:
         items = await lists.whole(self._api, self._comments, since=f"{since:%Y-%m-%dT%H:%M:%SZ}")

@@ -7,8 +7,8 @@ from typing import Final
 
 from crewlet.features.outbound import lists
 from crewlet.features.outbound.api import VendorApi
+from crewlet.features.outbound.destination import Destination
 from crewlet.features.outbound.failure import PostFailed
-from crewlet.features.outbound.place import Place
 from crewlet.features.outbound.thread import Comment, marked, marker_in, moment, parsed
 from crewlet.sources import fields
 
@@ -20,20 +20,20 @@ _NUMBER: Final = re.compile(r"[0-9]*")
 class GitHubThread:
     """The comments of one issue, pull request or commit. Implements `VendorThread`.
 
-    If the place names a review thread, a post is a reply in that thread.
+    If the destination names a review thread, a post is a reply in that thread.
     """
 
-    def __init__(self, api: VendorApi, place: Place) -> None:
+    def __init__(self, api: VendorApi, destination: Destination) -> None:
         self._api = api
-        self._repo, number, sha = parsed(ITEM, place.item).groups()
+        self._repo, number, sha = parsed(ITEM, destination.item).groups()
         repo = f"/repos/{self._repo}"
-        thread = parsed(_NUMBER, place.thread)[0]
+        thread = parsed(_NUMBER, destination.thread)[0]
         own = f"{repo}/commits/{sha}/comments" if sha else f"{repo}/issues/{number}/comments"
         self._pull = pull = f"{repo}/pulls/{number}"
         self._comments = own
         # The path for replies in the review thread, or '' outside one.
         self._replies = thread and f"{pull}/comments/{thread}/replies"
-        is_pull = thread or place.kind == "pull"
+        is_pull = thread or destination.kind == "pull"
         self._lists = [own, f"{pull}/comments", f"{pull}/reviews"] if is_pull else [own]
 
     async def comments(self, since: datetime) -> Sequence[Comment]:

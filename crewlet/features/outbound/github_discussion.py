@@ -5,9 +5,9 @@ from datetime import datetime
 from typing import Any, Final
 
 from crewlet.features.outbound.api import THROTTLED_S, VendorApi, is_throttled, kind_of
+from crewlet.features.outbound.destination import Destination
 from crewlet.features.outbound.failure import PostFailed
 from crewlet.features.outbound.github import ITEM
-from crewlet.features.outbound.place import Place
 from crewlet.features.outbound.thread import Comment, marked, marker_in, moment, parsed
 from crewlet.sources import fields
 
@@ -27,10 +27,10 @@ _ADD: Final = (
 class GitHubDiscussion:
     """The comments of one discussion. Implements `VendorThread`."""
 
-    def __init__(self, api: VendorApi, place: Place) -> None:
+    def __init__(self, api: VendorApi, destination: Destination) -> None:
         self._api = api
-        self._thread = place.thread
-        repo, number, _ = parsed(ITEM, place.item).groups()
+        self._thread = destination.thread
+        repo, number, _ = parsed(ITEM, destination.item).groups()
         owner, name = repo.split("/")
         self._names = {"owner": owner, "name": name, "number": int(number or 0)}
 

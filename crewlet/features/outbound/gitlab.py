@@ -7,8 +7,8 @@ from typing import Final
 from urllib.parse import quote
 
 from crewlet.features.outbound.api import VendorApi
+from crewlet.features.outbound.destination import Destination
 from crewlet.features.outbound.failure import PostFailed
-from crewlet.features.outbound.place import Place
 from crewlet.features.outbound.thread import (
     MAX_PAGES,
     PAGE,
@@ -30,11 +30,11 @@ _OF_THE_TOKEN: Final = re.compile(r"insufficient_scope|Project Not Found|blocked
 class GitLabThread:
     """The comments of one issue or merge request. Implements `VendorThread`."""
 
-    def __init__(self, api: VendorApi, place: Place) -> None:
+    def __init__(self, api: VendorApi, destination: Destination) -> None:
         self._api = api
-        self._internal = place.internal
-        self._discussion = parsed(_DISCUSSION, place.thread)[0]
-        project, sign, number = parsed(_ITEM, place.item).groups()
+        self._internal = destination.internal
+        self._discussion = parsed(_DISCUSSION, destination.thread)[0]
+        project, sign, number = parsed(_ITEM, destination.item).groups()
         kind = "issues" if sign == "#" else "merge_requests"
         self._path = f"/api/v4/projects/{quote(project, safe='')}/{kind}/{number}"
 

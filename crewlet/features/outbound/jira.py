@@ -1,7 +1,7 @@
 """Reads and posts comments on Jira issues, by version 2 of the API.
 
-Both Jira Cloud and self-hosted servers have that version. A post's *marker*, the id by which
-crewlet finds it again after a crash, is stored as a property of the comment.
+Both Jira Cloud and self-hosted servers have that version. The id by which crewlet finds its post
+again after a crash is stored as a property of the comment.
 """
 
 import re
@@ -10,8 +10,8 @@ from datetime import datetime
 from typing import Final
 
 from crewlet.features.outbound.api import VendorApi
+from crewlet.features.outbound.destination import Destination
 from crewlet.features.outbound.failure import PostFailed
-from crewlet.features.outbound.place import Place
 from crewlet.features.outbound.thread import MAX_PAGES, PAGE, Comment, moment, parsed
 from crewlet.sources import fields
 
@@ -25,12 +25,12 @@ _INTERNAL: Final = {"key": "sd.public.comment", "value": {"internal": True}}
 class JiraThread:
     """The comments of one issue. Implements `VendorThread`."""
 
-    def __init__(self, api: VendorApi, place: Place) -> None:
+    def __init__(self, api: VendorApi, destination: Destination) -> None:
         self._api = api
-        self._internal = place.internal
+        self._internal = destination.internal
         # The id of the comment that is being answered, or ''.
-        self._answered = parsed(_ID, place.thread)[0]
-        self._path = f"/rest/api/2/issue/{parsed(_KEY, place.item)[0]}/comment"
+        self._answered = parsed(_ID, destination.thread)[0]
+        self._path = f"/rest/api/2/issue/{parsed(_KEY, destination.item)[0]}/comment"
 
     async def comments(self, since: datetime) -> Sequence[Comment]:
         found: list[Comment] = []

@@ -5,8 +5,8 @@ from typing import Final
 from msgspec.structs import replace
 
 from crewlet.common.redaction import redacted
+from crewlet.features.outbound.destination import destination_of
 from crewlet.features.outbound.failure import PostFailed
-from crewlet.features.outbound.place import place_of
 from crewlet.features.outbound.poster import Poster
 from crewlet.features.outbound.thread import moment
 from crewlet.turns.attempt import Stopped
@@ -51,15 +51,15 @@ async def _read(poster: Poster, turn: Turn, event: TurnEvent, seen: set[int]) ->
     Comments whose ids are in `seen` are left out, and the ids of the others are added to it.
     """
     facts = event.metadata
-    place = place_of(turn.conversation.conversation_identity, [event])
-    if place is None:
+    destination = destination_of(turn.conversation.conversation_identity, [event])
+    if destination is None:
         return ""
     text = event.body.partition("\n\n")[2]  # below the line with the review's state
     at = moment(str(facts.get("timestamp"))) or event.timestamp
-    async with poster.connect(turn.seat.handle, place) as connection:
+    async with poster.connect(turn.seat.handle, destination) as connection:
         from crewlet.features.outbound.gitea import GiteaThread  # `connect` has loaded it
 
-        thread = GiteaThread(connection.api, place)
+        thread = GiteaThread(connection.api, destination)
         found = await thread.line_comments(event.sender, str(facts.get("review_state")), text, at)
     whole = "".join(
         f"\n\nOn {one.path}{f', line {one.line}' if one.line else ''}:\n\n{one.text}"

@@ -11,8 +11,8 @@ from datetime import datetime
 from typing import Final
 
 from crewlet.features.outbound.api import VendorApi
+from crewlet.features.outbound.destination import Destination
 from crewlet.features.outbound.failure import PostFailed
-from crewlet.features.outbound.place import Place
 from crewlet.features.outbound.thread import Comment, moment, parsed
 from crewlet.sources import chat, fields
 from crewlet.sources.mattermost.posts import body_of, of_post
@@ -26,10 +26,10 @@ _ID: Final = re.compile(r"[\w-]*", re.ASCII)
 class MattermostThread:
     """A Mattermost channel, or one thread in it. Implements `ChatThread`."""
 
-    def __init__(self, api: VendorApi, place: Place) -> None:
+    def __init__(self, api: VendorApi, destination: Destination) -> None:
         self._api = api
-        self._channel = parsed(_ID, place.item)[0]
-        self._post = parsed(_ID, place.thread)[0]
+        self._channel = parsed(_ID, destination.item)[0]
+        self._post = parsed(_ID, destination.thread)[0]
         self._root = ""
 
     async def comments(self, since: datetime) -> Sequence[Comment]:

@@ -7,8 +7,8 @@ from datetime import UTC, datetime
 from typing import Any, Final
 
 from crewlet.features.outbound.api import VendorApi
+from crewlet.features.outbound.destination import Destination
 from crewlet.features.outbound.failure import PostFailed
-from crewlet.features.outbound.place import Place
 from crewlet.features.outbound.thread import MAX_PAGES, PAGE, Comment, moment
 from crewlet.sources import chat, fields, slack_text
 
@@ -39,14 +39,14 @@ _CLOSED: Final = (
 class SlackThread:
     """A Slack channel, or one thread in it. Implements `ChatThread`."""
 
-    def __init__(self, api: VendorApi, place: Place) -> None:
+    def __init__(self, api: VendorApi, destination: Destination) -> None:
         self._api = api
-        self._place = place
+        self._destination = destination
 
     async def comments(self, since: datetime) -> Sequence[Comment]:
-        thread = self._place.thread
+        thread = self._destination.thread
         method = "/conversations.replies" if thread else "/conversations.history"
-        query = {"channel": self._place.item, "oldest": f"{since.timestamp():.6f}"}
+        query = {"channel": self._destination.item, "oldest": f"{since.timestamp():.6f}"}
         query |= {"ts": thread} if thread else {}
         found: list[Comment] = []
         for _ in range(MAX_PAGES):
@@ -59,14 +59,14 @@ class SlackThread:
 
     async def post(self, text: str, marker: str) -> Comment:
         body = {
-            "channel": self._place.item,
+            "channel": self._destination.item,
             "text": text,
             "parse": "none",
             "link_names": False,
             "unfurl_links": False,
             "unfurl_media": False,
             "metadata": {"event_type": "crewlet_post", "event_payload": {"id": marker}},
-            **({"thread_ts": self._place.thread} if self._place.thread else {}),
+            **({"thread_ts": self._destination.thread} if self._destination.thread else {}),
         }
         answer = await self._api.post("/chat.postMessage", body)
         return _comment(fields.obj(_checked(self._api, answer, writes=True), "message"))
@@ -80,7 +80,7 @@ class SlackThread:
     async def show_working(self, account: str, post: str) -> None:
         """Show "is working..." in the thread until cancelled, and then clear it."""
         # A status needs a thread, so outside one it goes to the message itself.
-        if not (thread := self._place.thread or post):
+        if not (thread := self._destination.thread or post):
             return
         try:
             while True:
@@ -93,7 +93,7 @@ class SlackThread:
 
     async def _set_status(self, thread: str, status: str) -> None:
         """Set the status that Slack shows after the bot's name. An empty one clears it."""
-        body = {"channel_id": self._place.item, "thread_ts": thread, "status": status}
+        body = {"channel_id": self._destination.item, "thread_ts": thread, "status": status}
         answer = await self._api.post("/assistant.threads.setStatus", body, writes=False)
         _checked(self._api, answer)
 

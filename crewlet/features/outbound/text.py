@@ -1,7 +1,7 @@
 """Turns an agent's Markdown answer into posts for a vendor, such as GitHub or Slack. No I/O.
 
-The posts fit the vendor's limit on length. They are made *inert*: nothing in them runs a command,
-as `/merge` would at GitLab, or notifies a whole channel, as `@all` would.
+The posts fit the vendor's limit on length. They are escaped, so that nothing in them runs a
+command, as `/merge` would at GitLab, or notifies a whole channel, as `@all` would.
 """
 
 import re
@@ -70,7 +70,7 @@ def fitted(vendor: str, text: str, mentions: str = "") -> str:
 
 
 def split_markdown(text: str, room: int, size: Size) -> list[str]:
-    """Cut Markdown into parts of at most `room` each, for a place that needs no escapes."""
+    """Cut Markdown into parts of at most `room` each, for a destination that needs no escapes."""
     return packed(markdown.blocks(_cleaned(text), html=False), room, size)
 
 

@@ -47,7 +47,7 @@ class VendorThread(Protocol):
 
 
 class ChatThread(VendorThread, Protocol):
-    """A place in a chat. An account is the value of the vendor's key in a seat's `contact`."""
+    """A chat's channel or thread. An account is the value of the vendor's key in `contact`."""
 
     async def whole(self) -> Sequence[Comment]:
         """All posts of the thread, with its root, in no order."""

@@ -1,7 +1,7 @@
 """Tells a thread at a vendor that the agent has failed, and that no answer will come.
 
 The notice is stored before it is posted. So after a crash, a node that starts posts those that are
-still owed.
+still pending.
 """
 
 from collections.abc import AsyncIterator
@@ -10,7 +10,7 @@ from functools import partial
 from typing import Final
 
 import structlog
-from msgspec import Struct
+from msgspec import Struct, field
 from msgspec.structs import replace
 
 from crewlet import topics
@@ -20,8 +20,8 @@ from crewlet.errors import StoreUnavailable
 from crewlet.events import Event, decode, types
 from crewlet.events.bodies import DeadLetterStored
 from crewlet.events.ids import derived_id
-from crewlet.features.outbound.answer_place import answer_place
-from crewlet.features.outbound.place import Place
+from crewlet.features.outbound.answer_destination import answer_destination
+from crewlet.features.outbound.destination import Destination
 from crewlet.features.outbound.poster import Poster
 from crewlet.framework.feature import Host
 from crewlet.framework.retrying import Retrying
@@ -40,7 +40,7 @@ log = structlog.get_logger(__name__)
 
 class Notice(Struct, frozen=True):
     handle: str
-    place: Place
+    destination: Destination = field(name="place")
 
 
 OWED: Final = StoreTable(
@@ -63,7 +63,7 @@ class Unanswered:
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
-        """At the node's start, resume posting the notices that are still owed."""
+        """At the node's start, resume posting the notices that are still pending."""
         if self._host.company().posting.seats:
             self._retrying.start(self._resume)
         yield
@@ -96,9 +96,9 @@ class Unanswered:
     async def _owe(self, turn: Turn, events: tuple[Event, ...]) -> None:
         """Store a notice for the turn's thread and start to post it, unless it has had one."""
         handle = turn.seat.handle
-        place = await answer_place(self._host, turn)
+        destination = await answer_destination(self._host, turn)
         # An item needs no notice: the node follows up on stalled items anyway.
-        if place is None or place.vendor == TRACKER:
+        if destination is None or destination.vendor == TRACKER:
             return
         sender = self._host.company().seat(waker_of(turn, self._host.company()))
         from_agent = sender is not None and sender.is_agent
@@ -106,7 +106,7 @@ class Unanswered:
         ids = [derived_id(handle, one.id) for one in events if asks(one, from_agent=from_agent)]
         if not ids or await TOLD.get(self._store, ids[-1]):
             return
-        await OWED.put(self._store, ids[-1], Notice(handle, place))
+        await OWED.put(self._store, ids[-1], Notice(handle, destination))
         try:
             for id in ids:
                 await TOLD.put(self._store, id, True)
@@ -121,7 +121,7 @@ class Unanswered:
         if (notice := await OWED.get(self._store, id)) is None:
             return
         key = OWED.stored_key(id)
-        sent = await self._poster.post_at(notice.handle, notice.place, NO_ANSWER, key=key)
+        sent = await self._poster.post_at(notice.handle, notice.destination, NO_ANSWER, key=key)
         if sent.retry:
             raise StoreUnavailable(f"the notice waits to be posted: {sent.reason}")
         if not sent.posted:

@@ -9,8 +9,8 @@ from typing import Final
 import structlog
 
 from crewlet.common.redaction import redacted
+from crewlet.features.outbound.destination import Destination, destination_of, posts_in
 from crewlet.features.outbound.failure import PostFailed
-from crewlet.features.outbound.place import Place, place_of, posts_in
 from crewlet.features.outbound.poster import Poster
 from crewlet.sources.chats import CHATS
 from crewlet.turns.attempt import Stopped
@@ -25,10 +25,10 @@ log = structlog.get_logger(__name__)
 
 async def with_sign(poster: Poster, call: Call, turn: Turn) -> Outcome | Stopped:
     """Run the turn, and show the sign meanwhile if the turn is in a chat."""
-    place = place_of(turn.conversation.conversation_identity, turn.events)
-    if place is None or place.vendor not in CHATS:
+    destination = destination_of(turn.conversation.conversation_identity, turn.events)
+    if destination is None or destination.vendor not in CHATS:
         return await call(turn)
-    showing = asyncio.create_task(_show(poster, place, turn))
+    showing = asyncio.create_task(_show(poster, destination, turn))
     try:
         return await call(turn)
     finally:
@@ -36,13 +36,13 @@ async def with_sign(poster: Poster, call: Call, turn: Turn) -> Outcome | Stopped
         await asyncio.wait([showing])
 
 
-async def _show(poster: Poster, place: Place, turn: Turn) -> None:
+async def _show(poster: Poster, destination: Destination, turn: Turn) -> None:
     """Renew the sign until the task is cancelled. After a failure, the turn has no sign."""
     await asyncio.sleep(AFTER_S)
     handle = turn.seat.handle
     try:
-        async with poster.connect(handle, place) as connection:
+        async with poster.connect(handle, destination) as connection:
             last_post = next(reversed(posts_in(turn.events)), "")
-            await connection.chat(place).show_working(connection.account, last_post)
+            await connection.chat(destination).show_working(connection.account, last_post)
     except PostFailed as failure:
         log.info("working_sign_not_shown", seat=handle, reason=redacted(str(failure)))

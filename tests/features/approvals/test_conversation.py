@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from crewlet.errors import StoreUnavailable
 from crewlet.features.approvals import answers
-from crewlet.features.approvals.wording import STILL_OPEN, has_notice_mark
+from crewlet.features.approvals.wording import STILL_OPEN, looks_like_notice
 from crewlet.features.outbound import Poster, Receipt
 from crewlet.features.outbound.text import fitted
 from crewlet.turn import Suspend
@@ -48,7 +48,7 @@ def test_a_question_its_reminder_and_its_verdict_wake_no_other_follower(posts, v
         assert len(posts) == 2
         for handle, text in posts:
             await office.say(handle, text)
-            assert all(has_notice_mark(handle, fitted(one, text)) for one in ("slack", "jira"))
+            assert all(looks_like_notice(handle, fitted(one, text)) for one in ("slack", "jira"))
         await office.say("bob", YES)
         await office.say("ada", verdict or await office.yes())
         await office.say("ada", YES)
@@ -119,7 +119,7 @@ def test_an_approver_is_told_the_step_once_and_after_each_failed_command(posts, 
             await office.say(by, said)
         assert len(posts) == 1 + told and not office.made
         for _, text in posts[1:]:
-            assert text.startswith(f"@ada {STILL_OPEN}") and has_notice_mark("dev", text)
+            assert text.startswith(f"@ada {STILL_OPEN}") and looks_like_notice("dev", text)
         await office.say("ada", re.search("Reply (`.*?`)", posts[-1][1])[1])
         assert office.made
 
@@ -137,7 +137,7 @@ def test_an_approver_who_is_named_like_the_agent_is_told_the_command(posts, monk
         await office.say("ada", "crewlet approve")
         assert await office.waiting() and not office.made
         _, text = posts[1]
-        assert has_notice_mark("dev", text) and "Your login" in text and "Reply" not in text
+        assert looks_like_notice("dev", text) and "Your login" in text and "Reply" not in text
 
     monkeypatch.setattr(answers, "act_of", as_namesake)
     in_office(test)

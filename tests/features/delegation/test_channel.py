@@ -13,12 +13,12 @@ from crewlet.events.ids import work_key
 from crewlet.features.delegation.a2a.channel import (
     TRANSITIONS,
     Announced,
+    AnswerDelivered,
+    AnswerStored,
     Channel,
     ChannelReply,
     Illegal,
     Input,
-    Owed,
-    Told,
     Withdrawn,
     channel_id,
     is_channel_id,
@@ -52,13 +52,15 @@ OPEN = Channel(
 )
 
 
-def answer(text: str = "yes", *, by: str = "qa", epoch: int = 1, minute: int = 1) -> Owed:
+def answer(text: str = "yes", *, by: str = "qa", epoch: int = 1, minute: int = 1) -> AnswerStored:
     at = NOON + timedelta(minutes=minute)
-    return Owed(ChannelReply(text=text, at=at, trace=TRACE, by=by, turn_id="turn-2", epoch=epoch))
+    return AnswerStored(
+        ChannelReply(text=text, at=at, trace=TRACE, by=by, turn_id="turn-2", epoch=epoch)
+    )
 
 
-def nothing_comes(why: str = "nobody", minute: int = 1) -> Owed:
-    return Owed(ChannelReply(text=why, at=NOON + timedelta(minutes=minute), trace=TRACE))
+def nothing_comes(why: str = "nobody", minute: int = 1) -> AnswerStored:
+    return AnswerStored(ChannelReply(text=why, at=NOON + timedelta(minutes=minute), trace=TRACE))
 
 
 times = st.integers(-60, 600).map(lambda minute: NOON + timedelta(minutes=minute))
@@ -71,7 +73,7 @@ inputs: st.SearchStrategy[Input] = st.one_of(
         minute=st.integers(0, 60),
     ),
     st.builds(nothing_comes, st.sampled_from(["dead", "idle"]), st.integers(0, 60)),
-    st.builds(Told, times),
+    st.builds(AnswerDelivered, times),
     st.builds(Withdrawn, times, st.just("no mailbox")),
     st.just(Announced()),
 )
@@ -109,11 +111,11 @@ def test_an_input_outside_the_transition_table_is_illegal() -> None:
     states = {
         "open": OPEN,
         "answered": step(OPEN, answer()),
-        "closed": step(step(OPEN, answer()), Told(NOON)),
+        "closed": step(step(OPEN, answer()), AnswerDelivered(NOON)),
     }
     every: dict[type[Input], Input] = {
-        Owed: answer(epoch=0),
-        Told: Told(NOON),
+        AnswerStored: answer(epoch=0),
+        AnswerDelivered: AnswerDelivered(NOON),
         Withdrawn: Withdrawn(NOON, "?"),
         Announced: Announced(),
     }
@@ -136,17 +138,17 @@ def test_an_answer_is_refused_with_the_reason() -> None:
     with pytest.raises(ReplyRefused, match="ops was not asked"):
         step(OPEN, answer(by="ops"))
     given_up = step(OPEN, nothing_comes("qa is gone"))
-    closed = step(given_up, Told(NOON))
+    closed = step(given_up, AnswerDelivered(NOON))
     for channel in (given_up, closed):
         with pytest.raises(ReplyRefused, match="qa is gone"):
             step(channel, answer())
         assert "qa is gone" in over(channel)
     with pytest.raises(ReplyRefused, match="it has had its answer"):
-        step(step(step(OPEN, answer()), Told(NOON)), answer("again", epoch=9))
+        step(step(step(OPEN, answer()), AnswerDelivered(NOON)), answer("again", epoch=9))
 
 
 def test_closing_erases_the_question_and_the_answer() -> None:
-    closed = step(step(OPEN, answer("yes")), Told(NOON - timedelta(minutes=5)))
+    closed = step(step(OPEN, answer("yes")), AnswerDelivered(NOON - timedelta(minutes=5)))
     assert closed.reply is not None
     assert (closed.brief, closed.reply.text, closed.closed_by) == ("", "", "qa")
     assert closed.closed_at == NOON, "another node's clock is behind: it ends no earlier"
@@ -172,7 +174,7 @@ def test_a_channel_id_derives_from_asker_work_target_and_ordinal() -> None:
 
 ANSWERED = step(OPEN, answer(minute=0))
 GIVEN_UP = step(OPEN, nothing_comes(minute=0))
-CLOSED = step(ANSWERED, Told(NOON))
+CLOSED = step(ANSWERED, AnswerDelivered(NOON))
 SOON = timedelta(seconds=1)
 
 

@@ -15,7 +15,12 @@ from crewlet.company import Company, NodeSettings, parse_company
 from crewlet.errors import StoreUnavailable
 from crewlet.events import Event, Trace, types
 from crewlet.features.delegation.a2a import events as wakes
-from crewlet.features.delegation.a2a.channel import Channel, ChannelReply, Owed, Told
+from crewlet.features.delegation.a2a.channel import (
+    AnswerDelivered,
+    AnswerStored,
+    Channel,
+    ChannelReply,
+)
 from crewlet.features.delegation.a2a.feature import A2AService
 from crewlet.framework.consent import Consents
 from crewlet.turns.hooks import CompletedTurn
@@ -190,7 +195,7 @@ def test_an_answer_wins_the_race_against_an_expiring_sweep() -> None:
         fixture.clock.at += timedelta(hours=2)
         assert await fixture.keep(channel, "yes") == ""
         given_up = ChannelReply(text="idle", at=fixture.clock.at, trace=Trace.root())
-        assert await fixture.channels.advance_as_seen(seen, Owed(given_up)) is None
+        assert await fixture.channels.advance_as_seen(seen, AnswerStored(given_up)) is None
         await fixture.complete(channel)
         await fixture.sweep()
         (message,) = await fixture.mail()
@@ -225,8 +230,8 @@ def test_one_closer_wins_and_the_sweep_publishes_the_missing_event() -> None:
         channel = await fixture.opened()
         await fixture.keep(channel, "yes")
         await fixture.complete(channel)
-        _, won = await fixture.channels.advance(channel.id, Told(fixture.clock.at))
-        _, again = await fixture.channels.advance(channel.id, Told(fixture.clock.at))
+        _, won = await fixture.channels.advance(channel.id, AnswerDelivered(fixture.clock.at))
+        _, again = await fixture.channels.advance(channel.id, AnswerDelivered(fixture.clock.at))
         assert (won, again) == (True, False)
         assert await fixture.bench.recorded(types.A2A_CHANNEL_CLOSED) == []
         await fixture.sweep()

@@ -10,8 +10,8 @@ from hypothesis import strategies as st
 from crewlet.company import check_text, parse_company
 from crewlet.company.node_file import SearchSettings
 from crewlet.company.sections import search as section
+from crewlet.features.knowledge.vectors.chunks import MAX_CHUNKS, SIZE, chunks
 from crewlet.features.knowledge.vectors.feature import SPEC
-from crewlet.features.knowledge.vectors.windows import MAX_WINDOWS, SIZE, windows
 from tests.features.derived.endpoint import Endpoint, search_key
 from tests.storage.statelog.served import USING, Fleet, on_fleet
 
@@ -108,7 +108,7 @@ def test_three_nodes_embed_each_window_once_and_rank_alike(model):
         for number in range(20):
             await write(nodes[number % 3], f"Note {number}", f"plan word{number} release")
         await asyncio.sleep(60)
-        assert len(model.windows) == len(set(model.windows)) == 20 + len(windows("Plan", body))
+        assert len(model.windows) == len(set(model.windows)) == 20 + len(chunks("Plan", body))
         model.texts.clear()
         edit = {
             "body": body.replace("Step 30", "Now " * 99),
@@ -301,7 +301,7 @@ def test_the_key_of_an_endpoint_is_a_secret_of_the_company():
 )
 def test_windows_cover_the_text_in_order_and_are_bounded(runs):
     body = "".join(text * count for text, count in runs)
-    found = windows("T", body)
+    found = chunks("T", body)
     parts = [one.text.removeprefix("T").strip() for one in found]
     assert "".join("".join(parts).split()) == "".join(body.split())
     assert all(
@@ -311,4 +311,4 @@ def test_windows_cover_the_text_in_order_and_are_bounded(runs):
 
 
 def test_a_huge_page_has_its_first_windows():
-    assert len(windows("T", "x" * 2**20)) == MAX_WINDOWS
+    assert len(chunks("T", "x" * 2**20)) == MAX_CHUNKS

@@ -12,8 +12,8 @@ from crewlet.company.sections.answers import TOKENS as TOKEN_KEYS
 from crewlet.company.sections.answers import Posting
 from crewlet.features.outbound import Poster
 from crewlet.features.outbound.connection import server_of
+from crewlet.features.outbound.destination import Destination
 from crewlet.features.outbound.failure import PostFailed
-from crewlet.features.outbound.place import Place
 
 from .scene import COMPANY, company_at
 from .vendors import LOSE, TOKENS, Vendors
@@ -88,7 +88,7 @@ def test_a_token_follows_no_redirect_and_no_name_leaves_its_path() -> None:
 
 @pytest.mark.certifies(373)
 def test_an_event_of_a_self_hosted_server_needs_its_url_in_the_file() -> None:
-    place = Place(vendor="gitlab", item="a/b#1", site="git.octo.example")
+    place = Destination(vendor="gitlab", item="a/b#1", site="git.octo.example")
     with pytest.raises(PostFailed, match="names no server"):
         server_of(Posting(), place)
     assert server_of(Posting(urls={"gitlab": "http://127.0.0.1"}), place) == "http://127.0.0.1"

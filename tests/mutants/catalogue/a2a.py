@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from crewlet.broker.queue import decode
 from crewlet.features.delegation.a2a import ask as asking
 from crewlet.features.delegation.a2a import awaited, maintenance_rules
-from crewlet.features.delegation.a2a.channel import TRANSITIONS, Owed
+from crewlet.features.delegation.a2a.channel import TRANSITIONS, AnswerStored
 from crewlet.features.delegation.a2a.maintenance import ChannelMaintenance
 from crewlet.features.delegation.a2a.replies import ReplyOutbox
 from tests.mutants.catalogue.cases import colleagues
@@ -41,10 +41,10 @@ def answer_goes_out_before_its_turn_completes(patch: Patches) -> None:
 def last_writer_of_an_answer_wins(patch: Patches) -> None:
     """The last write wins, so a former owner's answer replaces that of the seat's new owner."""
 
-    def owe(channel: Any, given: Owed) -> Any:
+    def owe(channel: Any, given: AnswerStored) -> Any:
         return replace(channel, reply=given.reply)
 
-    patch.item(TRANSITIONS, ("answered", Owed), owe)  # type: ignore[arg-type]
+    patch.item(TRANSITIONS, ("answered", AnswerStored), owe)  # type: ignore[arg-type]
 
 
 @TIER.fault(
@@ -83,10 +83,10 @@ def dead_question_is_not_reported(patch: Patches) -> None:
 def a_closed_channel_swallows_answers(patch: Patches) -> None:
     """A closed channel silently accepts a late answer, so its sender assumes that it was read."""
 
-    def swallow(channel: Any, given: Owed) -> Any:
+    def swallow(channel: Any, given: AnswerStored) -> Any:
         return channel
 
-    patch.item(TRANSITIONS, ("closed", Owed), swallow)  # type: ignore[arg-type]
+    patch.item(TRANSITIONS, ("closed", AnswerStored), swallow)  # type: ignore[arg-type]
 
 
 DURING_ITEMS = (

@@ -69,8 +69,8 @@ def only_the_last_reservation_counts(patch: Patches) -> None:
     usages = Account.usages
 
     def of_the_last(self, budget, windows, now):
-        last = dict(list(self.claims.items())[-1:])
-        return usages(replace(self, claims=last), budget, windows, now)
+        last = dict(list(self.reservations.items())[-1:])
+        return usages(replace(self, reservations=last), budget, windows, now)
 
     patch.set(Account, "usages", of_the_last)
 
@@ -82,7 +82,7 @@ def a_settlement_frees_all_reservations(patch: Patches) -> None:
 
     def clearing(self, claim_id, cost):
         was_open = settle(self, claim_id, cost)
-        self.claims.clear()
+        self.reservations.clear()
         return was_open
 
     patch.set(Account, "settle", clearing)

@@ -4,7 +4,7 @@ from datetime import timedelta
 from typing import Any
 
 from crewlet.agents.conversation.memory.log_state import LogState
-from crewlet.features.outbound import answers, api, connection, github_apps, place
+from crewlet.features.outbound import answers, api, connection, destination, github_apps
 from crewlet.features.outbound.post_tool import PostTool
 from tests.mutants.mutant import Patches, Tier
 
@@ -63,4 +63,4 @@ def an_apps_token_is_never_renewed(patch: Patches) -> None:
 @TIER.fault(f"{UNANSWERED}[command-first]", lines=(1962,))
 def a_command_has_no_place_for_posts(patch: Patches) -> None:
     """The sender of a slash command in a channel hears nothing."""
-    patch.set(place, "_asker", lambda events: "")
+    patch.set(destination, "_asker", lambda events: "")

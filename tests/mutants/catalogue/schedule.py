@@ -7,9 +7,9 @@ from typing import Any
 from msgspec.structs import replace
 
 from actors.fleet.lease import SeatLease
-from crewlet.features.work.schedule import claims, guard
+from crewlet.features.work.schedule import dispatches, guard
 from crewlet.features.work.schedule import fires as pure
-from crewlet.features.work.schedule.claims import Claim, Claims
+from crewlet.features.work.schedule.dispatches import Dispatch, Dispatches
 from crewlet.features.work.schedule.fires import Fire, Missed
 from crewlet.features.work.schedule.scheduler import Scheduler
 from crewlet.features.work.schedule.state import ScheduleState, ScheduleStateStore
@@ -59,14 +59,14 @@ def an_entry_has_no_start_time(patch: Patches) -> None:
 )
 def a_claim_counts_as_a_fire(patch: Patches) -> None:
     """A claim counts as a fire, so the task is lost if the node dies before it publishes it."""
-    take = Claims.take
+    take = Dispatches.take
 
-    async def taken_is_done(mine: Claims, fire: Fire, target: str, now: datetime) -> Claim:
+    async def taken_is_done(mine: Dispatches, fire: Fire, target: str, now: datetime) -> Dispatch:
         claim = await take(mine, fire, target, now)
         ours = claim.at == now and claim.node == mine._node_id
         return claim if ours else replace(claim, done=True)
 
-    patch.set(Claims, "take", taken_is_done)
+    patch.set(Dispatches, "take", taken_is_done)
 
 
 @TIER.fault(
@@ -75,12 +75,12 @@ def a_claim_counts_as_a_fire(patch: Patches) -> None:
 )
 def claims_are_not_shared(patch: Patches) -> None:
     """Each node claims under a different key, so every node fires."""
-    key_of, times = claims.key_of, count()
+    key_of, times = dispatches.key_of, count()
 
     def anew(fire: Fire, target: str) -> str:
         return f"{key_of(fire, target)}.{next(times)}"
 
-    patch.set(claims, "key_of", anew)
+    patch.set(dispatches, "key_of", anew)
 
 
 @TIER.fault(

@@ -8,7 +8,7 @@ import pytest
 
 from crewlet.agents.programs.prompt import role_text
 from crewlet.company import parse_company
-from crewlet.features.landing.checks.machine.hint import MARK
+from crewlet.features.landing.checks.machine.hint import TAG_PREFIX
 from crewlet.features.supervision.board.wording import result_of
 from crewlet.features.work.tracker.agents.briefing import item_told
 from crewlet.features.work.tracker.results import CommentView
@@ -183,7 +183,7 @@ def test_a_merged_part_is_not_called_unmerged():
     hint = "This is not merged yet: it needs an approval. Comment `crewlet approve` to merge."
     comments = [
         CommentView(number=1, by="dev", at="", text=f"Fixed.\n\n{hint}", turn="t"),
-        CommentView(number=2, by="crewlet", at="", text=hint, turn=f"{MARK}0"),
+        CommentView(number=2, by="crewlet", at="", text=hint, turn=f"{TAG_PREFIX}0"),
         CommentView(number=3, by="crewlet", at="", text="Merged."),
     ]
     told = result_of(SimpleNamespace(key="ENG-2", assignee="dev", comments=comments, history=[]))

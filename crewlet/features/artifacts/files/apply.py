@@ -1,8 +1,8 @@
 """Applies one record of the log to the tables of artifacts.
 
-A *content* is the bytes of a file, named by their SHA-256 and stored in blobs, its *pieces*. An
-upload first stages its contents, and then adds a version whose files name them. A content that no
-file names is collected after a grace period. So is a *stray*, a blob that belongs to no content.
+Storage is content-addressed: the bytes of a file are named by their SHA-256, and kept in blobs. An
+upload first stages its contents, and then adds a version whose files name them. Contents and blobs
+to which nothing refers are garbage-collected after a grace period.
 """
 
 from collections.abc import Callable, Mapping

@@ -1,8 +1,8 @@
 """Decides which record a write to artifacts appends.
 
 Each command has a `_scope` function, which names the paths that the write depends on, and a
-function that returns the record as a `Draft`, or `Unchanged`, or raises Rejected. An artifact's
-*head* is its latest version. The path CONTENT covers which blobs are in use.
+function that returns the record as a `Draft`, or `Unchanged`, or raises Rejected. The path CONTENT
+covers which blobs are in use.
 """
 
 from typing import Final

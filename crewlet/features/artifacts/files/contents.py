@@ -1,8 +1,7 @@
 """Moves the bytes of files to and from the blobs, and tells the log where they are.
 
-A *content* is the bytes of one file, named by their SHA-256. Its *pieces* are the blobs that hold
-them. To *stage* a content is to record it in the log. If no version of an artifact uses it within
-24 hours, its *grace period*, it is deleted.
+The bytes of a file are named by their SHA-256, and split into blobs. An upload stages them by
+recording them in the log. If no version of an artifact uses them within 24 hours, they are deleted.
 """
 
 import asyncio

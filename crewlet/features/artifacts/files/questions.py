@@ -1,7 +1,7 @@
 """The reads of artifacts, and the scope that each is about.
 
 An artifact's `head` is the number of its latest version, and its `stamp` the log position of its
-last change. A *content* is the bytes of a file, and a *stray* is a blob that belongs to no content.
+last change.
 """
 
 # ruff: noqa: S608 - statements are built from constants; all values are bound

@@ -104,7 +104,7 @@ class _Write:
         self._store = store
         self._now_us = stored.at_us
         self._by = stored.record.by
-        self._places = {name: at for at, name in enumerate(store.columns)}
+        self._column_indexes = {name: at for at, name in enumerate(store.columns)}
         self._claimed_bytes = 0
         self.author = self._by.seat or self._by.name
         self.result: dict[str, list[Any]] = {}
@@ -160,7 +160,7 @@ class _Write:
         for name, value in values.items():
             if name not in store.columns:
                 raise limits.unknown_column(name, store.columns)
-            cells[self._places[name]] = checked(name, store.columns[name], value)
+            cells[self._column_indexes[name]] = checked(name, store.columns[name], value)
         data = json.encode(cells)
         store.size += len(data) - len(entry.data)
         if len(data) > limits.MAX_ROW_BYTES:

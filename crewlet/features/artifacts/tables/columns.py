@@ -1,6 +1,6 @@
-"""The limits of stores, the types of their columns, and the values that each type takes. No I/O.
+"""The limits of shared tables, the types of their columns, and the values of each type. No I/O.
 
-A *store* is one shared table, with typed columns and rows that each have an id.
+A *store* is one shared table, as `crewlet store` calls it. Each of its rows has an id.
 """
 
 import math

@@ -1,4 +1,4 @@
-"""The shared tables (*stores*) as a domain of the state log, and their commands."""
+"""The shared tables as a domain of the state log, and their commands."""
 
 from typing import Final
 

@@ -26,7 +26,7 @@ from crewlet.storage.statelog.domain import Question, Rejected, Tables
 SORTED_CHARS: Final = 200
 """Texts are ordered by this many characters, which a cursor carries."""
 
-type _Place = tuple[bool, Any, int]
+type _SortKey = tuple[bool, Any, int]
 """A row's sort key, which is also the cursor of a page that ends with the row.
 
 It has a flag that puts empty cells last, the cell, and the row's number. For a descending order the
@@ -73,18 +73,18 @@ def _select(tables: Tables, args: Select) -> DataRows:
         counts = counts[: _fitting(counts, args.max_bytes)]
         total = counted.total()
         return DataRows(**_summary_fields(store), total=total, rows=[], counts=counts, next=None)
-    total, places = _ordered(tables, store, args)
+    total, sort_keys = _ordered(tables, store, args)
     page: list[DataRow] = []
     size = 0
-    for place in places[: args.limit]:
-        this = (store.name, abs(place[2]))
+    for sort_key in sort_keys[: args.limit]:
+        this = (store.name, abs(sort_key[2]))
         [row] = tables.all("SELECT * FROM entry WHERE store = ? AND n = ?", this)
         view = Entry(*row).view(store.columns, args.now_us)
         size += len(json.encode(view))
         if page and size > args.max_bytes:
             break
         page.append(view)
-    after = json.encode(places[len(page) - 1]).decode() if len(places) > len(page) else None
+    after = json.encode(sort_keys[len(page) - 1]).decode() if len(sort_keys) > len(page) else None
     return DataRows(**_summary_fields(store), total=total, rows=page, counts=[], next=after)
 
 
@@ -97,8 +97,8 @@ def _fitting(counts: list[ValueCount], max_bytes: int) -> int:
     return len(counts)
 
 
-def _ordered(tables: Tables, store: Store, args: Select) -> tuple[int, list[_Place]]:
-    """Return how many rows match, and the places of those after the cursor.
+def _ordered(tables: Tables, store: Store, args: Select) -> tuple[int, list[_SortKey]]:
+    """Return how many rows match, and the sort keys of those after the cursor.
 
     Empty cells come last and equal ones in the order of creation, in both directions."""
     is_descending = args.order.startswith("-") and args.order not in store.columns
@@ -108,20 +108,20 @@ def _ordered(tables: Tables, store: Store, args: Select) -> tuple[int, list[_Pla
         else lambda id, cells: None
     )
 
-    def place(entry: Entry, cell: Cell) -> _Place:
+    def sort_key(entry: Entry, cell: Cell) -> _SortKey:
         value = cell[:SORTED_CHARS].casefold()[:SORTED_CHARS] if isinstance(cell, str) else cell
         return (cell is None) != is_descending, value, -entry.n if is_descending else entry.n
 
-    places = [place(one, get(one.id, cells)) for one, cells in _matching(tables, store, args)]
-    total = len(places)
+    sort_keys = [sort_key(one, get(one.id, cells)) for one, cells in _matching(tables, store, args)]
+    total = len(sort_keys)
     if args.after:
         try:
             last = json.decode(args.after, type=tuple[bool, Cell, int])
-            places = [one for one in places if (one < last if is_descending else one > last)]
+            sort_keys = [one for one in sort_keys if (one < last if is_descending else one > last)]
         except MsgspecError, TypeError:
             why = "`after` must be the `next` of an answer with the same `order`"
             raise Rejected("bad_cursor", why) from None
-    return total, sorted(places, reverse=is_descending)
+    return total, sorted(sort_keys, reverse=is_descending)
 
 
 LIST: Final = Question(DOMAIN, "list", Arguments, StoreList, lambda tables, args: (), _list)

@@ -89,10 +89,10 @@ def read(root: Path, name: str, start: int, end: int = 0, max_chars: int = MAX_C
             break
         size += len(line)
         shown.append(line if size <= max_chars else f"{line[:max_chars]}[this line is cut]\n")
-    return _with_place(shown, start, len(lines)) + notes or "[empty]"
+    return _with_line_range(shown, start, len(lines)) + notes or "[empty]"
 
 
-def _with_place(shown: list[str], start: int, total: int) -> str:
+def _with_line_range(shown: list[str], start: int, total: int) -> str:
     """Join the lines. Unless they are the whole file, say which they are."""
     text = "".join(shown)
     if len(shown) == total:

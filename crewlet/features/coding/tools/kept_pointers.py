@@ -1,7 +1,7 @@
 """Keeps a commit of all changes from setting a submodule back by accident.
 
-A submodule's *pointer* is the commit that the repository records for it. A merge may move the
-pointer and leave the submodule's files as they were. `git add --all` would then undo the move.
+A merge may point the repository at another commit of a submodule, and leave the submodule's files
+as they were. `git add --all` would then undo the move.
 
 Git runs in the sandbox here, because the node's own git would first remove the filters and hooks
 that the turn has set up.

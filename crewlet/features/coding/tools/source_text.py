@@ -11,19 +11,19 @@ _ESCAPED_BYTE: Final = re.compile("[\udc80-\udcff]")
 
 
 class SourceText(Struct, frozen=True):
-    """A file's content as text. `mark` is its byte order mark, if it has one.
+    """A file's content as text. `bom` is its byte order mark, if it has one.
 
     Bytes that are not UTF-8 become surrogates in `text`, so that an edit writes them back
     unchanged.
     """
 
     text: str
-    mark: bytes = b""
+    bom: bytes = b""
 
     @classmethod
     def of(cls, data: bytes) -> SourceText:
-        mark = codecs.BOM_UTF8 if data.startswith(codecs.BOM_UTF8) else b""
-        return cls(data.decode("utf-8-sig", "surrogateescape"), mark)
+        bom = codecs.BOM_UTF8 if data.startswith(codecs.BOM_UTF8) else b""
+        return cls(data.decode("utf-8-sig", "surrogateescape"), bom)
 
     @property
     def is_utf_8(self) -> bool:
@@ -62,7 +62,7 @@ class SourceText(Struct, frozen=True):
             for was, now, count in same.get_matching_blocks():
                 after[now : now + count] = before[was : was + count]
         text = self.text[:start] + "".join(after) + self.text[end:]
-        return self.mark + text.encode("utf-8", "surrogateescape")
+        return self.bom + text.encode("utf-8", "surrogateescape")
 
     def _line_end_at(self, position: int) -> str:
         """Return the line end of the line at `position`, or of the one before if it has none."""

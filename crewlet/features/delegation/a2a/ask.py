@@ -1,6 +1,6 @@
 """Validates a question from one seat to another, opens its channel and publishes it once.
 
-A *channel* is the stored row of one question and its reply. The *brief* is the question's text.
+The `Channel` stores the question and, later, its reply.
 """
 
 import asyncio
@@ -23,9 +23,9 @@ from crewlet.events.bodies import TurnGuardBreach
 from crewlet.events.ids import derived_id, work_key
 from crewlet.features.delegation.a2a import events as wakes
 from crewlet.features.delegation.a2a.channel import (
+    AnswerStored,
     Channel,
     ChannelReply,
-    Owed,
     Withdrawn,
     channel_id,
 )
@@ -125,7 +125,7 @@ class AskService:
             await self._queue.publish(topics.control(channel.target), cancel)
         reply = ChannelReply(text="its asker's task was cancelled", at=now, trace=channel.trace)
         with suppress(ReplyRefused):  # an erasure has deleted it
-            channel, _ = await self._channels.advance(channel.id, Owed(reply))
+            channel, _ = await self._channels.advance(channel.id, AnswerStored(reply))
             if channel.state == "answered":
                 await self._closing.deliver(channel)
 

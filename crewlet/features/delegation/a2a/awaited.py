@@ -43,11 +43,9 @@ async def awaited_requests(
 class _Search:
     """Finds, among the open requests to people, those that hold up a conversation or a message.
 
-    - A *run* is the stored state of such a request. `asking` has all runs that wait for a person.
-    - A run's `triggers` are the ids of the messages whose turn made the request.
-    - A *channel* is one question from a seat to a colleague, with its answer.
-    - An *inquiry* is a seat's work that waits for colleagues' replies. Its `callers` are the
-      messages that get their answer when it ends.
+    `asking` has each `Run` that waits for a person. Its `triggers` are the ids of the messages
+    whose turn made the request. A message is also held up if its seat waits for a colleague
+    (`Inquiry`), and that colleague waits for a person.
     """
 
     def __init__(self, host: Host, asking: Sequence[Run]) -> None:

@@ -1,7 +1,8 @@
-"""The record of a channel between two seats, and its state machine. No I/O.
+"""`Channel`, the record of one seat's question to another, and its state machine. No I/O.
 
-A *channel* is one question and its answer. A asks B: the channel is `open`. B's answer is stored
-(`Owed`): it is `answered`. The answer is put into A's inbox (`Told`): it is `closed`.
+A asks B: the channel is `open`. B's answer is stored
+(`AnswerStored`): it is `answered`. The answer is put into A's inbox (`AnswerDelivered`): it is
+`closed`.
 
 `step` returns the channel after an input. An input that the state does not allow raises an error.
 """
@@ -117,13 +118,13 @@ class Channel(Struct, frozen=True, kw_only=True):
         return (self.closed_at - self.opened_at).total_seconds() if self.closed_at else 0.0
 
 
-class Owed(Struct, frozen=True):
+class AnswerStored(Struct, frozen=True):
     """A reply is ready: an answer, or the notice that none will come."""
 
     reply: ChannelReply
 
 
-class Told(Struct, frozen=True):
+class AnswerDelivered(Struct, frozen=True):
     """The reply is in the asker's inbox, or that inbox no longer exists."""
 
     at: datetime
@@ -140,7 +141,7 @@ class Announced(Struct, frozen=True):
     """The closing event is in the event log."""
 
 
-type Input = Owed | Told | Withdrawn | Announced
+type Input = AnswerStored | AnswerDelivered | Withdrawn | Announced
 
 
 class Illegal(Exception):
@@ -171,12 +172,12 @@ def is_channel_id(text: str) -> bool:
 # -- transitions -----------------------------------------------------------------------
 
 
-def _owe(channel: Channel, given: Owed) -> Channel:
+def _owe(channel: Channel, given: AnswerStored) -> Channel:
     _check_participant(channel, given.reply)
     return replace(channel, state="answered", reply=given.reply)
 
 
-def _owe_again(channel: Channel, given: Owed) -> Channel:
+def _owe_again(channel: Channel, given: AnswerStored) -> Channel:
     """Replace a stored reply.
 
     An answer is final only once its turn has completed. Until then a rerun or the system may
@@ -198,7 +199,7 @@ def _owe_again(channel: Channel, given: Owed) -> Channel:
     return replace(channel, reply=reply)
 
 
-def _close(channel: Channel, given: Told) -> Channel:
+def _close(channel: Channel, given: AnswerDelivered) -> Channel:
     """Close the channel and erase the delivered texts. The answering seat and turn are kept."""
     assert channel.reply is not None
     reason = "" if channel.reply.by else channel.reply.text
@@ -216,7 +217,7 @@ def _closed(channel: Channel, at: datetime) -> Channel:
     return replace(channel, state="closed", brief="", closed_at=closed_at)
 
 
-def _refuse(channel: Channel, given: Owed) -> Channel:
+def _refuse(channel: Channel, given: AnswerStored) -> Channel:
     """Refuse a seat's answer on a closed channel. A late notice of the system is ignored."""
     if not given.reply.by:
         return channel
@@ -233,12 +234,12 @@ def _announced(channel: Channel, _: Announced) -> Channel:
 
 
 TRANSITIONS: Final[Mapping[tuple[State, type[Input]], Callable[[Channel, Any], Channel]]] = {
-    ("open", Owed): _owe,
+    ("open", AnswerStored): _owe,
     ("open", Withdrawn): _withdraw,
-    ("answered", Owed): _owe_again,
-    ("answered", Told): _close,
-    ("closed", Owed): _refuse,
-    ("closed", Told): _same,
+    ("answered", AnswerStored): _owe_again,
+    ("answered", AnswerDelivered): _close,
+    ("closed", AnswerStored): _refuse,
+    ("closed", AnswerDelivered): _same,
     ("closed", Withdrawn): _same,
     ("closed", Announced): _announced,
 }

@@ -17,9 +17,9 @@ from crewlet.errors import CrewletError
 from crewlet.features.delegation.a2a import events as wakes
 from crewlet.features.delegation.a2a.channel import (
     Announced,
+    AnswerDelivered,
     Channel,
     ChannelReply,
-    Told,
     Withdrawn,
     step,
 )
@@ -55,11 +55,11 @@ class ChannelCloser:
         except NoMailbox:
             log.warning("asker_has_no_mailbox", channel=channel.id, seat=channel.asker)
         reached("after_answer_published")
-        await self.end(channel.id, Told(self._clock.now()))
+        await self.end(channel.id, AnswerDelivered(self._clock.now()))
 
     async def _close_consult(self, channel: Channel) -> None:
         """Like `end`, with the events first. That spares each question of a fan-out one write."""
-        told = Told(self._clock.now())
+        told = AnswerDelivered(self._clock.now())
         if channel.closed_by:
             await self._queue.record(wakes.answered(channel))
         event = wakes.closed(step(channel, told))
@@ -81,7 +81,7 @@ class ChannelCloser:
         with suppress(NoMailbox):  # the asker has been retired
             await self._host.runs.waits.arrived(channel.asker, to.key, first)
 
-    async def end(self, id: str, how: Told | Withdrawn) -> None:
+    async def end(self, id: str, how: AnswerDelivered | Withdrawn) -> None:
         """Close the record and publish the closing event."""
         channel, _ = await self._channels.advance(id, how)
         reached("after_channel_closed")

@@ -1,7 +1,4 @@
-"""Lets one seat ask another a question (agent to agent, A2A), and adds the commands for that.
-
-A *channel* is the stored record of one question and its reply.
-"""
+"""Lets one seat ask another a question (agent to agent, A2A), and adds the commands for that."""
 
 from functools import partial
 from typing import Any, Final

@@ -27,7 +27,7 @@ from crewlet.broker.port import Subscription
 from crewlet.common.chores import Chore
 from crewlet.errors import CrewletError, StoreUnavailable
 from crewlet.features.delegation.a2a.backlog import Backlog, backlog_of
-from crewlet.features.delegation.a2a.channel import ChannelReply, Owed
+from crewlet.features.delegation.a2a.channel import AnswerStored, ChannelReply
 from crewlet.features.delegation.a2a.closing import format_error
 from crewlet.features.delegation.a2a.maintenance_rules import (
     IDLE,
@@ -167,7 +167,7 @@ class ChannelMaintenance:
                 await self._channels.forget(channel.id)
             case GiveUp(why=why):
                 reply = ChannelReply(text=why, at=facts.now, trace=channel.trace)
-                given_up = await self._channels.advance_as_seen(stored, Owed(reply))
+                given_up = await self._channels.advance_as_seen(stored, AnswerStored(reply))
                 if given_up is not None:  # None: an answer has just arrived
                     log.info("ask_given_up", channel=channel.id, seat=channel.asker, why=why)
                     await self._answering.go_on(given_up)
@@ -182,7 +182,7 @@ class ChannelMaintenance:
         """Collect what `maintenance_rules.due` needs to know about one channel.
 
         The mappings are the results of `_dead`, `_worked` and `_backlogs`. The target may have
-        asked other seats in turn (an *inquiry*), so their replies and channels count too.
+        asked other seats in turn, so their replies and channels count too.
         """
         channel = stored.channel
         now = self._clock.now()

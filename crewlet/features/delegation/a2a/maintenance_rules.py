@@ -35,7 +35,7 @@ active revision catches up much sooner."""
 
 
 class Facts(Struct, frozen=True):
-    """What a sweep knows about a channel. The *target* is the seat that was asked.
+    """What a sweep knows about a question, and about the seat that was asked (its target).
 
     - `completed` means that the turn that answered is recorded as complete.
     - `dead` says why the question, or a reply that its answer waits for, became a dead letter.

@@ -1,7 +1,7 @@
 """Returns a turn's final text to the colleague that asked the question.
 
-If A asks B, the answer is normally that of B's turn. If B first asks C, then B has an *inquiry*
-open, and A gets the result of that inquiry when a later turn of B ends it.
+If A asks B, the answer is normally that of B's turn. If B first asks C, then A gets the answer of
+the later turn of B that ends B's `Inquiry`.
 """
 
 from collections.abc import Callable, Collection, Sequence
@@ -18,7 +18,7 @@ from crewlet.company import Company
 from crewlet.errors import CrewletError, ReplyRefused
 from crewlet.events import types
 from crewlet.events.ids import is_derived, is_named, work_key
-from crewlet.features.delegation.a2a.channel import Channel, ChannelReply, Owed, over
+from crewlet.features.delegation.a2a.channel import AnswerStored, Channel, ChannelReply, over
 from crewlet.features.delegation.a2a.closing import ChannelCloser, format_error
 from crewlet.features.delegation.a2a.store import ChannelStore
 from crewlet.turns.attempt import FINISHED
@@ -92,7 +92,7 @@ class ReplyOutbox:
             has_failed=finished.result is not None and finished.result.outcome != FINISHED,
         )
         try:
-            await self._channels.advance(channel_id, Owed(reply))
+            await self._channels.advance(channel_id, AnswerStored(reply))
         except ReplyRefused as refusal:
             log.warning("answer_refused", seat=finished.handle, error=str(refusal))
             return f"{REFUSED}{refusal}"

@@ -1,7 +1,7 @@
 """A lesson's stored row, and the changes that it allows. No I/O.
 
-A *lesson* is a rule that a seat reads in all its conversations. Its row has the versions that were
-decided, of which at most one is *active*, and at most one *proposal* that waits for a person.
+A seat reads its lessons, as rules, in all its conversations. The row has the versions that were
+decided, of which at most one is in force, and at most one proposed version that waits for a person.
 """
 
 import hashlib

@@ -118,13 +118,13 @@ class Lessons:
         """The rows of all seats that have an open proposal."""
         found = []
         now = self._host.clock.now()
-        for mark in await OPEN.readable(self._store):
+        for entry in await OPEN.readable(self._store):
             with suppress(UnreadableRow):
-                row = await LESSONS.get(self._store, mark.key)
+                row = await LESSONS.get(self._store, entry.key)
                 if row is not None and (row := row.as_of(now)).proposal is not None:
                     found.append(row)
-                elif now - mark.value > IN_FLIGHT:
-                    await OPEN.discard(self._store, mark.key, mark.revision)
+                elif now - entry.value > IN_FLIGHT:
+                    await OPEN.discard(self._store, entry.key, entry.revision)
         return found
 
     async def change(

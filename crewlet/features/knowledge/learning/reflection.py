@@ -1,7 +1,7 @@
 """Learns from finished turns.
 
-Each turn gets an *episode*: a short record that the seat can recall later. If the turn has a
-*signal*, such as a person's correction, a model is also asked whether it holds a lesson.
+Each turn is summarised in an `Episode`, which the seat can recall later. If something went wrong in
+the turn, as when a person has corrected it, a model is also asked whether it holds a lesson.
 
 That request is made only by the node that has created the episode. So a crash can lose a lesson,
 but no request is paid for twice.

@@ -1,6 +1,6 @@
 """Decides whether a finished turn is worth asking a model for a lesson. No I/O.
 
-A turn is worth it if it has a *signal*:
+A turn is worth it if it shows one of these signals:
 
 - correction: a person has answered something that the seat did.
 - recovery: a tool call failed, and then succeeded with other arguments.

@@ -40,7 +40,7 @@ def _page(tables: Tables, record: PageRecord, stored: Stored) -> Applied:
         tables.execute("UPDATE page SET review_sent = 1 WHERE id = ?", (old.id,))
         return Applied(receipt(old), (wakes.review_due(old),))
     new = replace(
-        rules.placed(old, record),
+        rules.moved(old, record),
         owner=old.owner if record.owner is None else record.owner,
         review_by=old.review_by if record.review_by is None else record.review_by,
     )

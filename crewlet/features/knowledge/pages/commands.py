@@ -222,7 +222,7 @@ def _draft(tables: Tables, page: Page, record: PageRecord) -> Draft:
     review_by = page.review_by if record.review_by is None else record.review_by
     if review_by and not (page.owner if record.owner is None else record.owner):
         raise Rejected("owner_needed", "a page with a review date needs an owner to wake")
-    new = rules.placed(page, record)
+    new = rules.moved(page, record)
     rules.check(tables, page, new)
     return Draft(
         kind=records.PAGE,

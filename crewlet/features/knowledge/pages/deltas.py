@@ -24,18 +24,18 @@ def delta(text: str, other: str) -> list[Piece]:
     # `head` and `tail` are the lengths of the common start and of the common end.
     head = bisect_left(lengths, True, key=lambda n: not other.startswith(text[:n]))
     tail = bisect_left(lengths[: len(lengths) - head], True, key=lambda n: text[-n:] != other[-n:])
-    places: dict[str, int] = {}  # where each line of the middle of `other` first begins
+    offsets: dict[str, int] = {}  # where each line of the middle of `other` first begins
     at = head
     for line in _lines(other[head : len(other) - tail]):
-        places.setdefault(line, at)
+        offsets.setdefault(line, at)
         at += len(line)
     found: list[list[str] | tuple[int, int]] = [(0, head)]
     for line in _lines(text[head : len(text) - tail]):
         last = found[-1]
         if isinstance(last, tuple) and other.startswith(line, last[1]):
             found[-1] = (last[0], last[1] + len(line))
-        elif len(line) >= SHORTEST_LINE and line in places:
-            found.append((places[line], places[line] + len(line)))
+        elif len(line) >= SHORTEST_LINE and line in offsets:
+            found.append((offsets[line], offsets[line] + len(line)))
         elif isinstance(last, list):
             last.append(line)
         else:

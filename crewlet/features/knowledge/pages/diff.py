@@ -57,11 +57,11 @@ def _anchors(old: list[str], new: list[str]) -> list[tuple[int, int]]:
     """
     in_old = Counter(old)
     in_new = Counter(new)
-    place = {line: j for j, line in enumerate(new) if in_new[line] == in_old[line] == 1}
+    index_in_new = {line: j for j, line in enumerate(new) if in_new[line] == in_old[line] == 1}
     # Patience sorting: `ends[n]` is the lowest last pair of any rising sequence of n + 1 pairs.
     ends: list[tuple[int, int]] = []
     previous: dict[tuple[int, int], tuple[int, int] | None] = {}
-    for pair in ((i, place[line]) for i, line in enumerate(old) if line in place):
+    for pair in ((i, index_in_new[line]) for i, line in enumerate(old) if line in index_in_new):
         length = bisect_left(ends, pair[1], key=lambda end: end[1])
         previous[pair] = ends[length - 1] if length else None
         ends[length : length + 1] = [pair]

@@ -18,7 +18,7 @@ class Edit(Struct, frozen=True, forbid_unknown_fields=True):
 def replaced(body: str, edits: Sequence[Edit], version: int) -> str:
     """Apply all edits or none. Each `old` must occur exactly once in `body`. Raises Rejected."""
     spans = sorted(
-        (_place(body, edit.old, number, version), number, edit)
+        (_offset_of(body, edit.old, number, version), number, edit)
         for number, edit in enumerate(edits, 1)
     )
     for (start, first, edit), (following, second, _) in pairwise(spans):
@@ -32,7 +32,7 @@ def replaced(body: str, edits: Sequence[Edit], version: int) -> str:
     return "".join([*parts, body[at:]])
 
 
-def _place(body: str, old: str, number: int, version: int) -> int:
+def _offset_of(body: str, old: str, number: int, version: int) -> int:
     """Return the index of the only occurrence of `old`. Raises Rejected, naming edit `number`."""
     start = body.find(old)
     if start >= 0 and body.find(old, start + 1) < 0:

@@ -71,11 +71,13 @@ def lines(body: str) -> Iterator[tuple[str, bool]]:
     """Yield each line, and whether it belongs to a fenced block of code."""
     fence = ""
     for line in body.split("\n"):
-        mark = _FENCE.match(line)
-        yield line, bool(fence or mark)
-        if mark is not None and not fence:
-            fence = mark[1]
-        elif mark is not None and mark[1].startswith(fence) and not mark[2].strip():
+        fence_line = _FENCE.match(line)
+        yield line, bool(fence or fence_line)
+        if fence_line is not None and not fence:
+            fence = fence_line[1]
+        elif (
+            fence_line is not None and fence_line[1].startswith(fence) and not fence_line[2].strip()
+        ):
             fence = ""
 
 

@@ -13,7 +13,7 @@ from crewlet.features.knowledge.pages.rows import Page
 from crewlet.storage.statelog.domain import Rejected, Tables
 
 
-def placed(page: Page, record: PageRecord) -> Page:
+def moved(page: Page, record: PageRecord) -> Page:
     """Return the page with the space, title, parent and trash state that the record gives it."""
     return replace(
         page,

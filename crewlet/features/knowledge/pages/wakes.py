@@ -77,11 +77,11 @@ def passage(before: str, after: str, text: Text) -> str:
     rest = before[text.end : text.end + _CONTEXT_CHARS].partition("\n")[0]
     old = before[start : text.end] + rest
     new = after[start : text.start + len(text.new)] + rest
-    return "\n".join(_marked(mark, part) for mark, part in (("-", old), ("+", new)) if part)
+    return "\n".join(_with_sign(sign, part) for sign, part in (("-", old), ("+", new)) if part)
 
 
-def _marked(mark: str, text: str) -> str:
-    lines = [f"{mark} {line}" for line in text[:MAX_PASSAGE_CHARS].strip("\r\n").split("\n")]
+def _with_sign(sign: str, text: str) -> str:
+    lines = [f"{sign} {line}" for line in text[:MAX_PASSAGE_CHARS].strip("\r\n").split("\n")]
     if len(text) > MAX_PASSAGE_CHARS:
         lines.append(f"[{len(text) - MAX_PASSAGE_CHARS} more characters]")
     return "\n".join(lines)

@@ -68,14 +68,14 @@ def skills_in(root: Path, encoding: str = "utf-8") -> Iterator[LocalSkill]:
     are_all_hidden = all(map(_PUT_ASIDE.search, found))
     first_by_name: dict[str, LocalSkill] = {}
     # Visible skills come first, then those in places like `.claude/skills`, then hidden ones.
-    for place in sorted(found, key=lambda one: (bool(_PUT_ASIDE.search(one)), "/." in one)):
-        skill = found[place]
-        twin = first_by_name.setdefault(skill.name or place, skill)
+    for relative_path in sorted(found, key=lambda one: (bool(_PUT_ASIDE.search(one)), "/." in one)):
+        skill = found[relative_path]
+        twin = first_by_name.setdefault(skill.name or relative_path, skill)
         if twin is not skill and twin.texts == skill.texts:
             continue
-        if _PUT_ASIDE.search(place) and not are_all_hidden:
+        if _PUT_ASIDE.search(relative_path) and not are_all_hidden:
             skill = structs.replace(skill, left_out=f"it is hidden; import {skill.path} by name")
-        elif twin is not skill and "/." in place:
+        elif twin is not skill and "/." in relative_path:
             skill = structs.replace(skill, left_out=f"{skill.path} differs from {twin.path}")
         yield skill
 

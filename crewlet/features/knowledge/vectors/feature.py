@@ -1,4 +1,4 @@
-"""What search by meaning adds to a node: its log, the duty that fills it, and `search.status`."""
+"""Adds search by meaning to a node: its log, the job that fills it, and `search.status`."""
 
 from typing import Final
 

@@ -36,9 +36,9 @@ class Vector(NamedTuple):
 class Record(Struct, kw_only=True, gc=False):
     """One document's record in the log of vectors.
 
-    The document is embedded in pieces, called *windows*. The lists have an entry for each.
+    The document is embedded in chunks. The lists have an entry for each.
 
-    `digest` is that of the document's text, and `numbers` has the windows' bytes in order."""
+    `digest` is that of the document's text, and `numbers` has the chunks' bytes in order."""
 
     domain: str
     id: str
@@ -51,7 +51,7 @@ class Record(Struct, kw_only=True, gc=False):
 
     @property
     def size(self) -> int:
-        """How many numbers one vector has; 0 if the model refused all windows."""
+        """How many numbers one vector has; 0 if the model refused all chunks."""
         return len(self.numbers) // max(1, len(self.offsets))
 
     def __post_init__(self) -> None:
@@ -62,7 +62,7 @@ class Record(Struct, kw_only=True, gc=False):
             raise ValueError("the lists of the record do not fit together")
 
     def vectors(self) -> dict[bytes, Vector]:
-        """Return the vectors by the digests of their windows."""
+        """Return the vectors by the digests of their chunks."""
         size = self.size
         return {
             digest: Vector(scale, bytes(self.numbers[at * size : (at + 1) * size]))
@@ -94,7 +94,7 @@ class _Shard:
 
     def __init__(self, records: list[Record], size: int) -> None:
         self.records = records
-        self.places = {one.id: at for at, one in enumerate(records)}
+        self.index_by_id = {one.id: at for at, one in enumerate(records)}
         self.starts = np.cumsum([0, *(len(one.offsets) for one in records)])
         self._scales = np.array([scale for one in records for scale in one.scales], np.float32)
         data = memoryview(b"".join(one.numbers for one in records))
@@ -104,7 +104,7 @@ class _Shard:
             one.numbers = data[start * size : start * size + len(one.numbers)]
 
     def similarities(self, query: Floats) -> Floats:
-        """Return the cosine similarity of each window's vector to the query.
+        """Return the cosine similarity of each chunk's vector to the query.
 
         `einsum` uses one thread. The threads of BLAS would wait for cores that turns occupy.
         """
@@ -181,11 +181,11 @@ class Scan:
         self.floor = floor
 
     def of(self, id: str) -> Near | None:
-        """Return the similarity and offset of a document's closest window. None without vectors."""
-        if (found := self._shards.get(_shard_of(id))) is None or id not in found[0].places:
+        """Return the similarity and offset of a document's closest chunk. None without vectors."""
+        if (found := self._shards.get(_shard_of(id))) is None or id not in found[0].index_by_id:
             return None
         shard, values = found
-        at = shard.places[id]
+        at = shard.index_by_id[id]
         own = values[shard.starts[at] : shard.starts[at + 1]]
         best = int(own.argmax())
         record = shard.records[at]

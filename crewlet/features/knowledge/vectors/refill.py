@@ -1,6 +1,6 @@
 """Computes the vectors of new and changed pages and items, for the search by meaning.
 
-A text is embedded in pieces, called *windows*. After an edit, only the changed windows are sent to
+A text is embedded in chunks. After an edit, only the changed chunks are sent to
 the model.
 """
 
@@ -11,9 +11,9 @@ from typing import Final, NamedTuple
 import msgspec
 import structlog
 
+from crewlet.features.knowledge.vectors.chunks import Chunk, chunks
 from crewlet.features.knowledge.vectors.embedder import PROBE, Embedder, NotEmbedded, TextRefused
 from crewlet.features.knowledge.vectors.matrix import Record, Vector, VectorTable, quantized
-from crewlet.features.knowledge.vectors.windows import Window, windows
 from crewlet.storage.statelog.derived import DerivedCopy, DerivedLog
 from crewlet.storage.statelog.search.index import digest_of
 from crewlet.storage.statelog.search.indexer import Indexer
@@ -35,7 +35,7 @@ log = structlog.get_logger(__name__)
 class _Document(NamedTuple):
     id: str
     digest: bytes
-    windows: list[Window]
+    chunks: list[Chunk]
 
 
 class Refill:
@@ -52,7 +52,7 @@ class Refill:
         self._table = table
         self._embedder = embedder
         self._unstored: dict[bytes, Vector | None] = {}
-        """Vectors that were computed but not yet stored, by the digest of their window.
+        """Vectors that were computed but not yet stored, by the digest of their chunk.
 
         If a write fails, they need not be paid for again.
         """
@@ -77,23 +77,23 @@ class Refill:
         for id in reversed(lacking[-PASS_DOCUMENTS:]):
             row = await indexer.document(id)
             if row is not None and (digest := digest_of(*row)) != matrix.digests.get(id):
-                batch.append(_Document(id, digest, windows(*row[1:])))
+                batch.append(_Document(id, digest, chunks(*row[1:])))
             if not may_work():
                 return True
-            if sum(len(one.windows) for one in batch) >= BATCH:
+            if sum(len(one.chunks) for one in batch) >= BATCH:
                 await self._store(domain, batch)
                 batch = []
         await self._store(domain, batch)
         return len(lacking) > PASS_DOCUMENTS
 
     async def _store(self, domain: str, documents: Sequence[_Document]) -> None:
-        """Embed the documents' new windows, and write one record for each document."""
+        """Embed the documents' new chunks, and write one record for each document."""
         matrix = self._table.matrices[domain]
         known = dict[bytes, Vector | None]()
         for one in documents:
             if one.id in matrix.digests:
                 known |= matrix.records[one.id].vectors()
-        texts = {window.digest: window.text for one in documents for window in one.windows}
+        texts = {chunk.digest: chunk.text for one in documents for chunk in one.chunks}
         if len(self._unstored) > MAX_UNSTORED:
             self._unstored = {}
         new = [one for one in texts.items() if one[0] not in known and one[0] not in self._unstored]
@@ -126,7 +126,7 @@ class Refill:
             # Try a harmless text. If that fails too, the fault is the model's, and its error is
             # raised.
             await self._embedder.embed([PROBE])
-            log.warning("window_not_embedded", reason=str(refused))
+            log.warning("chunk_not_embedded", reason=str(refused))
             self._unstored |= dict.fromkeys(texts)
         else:
             self._table.expect(len(vectors[0]))
@@ -135,8 +135,8 @@ class Refill:
     def _encoded(
         self, domain: str, document: _Document, known: Mapping[bytes, Vector | None]
     ) -> bytes:
-        """Return the log record with a document's vectors. Refused windows are left out."""
-        kept = [(one, vector) for one in document.windows if (vector := known[one.digest])]
+        """Return the log record with a document's vectors. Refused chunks are left out."""
+        kept = [(one, vector) for one in document.chunks if (vector := known[one.digest])]
         record = Record(
             domain=domain,
             id=document.id,

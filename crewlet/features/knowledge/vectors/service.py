@@ -1,7 +1,7 @@
 """Connects a node's search indexes to the company's embedding model, for search by meaning.
 
-Every node embeds its own queries. One node at a time runs the singleton `worker:vectors` (the
-*duty*), and embeds the pages and items that have changed.
+Every node embeds its own queries. One node at a time runs the singleton `worker:vectors`, which
+embeds the pages and items that have changed.
 """
 
 import asyncio
@@ -44,7 +44,7 @@ LOOK_S: Final = 60.0
 RETRY_S: Final = 10.0
 
 HAND_OFF_S: Final = 120.0
-"""A node whose model has not worked for this long gives the duty to another."""
+"""A node whose model has not worked for this long gives the singleton to another."""
 
 DISCARD_S: Final = 600.0
 """How long after embeddings are turned off the log of vectors is emptied.
@@ -141,7 +141,7 @@ class Vectors:
         return rows
 
     async def run(self, lease: SeatLease) -> None:
-        """Embed changed documents for as long as this node holds the duty.
+        """Embed changed documents for as long as this node holds the singleton.
 
         No fence is needed: a node that has lost the lease can at worst embed a text twice.
         """
@@ -157,7 +157,7 @@ class Vectors:
         return RETRY_S if self._no_refill.reason else LOOK_S
 
     async def _embed(self, lease: SeatLease, caught_up: set[str]) -> None:
-        """Run one round of the duty. Hand the duty to another node if the model stays unusable."""
+        """Run one round. Hand the job to another node if the model stays unusable."""
         now = self._host.clock.monotonic()
         if self._meaning is not None and self._meaning.usable:
             self._worked_at = now
@@ -174,7 +174,7 @@ class Vectors:
         """Remove outdated vectors and add some missing ones. Return whether work is left.
 
         `caught_up` collects the logs whose local copy has been up to date since this node took the
-        duty. Only those are embedded.
+        singleton. Only those are embedded.
         """
         meaning = self._meaning
         host = self._host

@@ -1,1 +1,1 @@
-"""Finds what each open item waits for, and chases those that nothing will move."""
+"""Finds what each open item waits for, and posts a reminder on those that nothing will move."""

@@ -1,4 +1,4 @@
-"""Adds to a node the periodic search for stalled items, which it *chases* with a comment.
+"""Adds to a node the periodic search for stalled items, on which it posts reminders.
 
 It also adds the verb by which other nodes ask what this node's seats are doing.
 """
@@ -17,14 +17,17 @@ SWEEP_S: Final = 60.0
 async def setup(host: Host) -> Parts:
     started = host.clock.now()
 
-    async def chase(lease: SeatLease) -> None:
-        from crewlet.features.landing.stalls import chaser, survey  # they import the tracker
+    async def remind(lease: SeatLease) -> None:
+        from crewlet.features.landing.stalls import (
+            reminders,  # they import the tracker
+            survey,
+        )
 
         if survey.has_tracker(host):
-            await chaser.sweep(host, started, lease)
+            await reminders.sweep(host, started, lease)
 
     def every_s() -> float:
         return min(SWEEP_S, host.company().approvals.stalled_after_s or SWEEP_S)
 
-    host.use(WakeSingleton).tasks.append(Singleton("stalls", chase, every_s=every_s))
+    host.use(WakeSingleton).tasks.append(Singleton("stalls", remind, every_s=every_s))
     return Parts(verbs=VERBS.bound(host), provides=(ItemStatuses(host),))

@@ -1,14 +1,14 @@
 """Decides whether an open question to a person on an item still matters. No I/O.
 
-`progress` is the item with its recent acts. To *chase* an item is to comment on it because it has
-stalled; the node's question about that has CHASE_MARK in place of a turn's id.
+`progress` is the item with its recent acts. The node's reminder about a stalled item has
+REMINDER_TAG in place of a turn's id.
 """
 
 from functools import partial
 
 from crewlet.company import Company
 from crewlet.features.work.tracker.items import OPEN_STATES
-from crewlet.features.work.tracker.reads.progress import CHASE_MARK, OpenItem
+from crewlet.features.work.tracker.reads.progress import REMINDER_TAG, OpenItem
 from crewlet.features.work.tracker.results import OpenQuestion
 from crewlet.features.work.tracker.standing import Act
 from crewlet.framework.domains.seats import is_agent, is_agent_or_program, is_person
@@ -22,10 +22,10 @@ def for_people(progress: OpenItem, company: Company) -> list[OpenQuestion]:
     return [one for one in to_people if not why_moot(one, progress, company)]
 
 
-def is_only_chased(progress: OpenItem) -> bool:
+def has_only_reminders(progress: OpenItem) -> bool:
     """Whether the item's only open questions are the node's own, about its stalling."""
     acts = (progress.asking(one.comment) for one in progress.item.questions)
-    return all(act is not None and act.turn == CHASE_MARK for act in acts)
+    return all(act is not None and act.turn == REMINDER_TAG for act in acts)
 
 
 def why_moot(question: OpenQuestion, progress: OpenItem, company: Company) -> str:
@@ -47,9 +47,9 @@ def why_moot(question: OpenQuestion, progress: OpenItem, company: Company) -> st
         is_decided = states[-1] in by_people or NODE in (states[-1].by, question.by)
         if is_decided or item.state == "dropped" or _has_commented(question.ask, asked, progress):
             return f"{item.key} is {item.state}"
-    if asked.turn == CHASE_MARK and by_people:
+    if asked.turn == REMINDER_TAG and by_people:
         return f"{by_people[-1].by} has decided"
-    if asked.turn == CHASE_MARK and item.state == "review":
+    if asked.turn == REMINDER_TAG and item.state == "review":
         return f"{item.key} is in review"
     for act in by_people:
         if act.field == "assignee" and act.old != item.assignee and question.by in (act.old, NODE):

@@ -1,6 +1,4 @@
-"""Decides what an open item waits for, and whether to chase it. No I/O.
-
-To chase an item is to comment on it, because nothing else is going to move it.
+"""Decides what an open item waits for, and whether a reminder is due. No I/O.
 
 Waking an agent again and again would cost more than the stall. So the agent is reminded once, and
 then a person is asked. The item's state is never changed.
@@ -48,7 +46,7 @@ SETTLING: Final = timedelta(seconds=3)
 class Facts(Struct, frozen=True, kw_only=True):
     """What is known beyond the items themselves.
 
-    - `chased_from`: an item that last changed before this time is never chased.
+    - `reminded_from`: an item that last changed before this time gets no reminder.
     - `with_mail` are the seats that have messages waiting.
     - `pending` has the wait for each conversation with an open run, question, dead letter or merge.
     - `merging` has the seat for each item whose merge is requested or under way.
@@ -57,7 +55,7 @@ class Facts(Struct, frozen=True, kw_only=True):
 
     company: Company
     now: datetime
-    chased_from: datetime
+    reminded_from: datetime
     seats: Mapping[str, SeatState]
     with_mail: Set[str]
     pending: Mapping[str, Wait]
@@ -66,11 +64,12 @@ class Facts(Struct, frozen=True, kw_only=True):
     disabled: Set[str] = frozenset()
 
 
-class Chase(Struct, frozen=True):
+class Reminder(Struct, frozen=True):
     """A comment that is due on the item `progress`.
 
-    The first chase wakes its assignee, and has an empty `ask`. The second asks that person. Chases
-    are counted from the time `counted_from`, the last act of a person or change of assignee.
+    The first reminder wakes its assignee, and has an empty `ask`. The second asks that person.
+    Reminders are counted from the time `counted_from`, the last act of a person or change of
+    assignee.
     """
 
     progress: OpenItem
@@ -127,48 +126,48 @@ def _waits(progress: OpenItem, facts: Facts) -> Iterator[Wait]:
         yield Wait("queued", f"{seat.handle} has other work first")
 
 
-def chases(items: Sequence[OpenItem], facts: Facts) -> list[Chase]:
-    """Return the chases that are due: at most one for each seat, so a backlog does not flood it."""
-    found: dict[str, Chase] = {}
+def reminders_due(items: Sequence[OpenItem], facts: Facts) -> list[Reminder]:
+    """Return the due reminders: at most one for each seat, so a backlog does not flood it."""
+    found: dict[str, Reminder] = {}
     for progress in items:
         if is_overdue(progress, facts) and (
-            chase := next_chase(progress, facts.company, facts.disabled)
+            reminder := next_reminder(progress, facts.company, facts.disabled)
         ):
-            found.setdefault(progress.item.assignee or "", chase)
+            found.setdefault(progress.item.assignee or "", reminder)
     return list(found.values())
 
 
 def is_overdue(progress: OpenItem, facts: Facts) -> bool:
-    """Whether the item is of a kind that is chased, and has been stalled for long enough."""
+    """Whether the item is of a kind that gets reminders, and has been stalled for long enough."""
     is_quiet = may_stall(progress, facts.company, facts.now)
     return (
-        is_quiet and progress.changed >= facts.chased_from and wait_of(progress, facts) == STALLED
+        is_quiet and progress.changed >= facts.reminded_from and wait_of(progress, facts) == STALLED
     )
 
 
 def may_stall(progress: OpenItem, company: Company, now: datetime) -> bool:
     """Whether the item's assignee is a model, and the item has been quiet for `stalled_after_s`.
 
-    A Python or command handler is never chased, because it would not expect such a comment.
+    A Python or command handler gets no reminder, because it would not expect such a comment.
     """
     if not is_agent_or_program(company, progress.item.assignee or ""):
         return False
     return 0 < company.approvals.stalled_after_s <= (now - progress.active).total_seconds()
 
 
-def next_chase(
+def next_reminder(
     progress: OpenItem, company: Company, disabled: Set[str] = frozenset()
-) -> Chase | None:
+) -> Reminder | None:
     """Return the next step: first remind the agent, then ask a person.
 
     Return None once both are done, or if there is no person to ask.
     """
     start = _counted_from(progress, company)
-    made = sum(at > start for at in progress.chases)
+    made = sum(at > start for at in progress.reminders)
     approvers = whom_to_ask(company.approvers_of(progress.item.assignee or ""), disabled)
     if made == 0:
-        return Chase(progress, start)
-    return Chase(progress, start, approvers[0]) if made == 1 and approvers else None
+        return Reminder(progress, start)
+    return Reminder(progress, start, approvers[0]) if made == 1 and approvers else None
 
 
 def _counted_from(progress: OpenItem, company: Company) -> datetime:

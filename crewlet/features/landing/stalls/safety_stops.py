@@ -3,7 +3,7 @@
 from crewlet.agents.stops import safety_stop
 from crewlet.common.wording import argument
 from crewlet.features.landing.checks.people.items import ItemWriter
-from crewlet.features.work.tracker.reads.progress import CHASE_MARK
+from crewlet.features.work.tracker.reads.progress import REMINDER_TAG
 from crewlet.framework.feature import Host
 from crewlet.sources.native import TRACKER
 from crewlet.storage.statelog.operation_id import derived_op_id
@@ -14,7 +14,7 @@ async def ask_on_item(host: Host, ending: Ending) -> bool:
     """If the turn had a safety stop, ask a person on its item, and return True.
 
     Return False too if the item is no longer the seat's, or there is no person to ask. While the
-    question is open, the item is not chased. It is marked like a chase, so any act of a person on
+    question is open, the item gets no reminder. It is tagged like one, so any act of a person on
     the item closes it.
     """
     session = ending.state.session
@@ -23,7 +23,7 @@ async def ask_on_item(host: Host, ending: Ending) -> bool:
     if not stop or item is None or item.backend != TRACKER:
         return False
     handle = ending.turn.seat.handle
-    items = ItemWriter(host.state_logs, handle, CHASE_MARK, outsider=False)
+    items = ItemWriter(host.state_logs, handle, REMINDER_TAG, outsider=False)
     person = next(iter(host.approvers_to_ask(handle)), None)
     if person is None or await items.own(item.id) is None:
         return False

@@ -36,10 +36,10 @@ from crewlet.turns.runs.state_machine import Run, RunState, waits_for
 
 UNREADABLE: Final = (BrokerError, CrewletError, Refused, TimeoutError)
 
-CHASED_FROM: Final = StoreTable(
+REMINDED_FROM: Final = StoreTable(
     CONFIG, "stalls.from", datetime, until="for good", erasure="no_text"
 )
-"""When the company first ran a release that chases (comments on) stalled items."""
+"""When the company first ran a release that posts reminders on stalled items."""
 
 IDLE_SEATS: Final = 256
 """How many agents' states are read even without items or messages. A company may have 10,000."""
@@ -74,7 +74,7 @@ async def facts_about(host: Host, items: Sequence[OpenItem]) -> Facts:
     agents = [seat.handle for seat in company.agents()]
     with_mail = {handle for handle in agents if topics.inbox_of(handle) in filled}
     wanted = {*with_mail, *(one.item.assignee for one in items), *agents[:IDLE_SEATS]}
-    start = await CHASED_FROM.get(host.store)
+    start = await REMINDED_FROM.get(host.store)
     runs = await host.runs.all() if items else ()
     runs = [run for run in runs if company.seat(run.handle)]  # a removed seat moves no item
     pending = await _pending(host, runs) if items else {}
@@ -90,7 +90,7 @@ async def facts_about(host: Host, items: Sequence[OpenItem]) -> Facts:
     return Facts(
         company=company,
         now=now,
-        chased_from=start or now,
+        reminded_from=start or now,
         seats=await states_of(host, (handle for handle in agents if handle in wanted)),
         with_mail=with_mail,
         pending=_of_landings(landings, with_mail) | pending,
@@ -144,7 +144,7 @@ def _of_landings(landings: Sequence[Landing], with_mail: Set[str]) -> dict[str, 
     """Return what each item's branch waits for, by the item's conversation.
 
     Waiting for the agent to read news counts only if the agent has mail. Without it, nothing would
-    wake the agent, so the item must be chased.
+    wake the agent, so the item needs a reminder.
     """
     found: dict[str, Wait] = {}
     for landing in landings:

@@ -1,8 +1,8 @@
 """Starts the upkeep of a node's state logs: a keeper for each copy, and the trim.
 
-Each copy's `LogKeeper` checks it and reports how far it has come. The *trim* deletes the old
-records that no copy needs any more, and raises the log's *floor*, the position below which records
-are gone. One node of the fleet runs it, as the singleton `worker:trim`.
+Each copy's `LogKeeper` checks it and reports how far it has come. One node of the fleet runs the
+singleton `worker:trim`. It deletes the old records that no copy needs any more, and stores the
+position below which records are gone.
 """
 
 from functools import partial

@@ -1,8 +1,8 @@
 """The verbs of `crewlet retention`, which maintain the state logs, such as the tracker's.
 
-Each data node has a copy of a log, and a *keeper* that reports how far that copy has come. The
-*trim* deletes old records, and waits for the copies that still need them. To *evict* a node makes
-the trim stop waiting for it. To *re-anchor* a log recovers it from this node's copy.
+Each data node has a copy of a log, and reports how far that has come. Old records are trimmed only
+when no copy needs them. `retention evict` stops that wait for one node, and `retention re-anchor`
+recovers a log from this node's copy.
 """
 
 import asyncio

@@ -196,7 +196,7 @@ def _phase(event: Event, name: str, body: AgentPhaseCompleted | AuxiliarySpend, 
 
 
 def _calls(event: Event, rounds: Sequence[Round], tools: Sequence[ToolUse]) -> Iterator[Span]:
-    """Yield a span for each model call (a *round*) and each tool call of a phase."""
+    """Yield a span for each model call and each tool call of a phase."""
     for number, call in enumerate(rounds):
         start = call.started_at or event.timestamp
         yield Span(

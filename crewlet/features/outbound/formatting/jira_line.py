@@ -1,8 +1,8 @@
 """Writes a line of Markdown in Jira's wiki markup, so that Jira shows it as written. No I/O.
 
-A *style* is bold, italics, strike-through or code, and its *mark* is the character around it, as in
-`*bold*`. Jira parses the text inside a style twice, and a backslash escapes a character only the
-first time. So the style is closed before an escaped character, and opened again after it.
+Jira parses the text inside a style (bold, italics, strike-through or code) twice, and a backslash
+escapes a character only the first time. So the style is closed before an escaped character, and
+opened again after it.
 """
 
 import re
@@ -47,14 +47,14 @@ A very long line may be cut anywhere, also inside that macro, so such code is es
 """
 
 _BOUNDARY: Final = re.compile(r"""[ \t\n.,:;?()"'/\\]?""")
-"""A character beside which Jira reads a plain mark. The empty text is the line's edge."""
+"""A character beside which Jira reads a plain delimiter. The empty text is the line's edge."""
 
 
 class _Piece(NamedTuple):
-    """Markup, and the marks of the styles around it, outermost first."""
+    """Markup, and the delimiters of the styles around it, outermost first."""
 
     text: str
-    marks: tuple[str, ...] = ()
+    delimiters: tuple[str, ...] = ()
 
 
 def escaped(text: str) -> str:
@@ -70,10 +70,10 @@ def _with_backslashes(text: str) -> str:
 def line_of(spans: Iterator[Token], *, bold: bool) -> str:
     """Return the Jira markup for the inline tokens of one line.
 
-    `bold` says that the whole line is bold already, so that bold spans need no marks.
+    `bold` says that the whole line is bold already, so that bold spans need no delimiters.
     """
-    groups = groupby(_pieces(spans, bold), lambda piece: piece.marks)
-    runs = [_Piece("".join(one.text for one in group), marks) for marks, group in groups]
+    groups = groupby(_pieces(spans, bold), lambda piece: piece.delimiters)
+    runs = [_Piece("".join(one.text for one in group), delimiters) for delimiters, group in groups]
     texts = ["", *(run.text for run in runs), ""]
     return "".join(
         _styled(run, texts[index][-1:], texts[index + 2][:1]) for index, run in enumerate(runs)
@@ -81,35 +81,35 @@ def line_of(spans: Iterator[Token], *, bold: bool) -> str:
 
 
 def _pieces(spans: Iterator[Token], bold: bool) -> Iterator[_Piece]:
-    """Yield the markup of each token, with the marks of the styles that are open around it."""
+    """Yield the markup of each token, with the delimiters of the styles that are open around it."""
     styles: list[str] = []
     for span in spans:
-        marks = tuple(filter(None, dict.fromkeys(styles)))
+        delimiters = tuple(filter(None, dict.fromkeys(styles)))
         if span.type == "link_open":
             # Code in a label would end the link, so a label is plain text.
             inner = takewhile(lambda one: one.type != "link_close", spans)
             label = "".join(" " if one.type.endswith("break") else one.content for one in inner)
-            yield _within(marks, link(str(span.attrs["href"]), label))
+            yield _within(delimiters, link(str(span.attrs["href"]), label))
         elif span.type == "image":
-            yield _within(marks, link(str(span.attrs["src"]), span.content.replace("\n", " ")))
+            yield _within(delimiters, link(str(span.attrs["src"]), span.content.replace("\n", " ")))
         elif span.nesting > 0:
             styles.append("" if bold and span.tag == "strong" else _STYLES[span.tag])
         elif span.nesting < 0:
             styles.pop()
         elif span.type == "code_inline":
-            yield _code(span.content.strip() or " ", marks)
+            yield _code(span.content.strip() or " ", delimiters)
         elif span.type.endswith("break"):
             yield _Piece("\n")
-        elif marks:
+        elif delimiters:
             for part in _PART.findall(escaped(span.content)):
-                yield _within(marks, f"\\{part}" if part in marks else part)
+                yield _within(delimiters, f"\\{part}" if part in delimiters else part)
         else:
             yield _Piece(escaped(span.content))
 
 
-def _within(marks: tuple[str, ...], text: str) -> _Piece:
-    """Put the text in the styles `marks`, unless it has a backslash or one of those marks."""
-    return _Piece(text, () if any(one in text for one in ("\\", *marks)) else marks)
+def _within(delimiters: tuple[str, ...], text: str) -> _Piece:
+    """Put the text between these delimiters, unless it has a backslash or one of them."""
+    return _Piece(text, () if any(one in text for one in ("\\", *delimiters)) else delimiters)
 
 
 def link(address: str, label: str) -> str:
@@ -124,7 +124,7 @@ def link(address: str, label: str) -> str:
     return f"[{escaped(label)}|{target}]"
 
 
-def _code(text: str, marks: tuple[str, ...]) -> _Piece:
+def _code(text: str, delimiters: tuple[str, ...]) -> _Piece:
     """Return the markup of inline code.
 
     Jira shows a backslash before a symbol unchanged only in `{noformat}`. Code with such a
@@ -134,26 +134,26 @@ def _code(text: str, marks: tuple[str, ...]) -> _Piece:
         gap = " " if text.endswith("\\") else ""  # it must not look like an escape of the macro
         return _Piece(f"{{noformat}}{text}{gap}{{noformat}}")
     text = _BACKSLASH.sub(rf"\g<0>{ZERO_WIDTH_SPACE}", text)
-    piece = _within(marks, _with_backslashes(text).replace("}", "\\}"))
-    return _Piece(piece.text, (*piece.marks, _CODE))
+    piece = _within(delimiters, _with_backslashes(text).replace("}", "\\}"))
+    return _Piece(piece.text, (*piece.delimiters, _CODE))
 
 
 def _styled(run: _Piece, before: str, after: str) -> str:
-    """Put the marks around a run of text. `before` and `after` are the characters beside it.
+    """Put the delimiters around a run of text. `before` and `after` are the characters beside it.
 
-    Beside a letter of any script, Jira reads a mark only in braces: `un{*}bold{*}`.
+    Beside a letter of any script, Jira reads a delimiter only in braces: `un{*}bold{*}`.
     """
-    # White space at either end, and a start that looks like a list, stay outside the marks.
-    block_like = None if _CODE in run.marks else _LIKE_A_BLOCK.match(run.text)
+    # White space at either end, and a start that looks like a list, stay outside the delimiters.
+    block_like = None if _CODE in run.delimiters else _LIKE_A_BLOCK.match(run.text)
     rest = run.text[block_like.end() if block_like else 0 :].lstrip()
-    if not run.marks or not rest:
+    if not run.delimiters or not rest:
         return run.text
     left = run.text.removesuffix(rest)
     text = rest.rstrip()
     right = rest.removeprefix(text)
     neighbours = (left[-1:] or before, right[:1] or after)
     has_boundaries = all(map(_BOUNDARY.fullmatch, neighbours))
-    for mark in reversed(run.marks):
-        end = "}}" if mark == _CODE else mark
-        text = f"{mark}{text}{end}" if has_boundaries else f"{{{mark}}}{text}{{{end}}}"
+    for delimiter in reversed(run.delimiters):
+        end = "}}" if delimiter == _CODE else delimiter
+        text = f"{delimiter}{text}{end}" if has_boundaries else f"{{{delimiter}}}{text}{{{end}}}"
     return f"{left}{text}{right}"

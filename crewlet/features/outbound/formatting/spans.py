@@ -1,4 +1,4 @@
-"""Splits a line of Markdown into *spans*: text, code, links and marks of emphasis. No I/O.
+"""Splits a line of Markdown into spans: text, code, links and delimiters of emphasis. No I/O.
 
 It corrects the parser where the author meant no emphasis, as in `24*60*60` or `__init__.py`.
 """
@@ -23,7 +23,7 @@ _UNSPACED_SCRIPTS: Final = ("CJK", "HIRAGANA", "KATAKANA", "HANGUL", "THAI", "LA
 
 
 def spans_of(line: Token, names: Mapping[str, str]) -> Iterator[Token]:
-    """Yield the line's spans. Marks inside a word, as in `24*60*60`, are text."""
+    """Yield the line's spans. Delimiters inside a word, as in `24*60*60`, are text."""
     spans = [one for one in line.children or () if one.content or one.type != "text"]
     opened: list[int] = []
     for end, span in enumerate(spans):
@@ -45,19 +45,20 @@ def with_names(text: str, names: Mapping[str, str]) -> str:
     return _MENTION.sub(lambda one: names.get((one["slack"] or one["jira"]).lower(), one[0]), text)
 
 
-def _is_in_word(spans: Sequence[Token], mark: int, outwards: int) -> bool:
-    """Whether a word, a path or a formula goes on beyond the mark at the index `mark`.
+def _is_in_word(spans: Sequence[Token], delimiter: int, outwards: int) -> bool:
+    """Whether a word, a path or a formula goes on beyond the delimiter at the index `delimiter`.
 
-    `outwards` points away from the emphasised text: -1 for an opening mark, 1 for a closing one.
+    `outwards` points away from the emphasised text: -1 for an opening delimiter, 1 for a closing
+    one.
     """
-    outside = _beside(spans, mark, outwards)
-    inside = _beside(spans, mark, -outwards)
+    outside = _beside(spans, delimiter, outwards)
+    inside = _beside(spans, delimiter, -outwards)
     if _is_letter(outside[:1]):
         return not _is_unspaced(inside[:1])
     if outwards < 0 and outside.startswith((")", "]")):  # `(a+b)*(c+d)*(e)`
         return True
     # `__init__.py` and `src/*/a/*.py`, but not `**$5**/month`.
-    may_be_name = spans[mark].markup.startswith("_") or inside.startswith("/")
+    may_be_name = spans[delimiter].markup.startswith("_") or inside.startswith("/")
     goes_on = outside[:1] in "./(" and (_is_letter(outside[1:]) or outside == "()")
     return may_be_name and goes_on
 

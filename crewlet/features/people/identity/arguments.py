@@ -1,7 +1,7 @@
 """The arguments and the results of the writes and reads about people.
 
-The *trail* is the history of changes to people. To *adopt* the human seats of the company file is
-to add a person for each of them, which happens once, when `iam` is first turned on.
+Each change to a person goes into an audit trail. When `iam` is first turned on, a person is added
+for each human seat of the company file.
 """
 
 from datetime import datetime

@@ -1,9 +1,8 @@
 """Marks each turn that an outsider has caused, so that it gets only the tools allowed for that.
 
-An *outsider* is a person who is not a member of the company, such as the author of a public issue.
-Their text may steer the model, so tools that reach the company's data are withheld unless the
-company file allows them. A turn on an item that was copied from an outsider's message is limited
-too.
+The text of a person outside the company, such as the author of a public issue, may steer the model,
+so tools that reach the company's data are withheld unless the company file allows them. A turn on
+an item that was copied from an outsider's message is limited too.
 
 If tools are withheld, the model is told in that turn, and a person once for each seat.
 """
@@ -28,7 +27,7 @@ async def setup(host: Host) -> Parts:
     first_times = FirstTimes(host)
     retrying = Retrying("tools-withheld", host.closers)
 
-    async def mark(call: Call, turn: Turn) -> Outcome | Stopped:
+    async def limit_tools(call: Call, turn: Turn) -> Outcome | Stopped:
         state = state_of(turn)
         # A colleague's answer, or the end of a run, counts as from outside if the turn that caused
         # it was an outsider's.
@@ -41,7 +40,7 @@ async def setup(host: Host) -> Parts:
         return outcome
 
     return Parts(
-        hooks=TurnHooks(wrap=(mark,)),
+        hooks=TurnHooks(wrap=(limit_tools,)),
         briefing=(_told,),
         retire=(first_times.forget,),
     )

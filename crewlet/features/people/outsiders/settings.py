@@ -1,6 +1,6 @@
 """Describes which tools a seat has in a turn that an outsider has caused. No I/O.
 
-An *outsider* is a sender who is not a member of the company, such as the author of a public issue.
+The author of a public issue is such a sender, because they are not a member of the company.
 """
 
 from collections.abc import Iterable, Iterator

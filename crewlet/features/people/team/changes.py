@@ -1,7 +1,7 @@
 """Applies a change from a dashboard form to the text of a company file. No I/O.
 
-The text is parsed, the data is changed, and `rewrite.py` edits the text to match. A *level* is the
-company, a unit or a role. `rules.py` then decides whether the result is allowed.
+The text is parsed, the data is changed, and `rewrite.py` edits the text to match. `rules.py` then
+decides whether the result is allowed.
 """
 
 import copy

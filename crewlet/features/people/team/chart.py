@@ -1,7 +1,7 @@
 """Describes a company for the dashboard's Team page and its forms. No I/O.
 
-The description has no command or URL of the company file. A *level* is a part of that file with
-settings of its own: the company, a unit or a role.
+The description has no command or URL of the company file. It has the settings of each level of the
+organisation: the company, its units and its roles.
 """
 
 from collections.abc import Iterator

@@ -33,7 +33,7 @@ _SPACES: Final = re.compile(r"[ \t]*")
 _HEADER: Final = re.compile(r"(?:&\S+\s+)?([|>][-+0-9]*)")
 """The start of a block string, such as `|`, `>-` or `&anchor |2`."""
 
-Plan = list[tuple[int | None, Data]]
+Matching = list[tuple[int | None, Data]]
 """The members of a wanted list or mapping, each with the index of the old member that it replaces.
 
 The index is None for a new member. A member of a mapping is a pair of key and value.
@@ -126,14 +126,14 @@ class _Pass:
         if span.data == wanted:
             return None
         if span.kind in ("table", "items") and type(span.data) is type(wanted) and wanted:
-            plan = _plan(span, wanted)
+            matching = _match(span, wanted)
             if not span.flow:
-                return self._change_block(span, plan)
+                return self._change_block(span, matching)
             has_brackets = self._text[span.end - 1] in "]}" and (
                 not span.keys or span.keys[0].start > span.start
             )
-            if has_brackets and any(old is not None for old, _ in plan):
-                return self._change_flow(span, plan)
+            if has_brackets and any(old is not None for old, _ in matching):
+                return self._change_flow(span, matching)
         if span.kind == "text" and isinstance(wanted, str) and span.data is not None and not flow:
             return self._change_text(span, wanted, column)
         return self._replace(span, wanted, key, column, flow)
@@ -169,17 +169,17 @@ class _Pass:
                 self._edit(span.start, span.end, writing.inline(wanted, quote=span.style))
             return
         header_line_end = line_end(self._text, header.end())
-        mark = header[1].rstrip("0123456789")
+        indicator = header[1].rstrip("0123456789")
         if old_indent := re.compile(r"[\r\n]( +)\S").search(self._text, header_line_end, span.end):
             indent = len(old_indent[1])
         # A folded block (`>`) stays one only if the words are separated by single spaces.
-        if mark[0] == ">" and wanted.split() == wanted.split(" "):
+        if indicator[0] == ">" and wanted.split() == wanted.split(" "):
             wrap = textwrap.TextWrapper(max(WIDTH - indent, 1), break_long_words=False)
             wrap.break_on_hyphens = False
             lines = wrap.wrap(wanted)
         else:
-            mark = mark.replace(">", "|")
-        self._edit(span.start, header.end(), mark if as_block else writing.inline(wanted))
+            indicator = indicator.replace(">", "|")
+        self._edit(span.start, header.end(), indicator if as_block else writing.inline(wanted))
         self._edit(
             header_line_end,
             span.end,
@@ -197,13 +197,13 @@ class _Pass:
 
     # -- block style ----------------------------------------------------------------------
 
-    def _change_block(self, span: Span, plan: Plan) -> None:
+    def _change_block(self, span: Span, matching: Matching) -> None:
         """Edit, add and remove the members of a list or mapping that has one member a line."""
         starts = [key.start for key in span.keys] or list(self._dashes(span))
         column = starts[0] - line_start(self._text, starts[0])
-        kept = {old for old, _ in plan}
+        kept = {old for old, _ in matching}
         after: int | None = None  # where the latest kept member ends
-        for old, member in plan:
+        for old, member in matching:
             key = span.keys[old] if span.keys and old is not None else None
             if old is not None:
                 self._change(
@@ -304,14 +304,14 @@ class _Pass:
 
     # -- flow style -----------------------------------------------------------------------
 
-    def _change_flow(self, span: Span, plan: Plan) -> None:
+    def _change_flow(self, span: Span, matching: Matching) -> None:
         """Edit, add and remove the members of a `[...]` or `{...}`."""
         starts = [one.start for one in span.keys or span.values]
-        kept = [old for old, _ in plan if old is not None]
+        kept = [old for old, _ in matching if old is not None]
         before = self._text[line_start(self._text, starts[-1]) : starts[-1]]
         comma = ", " if before.strip() else f",{self._break}{before}"
         after: int | None = None  # where the latest kept member ends
-        for old, member in plan:
+        for old, member in matching:
             key = span.keys[old] if span.keys and old is not None else None
             if old is not None:
                 self._change(span.values[old], member[1] if key else member, key, 0, flow=True)
@@ -353,7 +353,7 @@ def _key(data: Data) -> str:
     return json.dumps(data, sort_keys=True)
 
 
-def _plan(span: Span, wanted: Data) -> Plan:
+def _match(span: Span, wanted: Data) -> Matching:
     """Match the wanted members to the old ones: by key in a mapping, and by a diff in a list."""
     if isinstance(wanted, dict):
         index = {key.data: old for old, key in enumerate(span.keys)}

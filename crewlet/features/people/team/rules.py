@@ -1,8 +1,8 @@
 """Decides what a person may change in the company file from the dashboard. No I/O.
 
-A *level* is the company, a unit or a role. Its keys in EDITABLE may change. Any other key is
-*locked*, and so is any value with a `${NAME}` reference. For example, a role's `goal` may change,
-but its `workspace` may not.
+At each level of the organisation (company, unit, role), only the keys in EDITABLE may change, and
+no value with a `${NAME}` reference. For example, a role's `goal` may change, but its `workspace`
+may not.
 
 The rules compare the company before and after, so they hold however the new text came about.
 """

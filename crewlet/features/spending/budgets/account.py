@@ -1,11 +1,11 @@
 """The stored account of one budget's scope, and the rules for reserving and settling. No I/O.
 
-Before a model request, a node reserves its likely cost with a *claim*. Afterwards it *settles* the
-claim, which replaces it by the real cost. A claim belongs to the *windows* in which it was made,
-such as that day and that month.
+Before a model request, a node reserves its likely cost. Afterwards it settles the reservation,
+which replaces it by the real cost. That counts in the day, week and month in which it was reserved.
 
-If the node dies, the claim *lapses*: an estimate counts as spent, or the whole amount if it has no
-estimate. Reserving and settling are idempotent, so a write with an unknown result can be repeated.
+If the node dies, the reservation expires: an estimate counts as spent, or the whole amount if it
+has no estimate. Reserving and settling are idempotent, so a write with an unknown result can be
+repeated.
 """
 
 from collections.abc import Iterator, Mapping
@@ -53,13 +53,13 @@ class Unpublished(Struct, frozen=True):
     rounds: tuple[Round, ...]
 
 
-class Claim(Struct, frozen=True, omit_defaults=True):
+class AccountReservation(Struct, frozen=True, omit_defaults=True):
     """A stored reservation of `amount` for one model request, in each of the `windows`.
 
     - `expires` is when it lapses, unless it was settled.
     - `unfinished` is what an estimate of the request's cost is made from if its node dies.
-    - `publishes` is true for only one of the request's claims, of which there is one in each
-      account that covers it. If its node dies, only that claim leads to an event, so that the
+    - `publishes` is true for only one of the request's reservations, of which there is one in each
+      account that covers it. If its node dies, only that reservation leads to an event, so that the
       history counts the request once.
     """
 
@@ -73,7 +73,7 @@ class Claim(Struct, frozen=True, omit_defaults=True):
 
 
 class Total(Struct):
-    """The spending of one window. `lapsed` sums the claims that were never settled."""
+    """The spending of one window. `lapsed` sums the reservations that were never settled."""
 
     ends: datetime
     settled: Amount = Amount()
@@ -100,14 +100,14 @@ class Usage(Struct, frozen=True):
 
 
 class Account(Struct):
-    """The totals by window label, the open claims by id, and `unpublished` by the phase's id.
+    """The totals by window label, the open reservations by id, and `unpublished` by the phase's id.
 
     All periods are counted, in tokens and in money, so a limit that is added later sees the earlier
     spending.
     """
 
     totals: dict[str, Total] = field(default_factory=dict)
-    claims: dict[str, Claim] = field(default_factory=dict)
+    reservations: dict[str, AccountReservation] = field(default_factory=dict, name="claims")
     unpublished: dict[str, Unpublished] = field(default_factory=dict)
 
     def usages(
@@ -115,8 +115,8 @@ class Account(Struct):
     ) -> Iterator[Usage]:
         """Yield the state of each of the budget's limits in its current window.
 
-        A claim that has expired without an estimate counts as spent in full. One with an estimate
-        stays reserved until `lapse` has charged that.
+        A reservation that has expired without an estimate counts as spent in full. One with an
+        estimate stays reserved until `lapse` has charged that.
         """
         for limit in budget.limits:
             window = windows[limit.period]
@@ -124,66 +124,74 @@ class Account(Struct):
             total = self.totals.get(window.label) or Total(window.ends)
             lapsed = total.lapsed.of(measure)
             reserved = 0
-            for claim in self.claims.values():
-                if all(one.label != window.label for one in claim.windows):
+            for reservation in self.reservations.values():
+                if all(one.label != window.label for one in reservation.windows):
                     continue
-                if claim.expires <= now and claim.unfinished is None:
-                    lapsed += claim.amount.of(measure)
+                if reservation.expires <= now and reservation.unfinished is None:
+                    lapsed += reservation.amount.of(measure)
                 else:
-                    reserved += claim.amount.of(measure)
+                    reserved += reservation.amount.of(measure)
             spent = total.settled.of(measure) + lapsed
             yield Usage(budget.scope, limit, window, spent, lapsed, reserved)
 
-    def settle(self, claim_id: str, cost: Amount) -> bool:
-        """Replace a claim by its cost. False if there is no such claim."""
-        claim = self.claims.pop(claim_id, None)
-        if claim is None:
+    def settle(self, reservation_id: str, cost: Amount) -> bool:
+        """Replace a reservation by its cost. False if there is no such reservation."""
+        reservation = self.reservations.pop(reservation_id, None)
+        if reservation is None:
             return False
-        for total in self._totals_of(claim):
+        for total in self._totals_of(reservation):
             total.settled += cost
         return True
 
-    def lapse(self, claim_id: str, estimate: Round) -> None:
-        """Charge an estimate for the claim of a node that seems dead.
+    def lapse(self, reservation_id: str, estimate: Round) -> None:
+        """Charge an estimate for the reservation of a node that seems dead.
 
-        An empty claim is left in its place, so that a node that was only cut off can still settle
-        it.
+        An empty reservation is left in its place, so that a node that was only cut off can still
+        settle it.
         """
-        claim = self.claims[claim_id]
-        for total in self._totals_of(claim):
+        reservation = self.reservations[reservation_id]
+        for total in self._totals_of(reservation):
             total.lapsed += amount_of(estimate.tokens, estimate.cost_usd or 0.0)
-        self.claims[claim_id] = structs.replace(claim, amount=Amount(), unfinished=None)
+        self.reservations[reservation_id] = structs.replace(
+            reservation, amount=Amount(), unfinished=None
+        )
 
-    def keep_round(self, claim_id: str, phase_id: str, made: Round) -> None:
-        """Keep a claim's request until its phase has ended, so that a crash cannot lose it."""
-        if (claim := self.claims.get(claim_id)) and claim.publishes and claim.spender:
+    def keep_round(self, reservation_id: str, phase_id: str, made: Round) -> None:
+        """Keep a settled request until its phase has ended, so that a crash cannot lose it."""
+        if (
+            (reservation := self.reservations.get(reservation_id))
+            and reservation.publishes
+            and reservation.spender
+        ):
             known = self.unpublished.get(phase_id)
             rounds = summed_by_model([*(known.rounds if known else ()), made])
-            self.unpublished[phase_id] = Unpublished(claim.spender, claim.expires, rounds)
+            self.unpublished[phase_id] = Unpublished(
+                reservation.spender, reservation.expires, rounds
+            )
 
     def count_at_least(self, recorded: Amount) -> bool:
         """Raise the total to the item's `recorded` cost, and return whether it was lower.
 
-        That adds what the item cost before it had an account. Open claims are taken to be a part of
-        that cost.
+        That adds what the item cost before it had an account. Open reservations are taken to be a
+        part of that cost.
         """
         total = self.totals.setdefault(TOTAL.label, Total(TOTAL.ends))
         missing = recorded.micro_usd - total.settled.micro_usd - total.lapsed.micro_usd
-        missing -= sum(claim.amount.micro_usd for claim in self.claims.values())
+        missing -= sum(reservation.amount.micro_usd for reservation in self.reservations.values())
         total.settled += Amount(0, max(0, missing))
         return missing > 0
 
     def prune(self, now: datetime) -> None:
-        """Fold old lapsed claims into the totals and drop old windows."""
-        for claim_id, claim in list(self.claims.items()):
-            if claim.expires + KEPT <= now and claim.unfinished is None:
-                del self.claims[claim_id]
-                for total in self._totals_of(claim):
-                    total.lapsed += claim.amount
+        """Fold old lapsed reservations into the totals and drop old windows."""
+        for reservation_id, reservation in list(self.reservations.items()):
+            if reservation.expires + KEPT <= now and reservation.unfinished is None:
+                del self.reservations[reservation_id]
+                for total in self._totals_of(reservation):
+                    total.lapsed += reservation.amount
         self.totals = {label: one for label, one in self.totals.items() if one.ends + KEPT > now}
 
-    def _totals_of(self, claim: Claim) -> list[Total]:
-        return [self.totals.setdefault(one.label, Total(one.ends)) for one in claim.windows]
+    def _totals_of(self, reservation: AccountReservation) -> list[Total]:
+        return [self.totals.setdefault(one.label, Total(one.ends)) for one in reservation.windows]
 
 
 def fits(usage: Usage, amount: Amount) -> bool:

@@ -1,11 +1,10 @@
 """Books the spending of a node that has died, so that budgets and history agree.
 
-Before a model request, a node reserves money in a budget's account with a *claim*. If the node dies
-during the request, an estimate is charged to the budget and published as an event.
+Before a model request, a node reserves money in a budget's account. If the node dies during the
+request, an estimate is charged to the budget and published as an event.
 
-A *phase* is a part of a turn with several requests. Finished requests are charged at once, but
-their event is published only at the end of the phase. If the node dies before that, it is published
-here.
+A turn's finished requests are charged at once, but one event reports all those of a `Phase`, at its
+end. If the node dies before that, the event is published here.
 """
 
 import secrets
@@ -20,7 +19,12 @@ from crewlet.company.sections.budget import Budget
 from crewlet.events import Event, Trace
 from crewlet.events.bodies import AuxiliarySpend
 from crewlet.events.phases import Round, Spend
-from crewlet.features.spending.budgets.account import Account, Claim, Spender, Unpublished
+from crewlet.features.spending.budgets.account import (
+    Account,
+    AccountReservation,
+    Spender,
+    Unpublished,
+)
 from crewlet.features.spending.budgets.store import AccountStore
 from crewlet.turns.contract.phases import Phase
 
@@ -30,8 +34,8 @@ PURPOSE: Final = "interrupted"
 class Membership(Struct, frozen=True):
     """What this node knows of the fleet: its own id, and how long a node's lease lasts.
 
-    `alive` lists the nodes that hold a lease. Without it, the claim of another node counts as dead
-    only when the claim expires.
+    `alive` lists the nodes that hold a lease. Without it, the reservation of another node counts as
+    dead only when the reservation expires.
     """
 
     node: str = ""
@@ -42,17 +46,17 @@ class Membership(Struct, frozen=True):
 class Interrupted:
     """Finds and books what dead nodes have left in the accounts.
 
-    - `claims`: the ids of the claims that this process has open.
+    - `reservations`: the ids of the reservations that this process has open.
     - `phases`: this process's phases by span id, each with the budgets that it spends from.
 
-    An open claim or phase of this process is never taken for dead, even if it looks expired, as it
-    does after the machine has slept.
+    An open reservation or phase of this process is never taken for dead, even if it looks expired,
+    as it does after the machine has slept.
     """
 
     def __init__(
         self, accounts: AccountStore, queue: Publisher, clock: Clock, fleet: Membership
     ) -> None:
-        self.claims: set[str] = set()
+        self.reservations: set[str] = set()
         self.phases: dict[str, tuple[Phase, set[Budget]]] = {}
         self._accounts = accounts
         self._queue = queue
@@ -76,21 +80,27 @@ class Interrupted:
 
     async def book(self, budget: Budget, account: Account) -> bool:
         """Book what dead nodes have left in an account. False if there is nothing."""
-        claims = [id for id, one in account.claims.items() if await self._is_killed(id, one)]
+        reservations = [
+            id for id, one in account.reservations.items() if await self._is_killed(id, one)
+        ]
         phases = [id for id, one in account.unpublished.items() if self._is_lost(id, one)]
-        if not claims and not phases:
+        if not reservations and not phases:
             return False
         to_publish: list[tuple[Spender, Sequence[Round]]] = []
 
         def take(account: Account) -> bool:
             """Change the account. After a conflict this runs again, so it starts afresh."""
             to_publish.clear()
-            for id in claims:
-                if (claim := account.claims.get(id)) and claim.unfinished and claim.spender:
-                    estimate = claim.unfinished.after(self._ran_s(claim.spender))
+            for id in reservations:
+                if (
+                    (reservation := account.reservations.get(id))
+                    and reservation.unfinished
+                    and reservation.spender
+                ):
+                    estimate = reservation.unfinished.after(self._ran_s(reservation.spender))
                     account.lapse(id, estimate)
-                    if claim.publishes:
-                        to_publish.append((claim.spender, [estimate]))
+                    if reservation.publishes:
+                        to_publish.append((reservation.spender, [estimate]))
             for id in phases:
                 self.phases.pop(id, None)
                 if lost := account.unpublished.pop(id, None):
@@ -103,13 +113,13 @@ class Interrupted:
             self._queue.record_soon(_event(spender, rounds))
         return True
 
-    async def _is_killed(self, id: str, claim: Claim) -> bool:
-        """Whether the process that made this claim has died, or the claim has expired."""
-        spender = claim.spender
-        if claim.unfinished is None or spender is None or id in self.claims:
+    async def _is_killed(self, id: str, reservation: AccountReservation) -> bool:
+        """Whether the reservation has expired, or the process that made it has died."""
+        spender = reservation.spender
+        if reservation.unfinished is None or spender is None or id in self.reservations:
             return False
         now = self._clock.now()
-        if claim.expires <= now or self._is_predecessor(spender):
+        if reservation.expires <= now or self._is_predecessor(spender):
             return True
         if self._fleet.alive is None or (now - spender.since).total_seconds() < self._fleet.lease_s:
             return False

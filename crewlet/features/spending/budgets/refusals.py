@@ -1,6 +1,6 @@
 """Builds the errors that say why a budget does not allow a model call. No I/O.
 
-Money is stored in millionths of a dollar. A *window* is one period of a limit, such as one day.
+Money is stored in millionths of a dollar.
 """
 
 from collections.abc import Sequence

@@ -1,11 +1,11 @@
 """Before a model call, reserves the most that it may cost. Afterwards, books the real cost.
 
 A call may fall under several budgets: its item's, its seat's, its units' and the company's. Each
-has an *account* in the shared store, and a reservation is a *claim* in each of them. A budget is
-*full* if what is spent leaves no room. If only open claims are in the way, the call waits.
+has an account in the shared store, and the money is reserved in each. If what is spent leaves no
+room, the call is refused. If only open reservations are in the way, it waits.
 
-The accounts are claimed one by one, innermost first. If one refuses, the others are released, so a
-waiting turn holds no claim. A call is allowed only after the store has confirmed all claims.
+The accounts are written one by one, innermost first. If one refuses, the others are released, so a
+waiting turn reserves nothing. A call is allowed only after the store has confirmed all writes.
 """
 
 import asyncio
@@ -37,7 +37,7 @@ from crewlet.events.phases import Round
 from crewlet.features.spending.budgets import refusals
 from crewlet.features.spending.budgets.account import (
     Account,
-    Claim,
+    AccountReservation,
     ItemBudget,
     Usage,
     amount_of,
@@ -180,8 +180,10 @@ class Budgets:
                 self._refuse_if_full(turn, usages, least)
                 amount = _granted(wanted, usages)
                 tight = next((usage for usage in usages if not fits(usage, least)), None)
-                claim = partial(self._claim, turn, self._deadline_of(turn), budgets, amount, quote)
-                if tight is None and (made := await claim()):
+                try_reserve = partial(
+                    self._reserve_in_all, turn, self._deadline_of(turn), budgets, amount, quote
+                )
+                if tight is None and (made := await try_reserve()):
                     return made
                 refusal = refusals.reserved(tight or usages[0])
                 refusal.is_over = partial(self._is_decided, budgets, least)
@@ -211,7 +213,7 @@ class Budgets:
         refusals.check_setup(budgets, wanted, usd is not None, model)
         deadline = self._clock.now() + timedelta(seconds=within_s)
         try:
-            if made := await self._claim(None, deadline, budgets, wanted, quote):
+            if made := await self._reserve_in_all(None, deadline, budgets, wanted, quote):
                 return made
             usages = await self.usages(budgets)
         except (StoreUnavailable, TimeoutError) as error:
@@ -242,25 +244,30 @@ class Budgets:
         If the store does not answer, this continues in the background.
         """
         now = self._clock.now()
-        claim = Claim(amount_of(tokens, usd), (), now, turn.seat.handle)
+        reservation = AccountReservation(amount_of(tokens, usd), (), now, turn.seat.handle)
         tasks = [
-            self._corrections.start(self._charge(one, claim)) for one in self._budgets_of(turn)
+            self._corrections.start(self._charge(one, reservation))
+            for one in self._budgets_of(turn)
         ]
         if tasks:
             await asyncio.wait(tasks, timeout=STORE_S)
 
-    async def _charge(self, budget: Budget, claim: Claim) -> None:
-        """Add a claim and settle it. Unlike a plain addition, both steps are safe to repeat."""
-        claim_id = secrets.token_hex(8)
-        claim = replace(claim, windows=tuple(self._windows(budget, claim.expires).values()))
+    async def _charge(self, budget: Budget, reservation: AccountReservation) -> None:
+        """Reserve and then settle. Unlike a plain addition, both steps are safe to repeat."""
+        reservation_id = secrets.token_hex(8)
+        reservation = replace(
+            reservation, windows=tuple(self._windows(budget, reservation.expires).values())
+        )
 
         def add(account: Account) -> bool:
             account.prune(self._clock.now())
-            account.claims[claim_id] = claim
+            account.reservations[reservation_id] = reservation
             return True
 
         await self._write(budget, add)
-        await self._write(budget, lambda account: account.settle(claim_id, claim.amount))
+        await self._write(
+            budget, lambda account: account.settle(reservation_id, reservation.amount)
+        )
 
     async def remaining(self, turn: Turn) -> Remaining:
         """Return what the turn may still spend. Raises BudgetExhausted if the store is silent."""
@@ -348,7 +355,7 @@ class Budgets:
             return now + timedelta(seconds=turn.timeout_s)
         return turn.deadline
 
-    async def _claim(
+    async def _reserve_in_all(
         self,
         turn: Turn | None,
         deadline: datetime | None,
@@ -356,28 +363,30 @@ class Budgets:
         amount: Amount,
         quote: Quote | None,
     ) -> Reservation | None:
-        """Write the claim into all accounts or, if another call was faster, into none."""
+        """Write the reservation into all accounts or, if another call was faster, into none."""
         now = self._clock.now()
-        claim_id = secrets.token_hex(8)
+        reservation_id = secrets.token_hex(8)
         expires = max(now, deadline or now) + GRACE
         seat = turn.seat.handle if turn else ""
         spender = self._interrupted.spender(seat, turn.turn_id if turn else "")
-        claim = Claim(amount, (), expires, seat, spender, quote.unfinished if quote else None)
+        reservation = AccountReservation(
+            amount, (), expires, seat, spender, quote.unfinished if quote else None
+        )
 
         def add(budget: Budget, account: Account) -> bool:
             account.prune(now)
             windows = self._windows(budget, now)
             if not all(fits(usage, amount) for usage in account.usages(budget, windows, now)):
                 return False
-            account.claims[claim_id] = replace(
-                claim, windows=tuple(windows.values()), publishes=budget is budgets[-1]
+            account.reservations[reservation_id] = replace(
+                reservation, windows=tuple(windows.values()), publishes=budget is budgets[-1]
             )
             return True
 
         touched: list[Budget] = []
         confirmed = False
         is_refused = False
-        self._interrupted.claims.add(claim_id)
+        self._interrupted.reservations.add(reservation_id)
         try:
             async with asyncio.timeout(STORE_S):
                 for budget in budgets:
@@ -387,10 +396,10 @@ class Budgets:
                         return None
             confirmed = True
             phase_id = self._interrupted.watch(quote.phase if quote else None, budgets[-1])
-            return Reservation(claim_id, amount, budgets, phase_id)
+            return Reservation(reservation_id, amount, budgets, phase_id)
         finally:
             if not confirmed:
-                unwanted = Reservation(claim_id, amount, tuple(touched))
+                unwanted = Reservation(reservation_id, amount, tuple(touched))
                 self._correct(unwanted, Amount(), may_arrive=not is_refused)
 
     def _correct(
@@ -403,9 +412,9 @@ class Budgets:
     ) -> asyncio.Task[None]:
         """Replace the reservation by `cost` in each of its accounts, in a background task.
 
-        `made` is the model call that was paid for. `may_arrive` says that the claim's write was
-        cancelled or got no reply, so it may still be on its way. The account is then written even
-        if it lacks the claim, so that the late write fails with a conflict.
+        `made` is the model call that was paid for. `may_arrive` says that the reservation's write
+        was cancelled or got no reply, so it may still be on its way. The account is then written
+        even if it lacks the reservation, so that the late write fails with a conflict.
         """
 
         def settle(account: Account) -> bool:
@@ -420,7 +429,7 @@ class Budgets:
 
         async def everywhere() -> None:
             await asyncio.gather(*(self._write(one, settle) for one in reservation.budgets))
-            self._interrupted.claims.discard(reservation.id)
+            self._interrupted.reservations.discard(reservation.id)
 
         return self._corrections.start(everywhere())
 

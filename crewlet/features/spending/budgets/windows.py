@@ -1,4 +1,4 @@
-"""The *windows* in which a budget counts: the calendar's days, weeks and months in a time zone."""
+"""The time windows in which a budget counts: calendar days, weeks and months in a time zone."""
 
 from datetime import UTC, datetime, time, timedelta
 from typing import Final

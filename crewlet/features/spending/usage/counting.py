@@ -41,7 +41,7 @@ MAX_COUNTED: Final = 10 * MAX_ENTRIES
 """The most keys of one dimension in memory. Beyond it, the smaller half joins `(other)`."""
 
 type Counted = tuple[Amounts, dict[str, str]]
-"""Amounts, and the key under which they count in each *dimension*, such as `model` or `item`."""
+"""Amounts, and the key under which they count for each dimension, such as `model` or `item`."""
 
 
 class _Page(Struct):

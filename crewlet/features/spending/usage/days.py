@@ -1,6 +1,6 @@
 """Maps the company's days, in its time zone, to the event store's files. No I/O.
 
-The store has one *file* for each UTC day, numbered by the days since 1970.
+The store has one file for each UTC day, numbered by the days since 1970.
 """
 
 from collections.abc import Mapping

@@ -1,12 +1,12 @@
 """Publishes this node's usage to a log that the fleet shares, one record for each day and seat.
 
-The usage is counted from the node's event store, which has one *file* for each UTC day. A file is
-identified by its day's number since 1970, and its *head* is its last row. A company's day follows
-its own time zone, so it may span several files.
+The usage is counted from the node's event store, which has one file for each UTC day. A file is
+identified by its day's number since 1970. A company's day follows its own time zone, so it may span
+several files.
 
-The log also has a `Progress` record for each node, with the heads that were published. Only files
-that have grown since are read. The node keeps no other state, so a first start, a restart, and a
-log that was restored or deleted need no code of their own.
+The log also has a `Progress` record for each node, with the last row of each file that was
+published. Only files that have grown since are read. The node keeps no other state, so a first
+start, a restart, and a log that was restored or deleted need no code of their own.
 """
 
 import asyncio

@@ -1,6 +1,6 @@
 """Adds the hooks that skip or stop a model's work on an item that was closed or reassigned.
 
-The *board* is the tracker's current state. For example, if a person closes ENG-7 while an agent
+For example, if a person closes ENG-7 while an agent
 works on it, the agent's turn is stopped, and messages about ENG-7 may be skipped.
 
 The other modules of this folder need the tracker, and are imported on first use.

@@ -1,8 +1,7 @@
 """Decides from an item's history whether a seat's work on it may begin or go on. No I/O.
 
 For example, ENG-7 is assigned to a seat, and a person drops it while that message still waits. The
-assignment is the *cause* of a turn. The drop is a later *act* that has ended the work, so the turn
-is skipped.
+assignment would cause a turn. But the drop is later and has ended the work, so the turn is skipped.
 """
 
 from collections.abc import Callable

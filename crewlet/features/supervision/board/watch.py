@@ -1,6 +1,6 @@
 """Watches an item while a turn works on it.
 
-A person's new comment or edit is passed to the running turn as a *note*. If a person closes or
+A person's new comment or edit is passed to the running turn as a note. If a person closes or
 reassigns the item, the turn is stopped.
 """
 
@@ -55,8 +55,8 @@ class Watch:
     """Watches the item `key` during one attempt of a turn.
 
     An `Act` is one change in the item's history. A `Cause` describes the change behind one of the
-    turn's messages. A later act *overrules* a cause if it makes that message pointless, as closing
-    the item does to its assignment.
+    turn's messages. A later act can make such a message pointless, as closing the item does to its
+    assignment.
     """
 
     def __init__(self, host: Host, turn: Turn, context: NodeTurnContext, key: str) -> None:

@@ -1,6 +1,6 @@
-"""Writes the texts that tell a model what has changed on its item, and how its parts ended.
+"""Writes the texts that tell a model what has changed on its item, and how its child items ended.
 
-A *part* is a child item. Text that others may have written is *fenced* or quoted, so that the model
+Text that others may have written is put into a code fence or quoted, so that the model
 reads it as data and not as an instruction. No I/O.
 """
 
@@ -104,8 +104,8 @@ def result_of(part: Detail, landings: Sequence[Landing] = ()) -> str:
     """Return the result of a closed part, for the seat that has its parent.
 
     That is what the assignee wrote in its last turn, and the comments since, such as the node's. If
-    that turn's answer was not posted, it is taken from the part's *landing*, the record of its
-    branch on the way to a merge, together with the check's result.
+    that turn's answer was not posted, it is taken from the `Landing` of the part's branch, together
+    with the check's result.
     """
     own_landing = next((landing for landing in landings if landing.seat == part.assignee), None)
     unposted_landing = (

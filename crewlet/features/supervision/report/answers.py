@@ -1,7 +1,4 @@
-"""Finds the agents' answers that the report quotes: to scheduled tasks, and on closed goals.
-
-A *goal* is an item that has child items.
-"""
+"""Finds the answers that the report quotes: to scheduled tasks, and on closed parent items."""
 
 from collections.abc import Iterable
 from datetime import datetime

@@ -55,10 +55,9 @@ class Checked(Struct, frozen=True):
 def last_checks(
     events: Sequence[WorkChecked], landings: Mapping[str, Landing]
 ) -> dict[str, Checked]:
-    """Return each item's last check by its key, from the events and the landings' `landings`.
+    """Return each item's last check by its key, from the events and the `landings`.
 
-    A *landing* is the stored state of a branch on its way to a merge. Both sources are needed: an
-    event is stored a moment after its row, and older work has no row.
+    Both are needed: an event is stored a moment after its landing, and older work has no landing.
     """
     last = {}
     # By item key and turn id: how often a failed check sent the work back in that turn.

@@ -1,7 +1,6 @@
 """Decides what needs a person, for `crewlet todo`, the inbox and the report. No I/O.
 
-Each `of_*` function makes the rows (`Need`) for one source: requests, items, seats or alarms. To
-*chase* a stalled item is to remind its agent with a comment, before a person is asked.
+Each `of_*` function makes the rows (`Need`) for one source: requests, items, seats or alarms.
 """
 
 from collections.abc import Collection, Iterator, Mapping
@@ -105,7 +104,7 @@ def of_item(
 
 def _commit_to_merge(progress: OpenItem, facts: rules.Facts | None) -> str:
     """Return the commit that a yes on this item would merge, or '' if it merges none."""
-    if facts is None or not questions.is_only_chased(progress):
+    if facts is None or not questions.has_only_reminders(progress):
         return ""
     return facts.mergeable.get((progress.item.key, progress.item.assignee or ""), "")
 
@@ -128,10 +127,10 @@ def _is_being_taken(progress: OpenItem, facts: rules.Facts) -> bool:
 
 
 def _is_abandoned(progress: OpenItem, facts: rules.Facts) -> bool:
-    """Whether the item's assignee has left, or the item is overdue and will be chased no more."""
+    """Whether the item's assignee has left, or the item is overdue and gets no further reminder."""
     if (assignee := progress.item.assignee) and facts.company.seat(assignee) is None:
         return True
-    return rules.is_overdue(progress, facts) and not rules.next_chase(progress, facts.company)
+    return rules.is_overdue(progress, facts) and not rules.next_reminder(progress, facts.company)
 
 
 def of_seats(facts: rules.Facts) -> Iterator[Need]:

@@ -1,8 +1,7 @@
 """Builds `crewlet report` from the node's records: the tracker, the history and the store.
 
 No model is asked. The parts of the report are read concurrently, each with its own time limit. A
-*landing* is the stored state of one branch on its way to being merged. A *request* asks a
-person for an approval or an answer. A `Need` is one row of the report's list `needs_you`.
+`Need` is one row of the report's list `needs_you`.
 """
 
 import asyncio

@@ -1,7 +1,4 @@
-"""The arguments and the answer of `crewlet report` and `GET /report`.
-
-A *chase* is the node's comment on an item that has stalled.
-"""
+"""The arguments and the answer of `crewlet report` and `GET /report`."""
 
 from datetime import datetime
 from typing import Annotated, Any

@@ -1,15 +1,15 @@
 """Stores a turn that has ended badly, so that the report has a row for it.
 
-An unfinished item usually needs no such row. The node *chases* it: it reminds the agent, and in the
-end tells a person. Work from a chat, a schedule or a caller has no chase. endings.py decides how
-such a turn has ended; this file reads the facts and stores the result.
+An unfinished item usually needs no such row. The node reminds its agent, and in the end tells a
+person. Work from a chat, a schedule or a caller gets no reminders. endings.py decides how such a
+turn has ended; this file reads the facts and stores the result.
 """
 
 from crewlet.agents.calls.session import AgentSession
 from crewlet.agents.conversation.memory.history import progress_in
 from crewlet.events import types
-from crewlet.features.outbound.answer_place import answer_place
-from crewlet.features.outbound.place import notifications
+from crewlet.features.outbound.answer_destination import answer_destination
+from crewlet.features.outbound.destination import notifications
 from crewlet.features.supervision.report import endings
 from crewlet.features.work.tracker.lookup import read_item
 from crewlet.framework.feature import Host
@@ -40,8 +40,8 @@ async def note_ending(host: Host, ending: Ending) -> None:
 
 
 async def _note_on_item(host: Host, ending: Ending, key: str) -> None:
-    """Store a turn on an item only if it has given up, and no chase will tell a person."""
-    if ending.has_given_up and not await _chase_follows(host, ending.turn, key):
+    """Store a turn on an item only if it has given up, and no reminder will tell a person."""
+    if ending.has_given_up and not await _reminder_follows(host, ending.turn, key):
         await _add(host, ending, "gave_up")
 
 
@@ -125,14 +125,14 @@ async def _sender_reads_answer(host: Host, ending: Ending) -> bool:
         return False
     if first.type == types.A2A_REQUEST:
         return host.is_agent_or_program(first.sender)
-    return await answer_place(host, ending.turn) is not None
+    return await answer_destination(host, ending.turn) is not None
 
 
-async def _chase_follows(host: Host, turn: Turn, key: str) -> bool:
-    """Whether the chase of the item `key` makes a row for this turn needless.
+async def _reminder_follows(host: Host, turn: Turn, key: str) -> bool:
+    """Whether the reminders on the item `key` make a row for this turn needless.
 
-    The node chases only a model's own open items. If a person mentions the seat on a colleague's
-    item and the turn gives up, no chase would tell them.
+    Only a model's own open items get reminders. If a person mentions the seat on a colleague's
+    item and the turn gives up, no reminder would tell them.
     """
     from crewlet.features.work.tracker.items import OPEN_STATES  # most turns need no tracker
 

@@ -1,7 +1,6 @@
-"""Builds the task and the log event for one due time of a schedule (a *fire*).
+"""Builds the task and the log event for one due time of a schedule.
 
-A fire's *label* is its local time as text, such as `2027-03-31T09:00+02:00`. Ids, trace and time
-derive from the fire's stored claim, so a retry publishes only duplicates.
+Ids, trace and time derive from the stored `Dispatch`, so a retry publishes only duplicates.
 """
 
 import hashlib
@@ -23,7 +22,7 @@ from crewlet.events.bodies import (
 )
 from crewlet.events.ids import derived_id
 from crewlet.events.trace import is_sampled
-from crewlet.features.work.schedule.claims import Claim, key_for
+from crewlet.features.work.schedule.dispatches import Dispatch, key_for
 from crewlet.features.work.schedule.fires import Fire
 from crewlet.turns.contract.turn import TurnEvent
 
@@ -59,11 +58,11 @@ def task_of_fire(entry: Schedule, label: str, target: str) -> SentTask:
     return SentTask(derived_id("task", key), _trace(key).trace_id, label)
 
 
-def task(fire: Fire, claim: Claim, *, regular: bool = True) -> Event:
-    """The task for the inbox of the claim's seat."""
+def task(fire: Fire, dispatch: Dispatch, *, regular: bool = True) -> Event:
+    """The task for the inbox of the dispatch's seat."""
     entry = fire.entry
     body = ScheduledTask(
-        handle=claim.target,
+        handle=dispatch.target,
         text=entry.text,
         sender=SENDER,
         subject=entry.name,
@@ -74,19 +73,19 @@ def task(fire: Fire, claim: Claim, *, regular: bool = True) -> Event:
     )
     return Event.new(
         types.TASK_ASSIGNED,
-        id=task_id(claim),
-        at=claim.at,
-        trace=_trace(claim.key, "task"),
+        id=task_id(dispatch),
+        at=dispatch.at,
+        trace=_trace(dispatch.key, "task"),
         source=SENDER,
-        payload={"recipient_handle": claim.target, REGULAR: regular},
+        payload={"recipient_handle": dispatch.target, REGULAR: regular},
         body=body,
     )
 
 
-def fired(fire: Fire, claim: Claim, *, kept: bool) -> Event:
+def fired(fire: Fire, dispatch: Dispatch, *, kept: bool) -> Event:
     """The log event of a fire, in the task's trace. `kept` is whether the seat had an inbox."""
     entry = fire.entry
-    summary = f"{entry.name} ({fire.label}) fired for {claim.target}"
+    summary = f"{entry.name} ({fire.label}) fired for {dispatch.target}"
     body = ScheduledTaskFired(
         schedule=entry.name,
         scope_type=entry.scope_type,
@@ -94,15 +93,15 @@ def fired(fire: Fire, claim: Claim, *, kept: bool) -> Event:
         label=fire.label,
         outcome=FIRED if kept else NO_MAILBOX,
         summary=summary if kept else f"{summary}, who has no mailbox",
-        agent_role=claim.target,
-        task_id=task_id(claim) if kept else "",
-        late_s=max(0.0, (claim.at - fire.due).total_seconds()),
+        agent_role=dispatch.target,
+        task_id=task_id(dispatch) if kept else "",
+        late_s=max(0.0, (dispatch.at - fire.due).total_seconds()),
     )
     return Event.new(
         types.SCHEDULED_TASK_FIRED,
-        id=derived_id("fired", claim.key),
-        at=claim.at,
-        trace=_trace(claim.key),
+        id=derived_id("fired", dispatch.key),
+        at=dispatch.at,
+        trace=_trace(dispatch.key),
         source=SENDER,
         body=body,
     )
@@ -144,8 +143,8 @@ def count_missed(events: Iterable[Event]) -> int:
     return sum({(one.scope, one.schedule, one.first): one.missed for one in bodies}.values())
 
 
-def task_id(claim: Claim) -> str:
-    return derived_id("task", claim.key)
+def task_id(dispatch: Dispatch) -> str:
+    return derived_id("task", dispatch.key)
 
 
 def _trace(key: str, child: str = "") -> Trace:

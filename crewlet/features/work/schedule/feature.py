@@ -15,7 +15,7 @@ from crewlet import topics
 from crewlet.company import Company
 from crewlet.company.schedule_entry import Schedule
 from crewlet.features.work.schedule import events
-from crewlet.features.work.schedule.claims import Claim
+from crewlet.features.work.schedule.dispatches import Dispatch
 from crewlet.features.work.schedule.fires import Fire, next_fire
 from crewlet.features.work.schedule.guard import skip_stale
 from crewlet.features.work.schedule.results import LastResults, ScheduleResult, note_turn
@@ -118,15 +118,15 @@ async def schedules(host: Host, _: Nothing, caller: Caller) -> Rows:
     counts_as="harmless",
 )
 async def run_now(host: Host, args: RunNow, caller: Caller) -> Rows:
-    """It takes no claim, so the next regular fire still happens, even in the same minute."""
+    """It stores no dispatch, so the next regular fire still happens, even in the same minute."""
     fire = Fire(_named(host.company().schedules, args), host.clock.now())
     for target in fire.entry.targets:
         key = f"now.{secrets.token_hex(16)}"
-        claim = Claim(
+        dispatch = Dispatch(
             key=key, label=fire.label, target=target, at=fire.at, due=fire.at, node=host.node_id
         )
         try:
-            task = events.task(fire, claim, regular=False)
+            task = events.task(fire, dispatch, regular=False)
             await host.queue.publish(topics.inbox(target), task, within_s=PUBLISH_S)
         except NoMailbox:
             yield Done(target=target, node=host.node_id, changed=False, note=_note([target]))

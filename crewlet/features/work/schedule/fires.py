@@ -1,8 +1,8 @@
-"""Computes which fires are due, and which were missed, between two times. It reads no clock.
+"""Computes when schedules fire between two times, and which due times were missed. No I/O.
 
-An *entry* is one schedule, and a *fire* is one of its due times. Between the last check and now, an
-entry fires at most once: for its newest due time, however late that is. Earlier ones are reported
-as missed. So a normal tick, a restart and a machine that has slept are all the same case.
+Between the last check and now, a schedule fires at most once: for its newest due time, however late
+that is. Earlier ones are reported as missed. So a normal tick, a restart and a machine that has
+slept are all the same case.
 """
 
 from collections.abc import Iterator, Sequence

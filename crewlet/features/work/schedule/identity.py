@@ -1,7 +1,7 @@
 """Decides which schedule of a new company file continues which stored one. No I/O.
 
-A schedule keeps its id, and so its missed times and its claims, through each edit that leaves its
-times alone. The file has no key for that, so the match is by what the edit has left.
+A schedule keeps its id, and so its missed times and its dispatches, through each edit that leaves
+its times alone. The file has no key for that, so the match is by what the edit has left.
 """
 
 import hashlib

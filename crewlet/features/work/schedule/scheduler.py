@@ -1,10 +1,7 @@
-"""The scheduler singleton: every 10 s it claims due fires and publishes their tasks.
+"""Sends the tasks of the schedules that are due, every 10 s, on one node of the fleet at a time.
 
-A *fire* is one due time of a schedule, and its *targets* are the seats that get the task. A *claim*
-is a stored row for one fire and target. A singleton runs on one node of the fleet at a time.
-
-Each check starts where the last fully successful one ended, on whichever node. So no fire is lost,
-and claims prevent duplicates (docs/internals/adr/0015).
+Each check starts where the last fully successful one ended, on whichever node, so no due time is
+lost. A stored `Dispatch` for each due time and seat prevents duplicates (docs/internals/adr/0015).
 """
 
 import asyncio
@@ -28,7 +25,7 @@ from crewlet.company import Company
 from crewlet.errors import CrewletError
 from crewlet.events import Event
 from crewlet.features.work.schedule import events as fire_events
-from crewlet.features.work.schedule.claims import Claim, Claims
+from crewlet.features.work.schedule.dispatches import Dispatch, Dispatches
 from crewlet.features.work.schedule.fires import Fire, Missed, agenda
 from crewlet.features.work.schedule.state import EntryState, ScheduleState, ScheduleStateStore
 
@@ -85,7 +82,7 @@ class Scheduler:
         self._queue = queue
         self._clock = clock
         self._states = ScheduleStateStore(store)
-        self._claims = Claims(store, node_id)
+        self._dispatches = Dispatches(store, node_id)
         self._last: _LastCheck | None = None
 
     def chore(self, lease: SeatLease) -> Chore:
@@ -114,7 +111,7 @@ class Scheduler:
         self._require_lease(lease)
         entries = company.schedules
         if self._last is None:
-            await self._claims.load()
+            await self._dispatches.load()
         stored = self._last.state if self._last else await self._states.read()
         state = (stored or ScheduleState(looked=now)).taken_up(entries, now)
         if state.entries != _entries(stored):
@@ -128,7 +125,7 @@ class Scheduler:
         state = state.after(due_and_missed, now, {id: each.without for id, each in fired.items()})
         if due_and_missed:
             await self._save(state, lease)
-        await self._claims.let_expire(state.looked)
+        await self._dispatches.let_expire(state.looked)
         return _LastCheck(company, state, due_and_missed.coming)
 
     async def _save(self, state: ScheduleState, lease: SeatLease) -> None:
@@ -158,27 +155,27 @@ class Scheduler:
         return _Fired(tuple(without), failed)
 
     async def _fire_for(self, fire: Fire, target: str, lease: SeatLease) -> bool:
-        """Claim the fire for one target and publish its task, unless that is already done.
+        """Store the dispatch for one seat and publish its task, unless that is already done.
 
         Return whether the target had an inbox.
         """
         self._require_lease(lease)
-        claim = await self._claims.take(fire, target, self._clock.now())
-        if claim.done:
-            return claim.kept
+        dispatch = await self._dispatches.take(fire, target, self._clock.now())
+        if dispatch.done:
+            return dispatch.kept
         reached("after_fire_claimed")
         self._require_lease(lease)
-        kept = await self._put(fire, claim)
+        kept = await self._put(fire, dispatch)
         reached("after_fire_published")
-        await self._record(fire_events.fired(fire, claim, kept=kept))
-        await self._claims.finish(claim, kept=kept)
+        await self._record(fire_events.fired(fire, dispatch, kept=kept))
+        await self._dispatches.finish(dispatch, kept=kept)
         return kept
 
-    async def _put(self, fire: Fire, claim: Claim) -> bool:
+    async def _put(self, fire: Fire, dispatch: Dispatch) -> bool:
         """Publish the task. False if the seat has no inbox."""
         try:
             await self._queue.publish(
-                topics.inbox(claim.target), fire_events.task(fire, claim), within_s=PUBLISH_S
+                topics.inbox(dispatch.target), fire_events.task(fire, dispatch), within_s=PUBLISH_S
             )
         except NoMailbox as error:
             log.error("schedule_undeliverable", name=fire.entry.name, error=str(error))
@@ -190,19 +187,19 @@ class Scheduler:
     async def _missed(self, missed: Missed, lease: SeatLease) -> Exception | None:
         """Deal with fires that are too late to start. Return the last error, if any.
 
-        A fire that was claimed was begun by an earlier check, so it is finished. The others are
+        A fire that has a dispatch was begun by an earlier check, so it is finished. The others are
         recorded as skipped.
         """
         self._require_lease(lease)
-        claims = await self._claims.of(missed.entry.id)
-        claimed = {claim.label for claim in claims}
-        done = {(claim.label, claim.target) for claim in claims if claim.done}
+        dispatches = await self._dispatches.of(missed.entry.id)
+        begun = {dispatch.label for dispatch in dispatches}
+        done = {(dispatch.label, dispatch.target) for dispatch in dispatches if dispatch.done}
         failed: Exception | None = None
         for fire in missed.fires:
             wanted = {(fire.label, target) for target in missed.entry.targets}
-            if fire.label in claimed and not wanted <= done:
+            if fire.label in begun and not wanted <= done:
                 failed = (await self._fire(fire, lease)).failed or failed
-        lost = [fire for fire in missed.fires if fire.label not in claimed]
+        lost = [fire for fire in missed.fires if fire.label not in begun]
         if lost and failed is None:
             self._require_lease(lease)
             at = self._clock.now()

@@ -1,8 +1,6 @@
-"""The scheduler's shared state: since when each entry is active, and the time of the last check.
+"""The scheduler's shared state: since when each schedule is active, and when it last checked.
 
-An *entry* is one schedule of the company file.
-
-The state is one row of the coordination store. It is written when an entry is added, edited or
+The state is one row of the coordination store. It is written when a schedule is added, edited or
 removed, or a check finds something. An empty check is not saved: repeating it is harmless.
 """
 

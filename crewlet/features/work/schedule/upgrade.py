@@ -1,7 +1,7 @@
-"""Migration of the schedules' claims and of the scheduler's state.
+"""Migration of the schedules' dispatches and of the scheduler's state.
 
-0.9.1 kept the claims in the bucket `fires`. A claim says that the task for one due time was sent.
-Without it, the task could be sent again.
+0.9.1 kept the dispatches in the bucket `fires`. A dispatch says that the task for one due time was
+sent. Without it, the task could be sent again.
 """
 
 from typing import Final
@@ -14,27 +14,27 @@ from crewlet.broker.coordination.store import CONFIG, FIRES, Entry
 from crewlet.broker.upgrade import Step, Upgrade
 from crewlet.company.load import read_company
 from crewlet.company.problems import Report
-from crewlet.features.work.schedule.claims import CLAIMS, Claim
+from crewlet.features.work.schedule.dispatches import DISPATCHES, Dispatch
 from crewlet.features.work.schedule.identity import traits_of
 from crewlet.features.work.schedule.state import STATE
 
 _NOTICES: Final = "notice."
-"""The prefix of other rows in that bucket, which are no claims."""
+"""The prefix of other rows in that bucket, which are no dispatches."""
 
 log = structlog.get_logger(__name__)
 
 
-async def _copy_claims(upgrade: Upgrade) -> None:
-    """Copy each claim to its new table. The old rows expire by themselves, after two days."""
+async def _copy_dispatches(upgrade: Upgrade) -> None:
+    """Copy each dispatch to its new table. The old rows expire by themselves, after two days."""
 
     async def copy(entry: Entry) -> None:
         try:
             old = msgspec.json.decode(entry.value, type=dict[str, object])
-            claim = msgspec.convert({"due": old.get("at"), **old}, Claim)
+            dispatch = msgspec.convert({"due": old.get("at"), **old}, Dispatch)
         except msgspec.MsgspecError as error:
-            log.warning("claim_skipped", key=entry.key, error=str(error))
+            log.warning("dispatch_skipped", key=entry.key, error=str(error))
             return
-        await CLAIMS.try_write(upgrade.store, entry.key, claim)
+        await DISPATCHES.try_write(upgrade.store, entry.key, dispatch)
 
     entries = await upgrade.store.list(FIRES)
     await upgrade.each([one for one in entries if not one.key.startswith(_NOTICES)], copy)
@@ -69,5 +69,5 @@ async def _note_traits(upgrade: Upgrade) -> None:
         await STATE.write(upgrade.store, "", noted, states[0].revision)
 
 
-COPY_CLAIMS: Final = Step("claims of fires", _copy_claims)
+COPY_DISPATCHES: Final = Step("claims of fires", _copy_dispatches)
 NOTE_TRAITS: Final = Step("traits of schedules", _note_traits)

@@ -1,7 +1,7 @@
 """What the tracker's verbs and tools do: check names against the company, then read or write.
 
-`Access` says who calls: a person, an assistant, or a seat's turn. A *part* is a child item. A
-write's result may get a `note`, which tells the caller of an effect that it may not expect.
+`Access` says who calls: a person, an assistant, or a seat's turn. A write's result may get a
+`note`, which tells the caller of an effect that it may not expect.
 """
 
 from contextlib import suppress
@@ -265,9 +265,9 @@ def _gate_of(access: Access) -> StateGate | None:
 async def _write_or_claim(access: Access, args: UpdateItem) -> Written:
     """Write an update, but keep back a new state that must first pass a check.
 
-    When an agent sets its item to `done`, the gate may take that only as a *claim*, as when the
-    item's branch must pass its check first. The other fields are then written now, and the state is
-    handed to the gate.
+    When an agent sets its item to `done`, the gate may put that off, as when the item's branch must
+    pass its check first. The other fields are then written now, and the state is handed to the
+    gate.
     """
     if (gate := _gate_of(access)) is None or access.turn is None or args.state is UNSET:
         return await _write_update(access, args)

@@ -1,8 +1,8 @@
 """How the tracker stores a plan: which items belong to it, and which of them wait for its yes.
 
-The item that a person has given `--plan` is the plan's *goal*, and names the plan by its id. Each
-item of the plan has that id as a tag, and a second tag while it waits. Each step of the plan is a
-row in the history of the items that it concerns.
+A plan is named by the id of its goal, the item for which a person has asked for it with `--plan`.
+Each item of the plan has that id as a tag, and a second tag while it waits. Each step of the plan
+is a row in the history of the items that it concerns.
 """
 
 # ruff: noqa: S608 - statements are built from constants; all values are bound

@@ -1,6 +1,6 @@
 """Stores how far the changes of the tracker or the pages have been announced to seats.
 
-Such an announcement is a *wake*. Only the node with the lease publishes wakes. The next holder goes
+Only the node with the lease announces them. The next holder goes
 on from the stored position, and from then on the earlier holder can no longer move it.
 """
 

@@ -1,11 +1,12 @@
 """Announces each change of the tracker or the pages to the router, in the order of their log.
 
-Each record of the log becomes a *delivery*, like a webhook's, and the router wakes the seats that
-it concerns. One node runs the feed, and stores how far it has come in a *cursor*. A delivery's id
+Each record of the log is delivered like a webhook, and the router wakes the seats that
+it concerns. One node runs the feed, and stores how far it has come in a cursor. A delivery's id
 derives from its record's position, and so does the id of each notification. So if another node
 publishes a record again after a crash, it starts no second turn.
 
-A record is *retained* if this node cannot apply it, as when a later release wrote it.
+If this node cannot apply a record, as when a later release wrote it, its copy retains the record
+unapplied.
 """
 
 import asyncio

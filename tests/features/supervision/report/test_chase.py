@@ -6,7 +6,7 @@ import pytest
 
 from crewlet.agents.models.scripted import Step
 from crewlet.errors import StoreUnavailable
-from crewlet.features.landing.stalls import chaser, survey
+from crewlet.features.landing.stalls import reminders, survey
 from crewlet.features.work.tracker.arguments import ListEdit
 from crewlet.storage.statelog.envelope import OPERATOR, SEAT, Author
 from tests.features.supervision.report.night import COMPANY, NOTIFY, idle, play
@@ -132,7 +132,7 @@ def test_an_item_that_waits_for_a_run_is_not_chased():
 def test_an_item_from_before_the_upgrade_is_only_listed():
     async def test(night):
         await night.new(assignee="dev")
-        await survey.CHASED_FROM.delete(night.first.node.broker.store, "")
+        await survey.REMINDED_FROM.delete(night.first.node.broker.store, "")
         await night.replace_node("n2")
         await sleep(300)
         assert await night.chases() == []
@@ -187,7 +187,7 @@ def test_without_a_human_the_item_is_listed_and_sent_once():
 
 async def was_for_insiders(night, key):
     parts = night.first.node.parts
-    (row,) = await chaser._events(parts._host(), "dev", f"tracker:{key}")
+    (row,) = await reminders._events(parts._host(), "dev", f"tracker:{key}")
     assert "nothing will move" in row.text
     return row.insiders
 
@@ -237,7 +237,7 @@ def test_a_chase_is_counted_whatever_its_words(monkeypatch):
         await night.new(assignee="dev", wait_s=500)
         assert await night.chases() == ["", "ada"]
 
-    monkeypatch.setattr(chaser, "_STALLED", "the item rests")
+    monkeypatch.setattr(reminders, "_STALLED", "the item rests")
     play(test)
 
 

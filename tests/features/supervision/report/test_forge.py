@@ -11,7 +11,7 @@ from actors.system import LoopClock
 from crewlet import sources
 from crewlet.agents.trust.insiders import _only_insiders_push
 from crewlet.company import parse_company
-from crewlet.features.landing.stalls import chaser
+from crewlet.features.landing.stalls import reminders
 from crewlet.features.outbound import api
 from crewlet.inbound.recipients import recipients
 from tests.doubles import github_issues
@@ -85,7 +85,9 @@ def test_twelve_red_runs_cost_eight_turns_and_one_question(reviewed):
         assert await turns(night) == 8
         (asked,) = await night.first.ask("todo")
         assert asked["kind"] == "loop" and "CI has failed again" in asked["text"]
-        (row,) = await chaser._events(night.first.node.parts._host(), "dev", "github:octo/site#7")
+        (row,) = await reminders._events(
+            night.first.node.parts._host(), "dev", "github:octo/site#7"
+        )
         assert not row.insiders
         await night.answer("yes")
         assert await turns(night) > 8

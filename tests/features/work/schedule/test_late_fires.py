@@ -10,7 +10,7 @@ from crewlet import Node
 from crewlet.broker.coordination.store import SCHEDULES
 from crewlet.company import parse_company
 from crewlet.errors import StoreUnavailable
-from crewlet.features.work.schedule.claims import FIRE_CLAIMS
+from crewlet.features.work.schedule.dispatches import DISPATCH_BUCKET
 from crewlet.features.work.schedule.state import ScheduleStateStore
 from tests.features.work.schedule.schedule_bench import in_a_world
 from tests.node.operated import Operated
@@ -97,10 +97,10 @@ def test_a_passed_claim_expires(dies_after_saving):
         store.update = update_and_die
         await world.until(FIRST + MINUTE)
         worker.kill()
-        assert len(await store.list(FIRE_CLAIMS)) == 1
+        assert len(await store.list(DISPATCH_BUCKET)) == 1
         await work(world, world.now() + MINUTE)
         await world.until(FIRST + timedelta(days=3))
-        assert await store.list(FIRE_CLAIMS) == []
+        assert await store.list(DISPATCH_BUCKET) == []
 
     in_a_world(COMPANY, FIRST - 2 * MINUTE, play)
 

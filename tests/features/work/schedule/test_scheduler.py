@@ -10,7 +10,7 @@ import pytest
 from crewlet import topics
 from crewlet.broker.coordination.store import SCHEDULES
 from crewlet.events.bodies import ScheduledTask
-from crewlet.features.work.schedule.claims import FIRE_CLAIMS
+from crewlet.features.work.schedule.dispatches import DISPATCH_BUCKET
 from crewlet.features.work.schedule.scheduler import TICK_S
 from crewlet.features.work.schedule.state import ScheduleStateStore
 from tests.features.work.schedule.schedule_bench import Worker, World, in_a_world
@@ -96,7 +96,7 @@ class Failing:
         self.left = n
         self._after = after
         self._worker = worker
-        store = worker.scheduler._claims._store
+        store = worker.scheduler._dispatches._store
         for owner, verb in (
             (store, "create"),
             (store, "update"),
@@ -145,7 +145,7 @@ def test_a_node_killed_at_any_step_loses_and_duplicates_nothing(step: int, after
             labels = await world.labels(handle)
             assert labels.count("2026-06-02T09:00+00:00") == 1, handle
         assert await world.outcomes() == {"fired": 3}
-        rows = await second.client.store.list(FIRE_CLAIMS)
+        rows = await second.client.store.list(DISPATCH_BUCKET)
         assert len(rows) == 3 and all(b'"done":true' in row.value for row in rows)
 
     in_a_world(UNIT, at(8, 59, 31), play)
@@ -173,7 +173,7 @@ def test_a_scheduler_without_its_lease_skips_its_check_and_loses_nothing() -> No
         await world.until(at(8, 59, 50))
         worker.lose()
         await world.until(at(9, 1))
-        assert not await worker.client.store.list(FIRE_CLAIMS)
+        assert not await worker.client.store.list(DISPATCH_BUCKET)
         worker.kill()
         await worker.begin()
         await world.until(at(9, 2))

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from crewlet.company.schedule_entry import Schedule
 from crewlet.features.work.schedule import events
-from crewlet.features.work.schedule.claims import Claim, key_of
+from crewlet.features.work.schedule.dispatches import Dispatch, key_of
 from crewlet.features.work.schedule.fires import ActiveEntry, Fire
 from crewlet.features.work.schedule.stale import follows, is_same_day, pass_start, waiting_fire
 from crewlet.turns.outages.rules import Outage
@@ -31,7 +31,7 @@ def new(**changes):
 def waiting(entry, active, hours=0):
     fire = Fire(entry, NINE + timedelta(hours=hours))
     key = key_of(fire, "dev")
-    claim = Claim(key=key, label=fire.label, target="dev", at=fire.at, due=fire.at, node="n")
+    claim = Dispatch(key=key, label=fire.label, target="dev", at=fire.at, due=fire.at, node="n")
     return waiting_fire(events.task(fire, claim), active)
 
 

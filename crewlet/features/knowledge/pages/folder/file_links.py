@@ -56,7 +56,7 @@ class FileLinks:
         self._by_end: dict[str, list[Local]] = defaultdict(list)
         self._by_alias: dict[str, Local] = {}
         for file in files:
-            for path in {_key(file.path), _key(file.place)}:
+            for path in {_key(file.path), _key(file.base_path)}:
                 self._by_path.setdefault(path, file)
                 parts = path.split("/")
                 for start in range(len(parts)):

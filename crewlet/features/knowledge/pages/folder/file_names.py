@@ -1,4 +1,4 @@
-"""How titles become file names, and how a file's place names its parent."""
+"""How titles become file names, and how a file's base path names its parent."""
 
 import re
 from pathlib import PurePosixPath

@@ -1,7 +1,7 @@
 """Imports a folder of Markdown files as pages, or exports pages to a folder.
 
-The constructors of `Import` and `Export` check and plan, and `run` makes the changes. So a dry run
-only shows their `rows`.
+The constructors of `Import` and `Export` check and work out the steps, and `run` makes the changes.
+So a dry run only shows their `rows`.
 """
 
 from collections.abc import Collection, Mapping
@@ -13,9 +13,9 @@ from msgspec.structs import replace
 
 from crewlet.features.knowledge.pages import names
 from crewlet.features.knowledge.pages.folder import state
-from crewlet.features.knowledge.pages.folder.export_plan import plan_export
+from crewlet.features.knowledge.pages.folder.export_steps import steps_to_export
 from crewlet.features.knowledge.pages.folder.file_links import FileLinks
-from crewlet.features.knowledge.pages.folder.import_plan import ImportPlan, Step, placeholder
+from crewlet.features.knowledge.pages.folder.import_steps import ImportPlan, Step, placeholder
 from crewlet.features.knowledge.pages.folder.scan import Local, Scan
 from crewlet.features.knowledge.pages.folder.state import (
     Content,
@@ -128,7 +128,7 @@ def _import_row(step: Step) -> Json:
 
 
 class Import:
-    """Plans an import when it is created, or raises FolderRefused. `rows` describes each file."""
+    """Works out the import at once, or raises FolderRefused. `rows` describes each file."""
 
     def __init__(
         self,
@@ -142,8 +142,8 @@ class Import:
     ) -> None:
         self._client = client
         self._folder = folder
-        places = {page.place for page in state.load(folder).pages.values()}
-        scan = Scan(folder, encoding, ignore_keys=ignore_keys, places=places)
+        base_paths = {page.base_path for page in state.load(folder).pages.values()}
+        scan = Scan(folder, encoding, ignore_keys=ignore_keys, base_paths=base_paths)
         if scan.problems:
             raise FolderRefused(*scan.problems)
         if not scan.pages:
@@ -162,7 +162,7 @@ class Import:
 
     def run(self) -> None:
         """Write the pages, parents first. The folder's state is saved even if a write fails."""
-        # A new parent has no id in the plan. This maps its placeholder to the id that it gets.
+        # A new parent has no id in the steps. This maps its placeholder to the id that it gets.
         created: dict[str, str] = {}
         try:
             for done, (step, row) in enumerate(zip(self._steps, self.rows, strict=False)):
@@ -170,7 +170,7 @@ class Import:
                 if step.action != "skip":
                     parent = created.get(step.content.parent, step.content.parent)
                     row["id"] = self._write(step, replace(step.content, parent=parent))
-                    created[placeholder(step.local.place)] = row["id"]
+                    created[placeholder(step.local.base_path)] = row["id"]
                 row["done"] = True
             for row in self.rows:
                 row["done"] = True
@@ -207,7 +207,7 @@ class Import:
             self._state.pages = {id: one for id, one in known.items() if one.path != local.path}
         self._state.pages[reply["id"]] = Synced(
             path=local.path,
-            place=local.place,
+            base_path=local.base_path,
             title=content.title,
             version=reply["version"],
             file=local.digest,
@@ -226,7 +226,7 @@ class Import:
 
 
 class Export:
-    """Plans an export when it is created, or raises FolderRefused. `rows` describes each file."""
+    """Works out the export at once, or raises FolderRefused. `rows` describes each file."""
 
     def __init__(
         self, client: Client, folder: Path, *, space: str = "", force: bool = False
@@ -234,7 +234,7 @@ class Export:
         self._client = client
         self._folder = folder
         pages, self._state, _ = _fetch(client, folder, space)
-        self._steps = plan_export(folder, pages, self._state, force=force)
+        self._steps = steps_to_export(folder, pages, self._state, force=force)
         self.rows = [_row(step.action, step.path, step.id, step.note) for step in self._steps]
 
     def run(self) -> None:

@@ -22,8 +22,8 @@ class Local(Struct, frozen=True, kw_only=True):
     """One page in the folder: a Markdown file, or a subfolder that has no file of its own.
 
     - `path` is relative to the scanned folder, such as `api/setup.md`.
-    - `place` is the path without a suffix, such as `api/setup`.
-    - `parent` is the place of the page above it, such as `api`, or '' at the top.
+    - `base_path` is the path without a suffix, such as `api/setup`.
+    - `parent` is the base path of the page above it, such as `api`, or '' at the top.
     - `body` is the page's text, or None for a subfolder.
     - `digest` is a digest of the file's bytes.
     - `fields` has crewlet's keys of the front matter, and `lines` has the line number of each.
@@ -31,7 +31,7 @@ class Local(Struct, frozen=True, kw_only=True):
     """
 
     path: str
-    place: str
+    base_path: str
     parent: str
     title: str
     body: str | None = None
@@ -50,7 +50,7 @@ class Local(Struct, frozen=True, kw_only=True):
 class Scan:
     """The pages in the folder `root`, which is read when this object is created.
 
-    The argument `places` has the `Local.place` of each page in the last import or export.
+    The argument `base_paths` has the `Local.base_path` of each page in the last import or export.
 
     - `pages` has the pages, parents before their children. Their titles may repeat.
     - `skipped` maps each other path to the reason why it is no page.
@@ -63,12 +63,12 @@ class Scan:
         encoding: str = "utf-8",
         *,
         ignore_keys: Collection[str] = (),
-        places: Collection[str] = (),
+        base_paths: Collection[str] = (),
     ) -> None:
         self._root = root
         self._encoding = encoding
         self._ignore_keys = ignore_keys
-        self._places = places
+        self._base_paths = base_paths
         self.problems: list[str] = []
         self.skipped: dict[str, str] = {}
         self.pages = self._below("", *self._entries(root), depth=1)
@@ -110,20 +110,22 @@ class Scan:
         pages = []
         beside = set()
         for path in files:
-            place_of_file = path if path.stem in beside else path.with_suffix("")
-            pages.append(self._file(path, place_of_file, parent))
-            beside.add(place_of_file.name)
+            own_base_path = path if path.stem in beside else path.with_suffix("")
+            pages.append(self._file(path, own_base_path, parent))
+            beside.add(own_base_path.name)
         for folder in folders:
             inner, deeper = self._entries(folder)
             index = None if folder.name in beside else self._index(folder, inner)
-            place = self._relative(folder)
+            base_path = self._relative(folder)
             inner = [path for path in inner if path != index]
-            children = self._below(place, inner, deeper, depth=depth + 1)
+            children = self._below(base_path, inner, deeper, depth=depth + 1)
             if index is not None:
                 pages.append(self._file(index, folder, parent))
             elif children and folder.name not in beside:
-                title = self._title(_name(folder), f"{place}/")
-                pages.append(Local(path=f"{place}/", place=place, parent=parent, title=title))
+                title = self._title(_name(folder), f"{base_path}/")
+                pages.append(
+                    Local(path=f"{base_path}/", base_path=base_path, parent=parent, title=title)
+                )
             pages += children
         return pages
 
@@ -137,13 +139,13 @@ class Scan:
             path
             for path in files
             if names.canonical(path.stem) == names.canonical(folder.name)
-            and self._relative(path.with_suffix("")) not in self._places
+            and self._relative(path.with_suffix("")) not in self._base_paths
         )
         indexes = (path for path in files if path.stem.lower() in INDEX_STEMS)
         return next(indexes, None) or next(namesakes, None)
 
-    def _file(self, path: Path, place: Path, parent: str) -> Local:
-        """Read one file as the page at `place`. An error goes to `problems`, and is not raised."""
+    def _file(self, path: Path, base_path: Path, parent: str) -> Local:
+        """Read one file as a page. An error goes to `problems`, and is not raised."""
         relative = self._relative(path)
         data = b""
         parsed = page_file.PageFile({}, {}, "")
@@ -160,10 +162,10 @@ class Scan:
             self.problems.append(f"{relative}:1: {error}")
         except OSError as error:
             self.problems.append(f"{relative}: {error.strerror}")
-        title = parsed.fields.get("title") or _name(place)
+        title = parsed.fields.get("title") or _name(base_path)
         return Local(
             path=relative,
-            place=self._relative(place),
+            base_path=self._relative(base_path),
             parent=parent,
             title=self._title(title, f"{relative}:{parsed.lines.get('title', 1)}"),
             body=parsed.body,
@@ -182,7 +184,7 @@ class Scan:
             return where
 
     def _check_unique(self) -> None:
-        """Note files that share an id or a place, and names that are not UTF-8."""
+        """Note files that share an id or a base path, and names that are not UTF-8."""
         first: dict[tuple[str, str], Local] = {}
         for page in self.pages:
             id = page.fields.get(page_file.ID, "")
@@ -193,7 +195,7 @@ class Scan:
                     f"{page.at(page_file.ID)}: {other.path} has the same {page_file.ID}; "
                     "delete that line from the copy"
                 )
-            elif (other := first.setdefault(("place", page.place), page)) != page:
+            elif (other := first.setdefault(("base path", page.base_path), page)) != page:
                 self.problems.append(f"{page.path}: only the suffix differs from {other.path}")
 
 

@@ -49,13 +49,13 @@ class Remote(Struct, frozen=True, kw_only=True):
 class Synced(Struct, frozen=True, kw_only=True):
     """One page and its file, as they were at the last import or export.
 
-    - `place` is `path` without its suffix. It is also the folder of the pages below this one.
+    - `base_path` is `path` without its suffix. It is also the folder of the pages below this one.
     - `file` is the digest of the file's bytes, or '' for a folder without a file.
     - `content` is the digest of the page's `Content`.
     """
 
     path: str
-    place: str
+    base_path: str = field(name="place")
     title: str
     version: int
     file: str
@@ -91,7 +91,7 @@ def load(folder: Path) -> State:
         return State()
     except (OSError, ValueError) as error:
         raise FolderRefused(f"{path}: cannot be read ({error}); {remedy}") from None
-    if not all(is_inside(page.path) and is_inside(page.place) for page in state.pages.values()):
+    if not all(is_inside(page.path) and is_inside(page.base_path) for page in state.pages.values()):
         raise FolderRefused(f"{path}: names a file outside the folder; {remedy}")
     return state
 

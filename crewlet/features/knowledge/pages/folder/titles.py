@@ -21,8 +21,8 @@ def with_unique_titles(files: list[Local], state: State) -> list[Local]:
     plain title goes to a file that was exported from a page, and then to the one nearest to the
     top.
     """
-    last = {page.place: page.title for page in state.pages.values()}
-    ordered = sorted(files, key=lambda one: (ID not in one.fields, one.place.count("/")))
+    last = {page.base_path: page.title for page in state.pages.values()}
+    ordered = sorted(files, key=lambda one: (ID not in one.fields, one.base_path.count("/")))
     titles: dict[str, str] = {}
     taken: set[str] = set()
 
@@ -31,20 +31,20 @@ def with_unique_titles(files: list[Local], state: State) -> list[Local]:
 
         Return whether it has one.
         """
-        if file.place not in titles and names.canonical(title) not in taken:
-            titles[file.place] = title
+        if file.base_path not in titles and names.canonical(title) not in taken:
+            titles[file.base_path] = title
             taken.add(names.canonical(title))
-        return file.place in titles
+        return file.base_path in titles
 
     for file in ordered:
-        if (title := last.get(file.place)) and _is_form_of(file, title):
+        if (title := last.get(file.base_path)) and _is_form_of(file, title):
             give(file, title)
     for file in ordered:
         give(file, file.title)
     for file in ordered:
         # `any` stops at the first title that is free.
         any(give(file, _with(file.title, part)) for part in _parts(file, count(2)))
-    return [_titled(file, titles[file.place]) for file in files]
+    return [_titled(file, titles[file.base_path]) for file in files]
 
 
 def _parts(file: Local, numbers: Iterator[int]) -> Iterator[str]:
@@ -52,7 +52,7 @@ def _parts(file: Local, numbers: Iterator[int]) -> Iterator[str]:
 
     Folders are joined by commas, because a slash in a link can name a space.
     """
-    folders = [one for one in file.place.split("/")[:-1] if one.isprintable()]
+    folders = [one for one in file.base_path.split("/")[:-1] if one.isprintable()]
     for start in reversed(range(len(folders))):
         yield ", ".join(folders[start:])[-names.MAX_TITLE_CHARS // 2 :]
     yield from map(str, numbers)

@@ -1,7 +1,4 @@
-"""Tells a turn what its item's blockers, goals and dropped parts mean for its work. No I/O.
-
-An item's *goals* are its parent and the items above that.
-"""
+"""Tells a turn what its item's blockers, parents and dropped children mean for its work. No I/O."""
 
 from collections.abc import Sequence
 from typing import Final

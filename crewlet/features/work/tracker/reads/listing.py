@@ -1,7 +1,6 @@
 """Lists and searches the tracker's items, a page at a time.
 
-A *condition* is a piece of SQL and the values for its placeholders. A page's `next` is a *cursor*,
-which the caller passes as `after` to get the following page.
+The caller passes a page's cursor `next` as `after`, to get the following page.
 """
 
 # ruff: noqa: S608 - statements are built from constants; all values are bound
@@ -75,8 +74,8 @@ def search_items(tables: Tables, args: Filter, search: Search) -> Listing:
         ids = [named.id, *others]
         is_partial = False
     rows = tables.all(
-        "SELECT item.* FROM (SELECT key AS place, value AS found FROM json_each(?))"
-        f" CROSS JOIN item ON id = found WHERE {where} ORDER BY place LIMIT ? OFFSET ?",
+        "SELECT item.* FROM (SELECT key AS ordinal, value AS found FROM json_each(?))"
+        f" CROSS JOIN item ON id = found WHERE {where} ORDER BY ordinal LIMIT ? OFFSET ?",
         (msgspec.json.encode(ids).decode(), *values, args.limit + 1, start),
     )
     items = [_listed(tables, Item(*row), args.text) for row in rows[: args.limit]]
@@ -173,18 +172,18 @@ def _cursor(args: Filter, last: Item) -> str:
 
     It names a place in the order and not an offset, so that changes between two pages skip no item.
     """
-    place = token(last.changed if args.order == "changed" else last.opened)
-    return f"{last.priority if args.order == 'priority' else args.order}/{place}"
+    cursor_token = token(last.changed if args.order == "changed" else last.opened)
+    return f"{last.priority if args.order == 'priority' else args.order}/{cursor_token}"
 
 
 def _after(args: Filter) -> tuple[str, list[Value]]:
     """Turn the cursor in `args.after` into a condition. Raises Rejected if it does not fit."""
-    kind, _, place = args.after.partition("/")
+    kind, _, cursor_token = args.after.partition("/")
     try:
-        position = start_of(place)
+        position = start_of(cursor_token)
     except ValueError:
         raise _bad_cursor() from None
-    if not place or kind not in (PRIORITIES if args.order == "priority" else (args.order,)):
+    if not cursor_token or kind not in (PRIORITIES if args.order == "priority" else (args.order,)):
         raise _bad_cursor()
     if args.order == "priority":
         return "(rank, opened) > (?, ?)", [PRIORITIES.index(kind), position]

@@ -29,8 +29,8 @@ MAX_CLOSED: Final = 500
 MAX_QUESTION_CHARS: Final = 500
 MAX_ANSWER_CHARS: Final = 2000
 
-CHASE_MARK: Final = "chase"
-"""Stored as the `turn` of a chase's comment, to mark it. A tag would change the item's version."""
+REMINDER_TAG: Final = "chase"
+"""The `turn` of a reminder on a stalled item. A tag on the item would change its version."""
 
 _ASKED: Final = "id IN (SELECT item FROM comment WHERE ask != '' AND answered_in = 0)"
 _LAST_ACTIVITY: Final = """SELECT max(at_us) FROM (
@@ -61,8 +61,8 @@ class OpenItem(Struct, frozen=True, kw_only=True):
     """Each author's last comment and last change outside a turn, as entries of the history."""
     since_questions: tuple[Act, ...] = ()
     """The entries that asked the open questions, and later changes of state and assignee."""
-    chases: tuple[datetime, ...] = ()
-    """The times of the node's last two comments that chase the item, newest first."""
+    reminders: tuple[datetime, ...] = ()
+    """The times of the node's last two reminders on the item, newest first."""
     stopped: datetime | None = None
     """When a person last stopped a turn of its assignee."""
     former_keys: tuple[str, ...] = ()
@@ -144,7 +144,7 @@ def _open(tables: Tables, args: Arguments) -> OpenItems:
 
 
 def _progress(tables: Tables, item: Item) -> OpenItem:
-    """Read what bears on an open item: its parts, questions, last activity and chases."""
+    """Read what bears on an open item: its parts, questions, last activity and reminders."""
     item_id = (item.id,)
     parts = "SELECT key FROM item WHERE parent = ? AND parent != '' AND open ORDER BY opened"
     questions = tables.all(
@@ -152,10 +152,10 @@ def _progress(tables: Tables, item: Item) -> OpenItem:
         " WHERE item = ? AND ask != '' AND answered_in = 0 ORDER BY number LIMIT 20",
         item_id,
     )
-    chases = tables.all(
+    reminders = tables.all(
         "SELECT at_us FROM comment WHERE item = ? AND author = ? AND seat = ''"
         " AND turn = ? ORDER BY number DESC LIMIT 2",
-        (item.id, NODE, CHASE_MARK),
+        (item.id, NODE, REMINDER_TAG),
     )
     assignment = tables.one(
         "SELECT turn FROM history WHERE item = ? AND field = 'assignee' ORDER BY position DESC",
@@ -178,7 +178,7 @@ def _progress(tables: Tables, item: Item) -> OpenItem:
         askers={n: seat for n, _, _, seat in questions},
         last_acts=acts,
         since_questions=since_questions(tables, item) if questions else (),
-        chases=tuple(moment(at_us) for (at_us,) in chases),
+        reminders=tuple(moment(at_us) for (at_us,) in reminders),
         stopped=None if stopped_us is None else moment(stopped_us),
         former_keys=former_keys_of(tables, item),
     )

@@ -1,8 +1,8 @@
 """The reads of the tracker. Each is a `Question`: a function of the tables of a node's copy.
 
-Each also names its *scope*: the projects or items whose records can change its answer. If the node
-cannot apply a record, only the reads with that record in their scope are affected. The empty scope
-is the whole log.
+Each also declares the projects or items whose records can change its answer. If the node
+cannot apply a record, only the reads that depend on that record are affected. A read that declares
+none depends on the whole log.
 """
 
 # ruff: noqa: S608 - statements are built from constants; all values are bound

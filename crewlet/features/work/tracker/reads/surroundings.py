@@ -1,8 +1,8 @@
 """Reads how other items bear on one item: its blockers, and what people have added to its goals.
 
-An item's *goals* are its parent and all items above that. A comment on a goal does not wake the
-seat that works on a part. So each turn on the part is told of it (agents/briefing.py), and `merge:
-auto` asks a person before it merges (landing/checks/lineage/).
+A comment on a parent item, or on one above that, does not wake the seat that works on a part. So
+each turn on the part is told of it (agents/briefing.py), and `merge: auto` asks a person before it
+merges (landing/checks/lineage/).
 """
 
 # ruff: noqa: S608 - statements are built from constants; all values are bound
@@ -191,7 +191,7 @@ def _comments(tables: Tables, goal: Item, after: int) -> Iterator[Addition]:
         ORDER BY position DESC LIMIT {MAX_COMMENTS}""",
         (goal.id, after),
     )
-    marks = tables.all("SELECT turn FROM comment WHERE item = ? AND author = ?", (goal.id, NODE))
+    tags = tables.all("SELECT turn FROM comment WHERE item = ? AND author = ?", (goal.id, NODE))
     for at_us, position, by, text, choice, answers, before in rows:
         yield Addition(
             goal=goal.key,
@@ -200,7 +200,7 @@ def _comments(tables: Tables, goal: Item, after: int) -> Iterator[Addition]:
             text=f"Choice: {choice}\n{text}" if choice else text,
             before=before,
             is_answer=bool(answers),
-            is_yes=(f"{GOAL_YES}{position}",) in marks,
+            is_yes=(f"{GOAL_YES}{position}",) in tags,
         )
 
 

@@ -1,7 +1,7 @@
 """Applies one record of the tracker's log to the tables of a node's copy.
 
-Every data node applies the same records in the same order, and so gets the same rows. Only rows in
-the record's *scope*, the part of the tracker that the record says it touches, are read.
+Every data node applies the same records in the same order, and so gets the same rows. Only the rows
+that the record declares in its `scope` are read.
 """
 
 # ruff: noqa: S608 - statements are built from constants; all values are bound

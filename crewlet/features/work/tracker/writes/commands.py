@@ -1,12 +1,10 @@
 """The tracker's writes: each turns checked arguments into one record for its state log.
 
-A record's *scope* names what it may change. It *rests on* the items whose present version its
-writer relied on. If one of those has changed before the record is applied, the write is decided
-again.
+A record declares what it may change, and the items whose present version its writer relied on. If
+one of those has changed before the record is applied, the write is decided again.
 
-For example, a change of A's state must have the items that A blocks in its scope. So a record that
-makes A a blocker of B rests on both. If it lands first, the change of state is decided again, now
-with B.
+For example, a change of A's state must declare the items that A blocks. So a record that makes A a
+blocker of B relies on both. If it lands first, the change of state is decided again, now with B.
 """
 
 import hashlib
@@ -237,7 +235,7 @@ def _parent_follows(
 ) -> dict[str, SetEdit]:
     """Return an edit that makes the parent's assignee a follower of a part that is being closed.
 
-    A *part* is a child item. As a follower, the parent's seat is woken by the closing. The edit is
+    As a follower, the parent's seat is woken by the closing. The edit is
     put into the record, and not derived when the record is applied, because nodes of every release
     must get the same wakes from one record.
     """

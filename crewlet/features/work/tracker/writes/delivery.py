@@ -118,7 +118,7 @@ class _Record:
     def _delegators(self, change: Change) -> set[str]:
         """Return the agents that follow a part only because they filed it or have its parent.
 
-        A *part* is a child item. These seats should not be woken by each of its steps.
+        These seats should not be woken by each of its steps.
         """
         if not self.item.parent:
             return set()

@@ -1,8 +1,8 @@
 """Passes facts from one item to related ones: an outsider's origin, and the drop of a goal.
 
-An *outsider* is not a member of the company, so their text is not trusted. An item that is filed
-from such a text, or by a turn on such an item, is marked as theirs. A person who drops a *goal*, an
-item with child items (*parts*), is told which parts are still open.
+A text from outside the company is not trusted. An item that is filed
+from such a text, or by a turn on such an item, is marked as an outsider's. A person who drops a
+parent item is told which of its children are still open.
 """
 
 import dataclasses

@@ -1,6 +1,7 @@
-"""Comments on open items that nothing is going to move, and withdraws outdated questions.
+"""Posts reminders on open items that nothing is going to move, and withdraws outdated questions.
 
-Such a comment is a *chase*; rules.py decides who gets one. The comments are the only state.
+rules.py decides whether a reminder goes to the agent or to a person. The comments are the only
+state.
 """
 
 import asyncio
@@ -16,8 +17,8 @@ from crewlet.agents.conversation.rows import Events
 from crewlet.agents.conversation.transcripts.listing import turns_back
 from crewlet.agents.conversation.transcripts.service import Transcripts
 from crewlet.features.landing.stalls import questions, rules, survey
-from crewlet.features.landing.stalls.rules import Chase
-from crewlet.features.work.tracker.reads.progress import CHASE_MARK, OpenItem
+from crewlet.features.landing.stalls.rules import Reminder
+from crewlet.features.work.tracker.reads.progress import REMINDER_TAG, OpenItem
 from crewlet.features.work.tracker.writes.commands import ADD_COMMENT, AddComment
 from crewlet.framework.feature import Host
 from crewlet.sources.native import NODE, TRACKER
@@ -35,44 +36,44 @@ log = structlog.get_logger(__name__)
 
 
 async def sweep(host: Host, started: datetime, lease: SeatLease) -> None:
-    """Withdraw outdated questions, and chase the items that two looks both find stalled.
+    """Withdraw outdated questions, and remind of the items that two looks find stalled.
 
     The very first sweep only stores `started`. Items that last changed before then are never
-    chased.
+    reminded of.
     """
     items = (await survey.open_items(host)).items
     for progress in items:
         await _withdraw_moot(host, progress)
-    if await survey.CHASED_FROM.get(host.store) is None:
-        await survey.CHASED_FROM.put(host.store, "", started, check=False)
+    if await survey.REMINDED_FROM.get(host.store) is None:
+        await survey.REMINDED_FROM.put(host.store, "", started, check=False)
     elif host.company().approvals.stalled_after_s and (first := await _due(host, items)):
         await asyncio.sleep(CONFIRM_S)
-        for chase in await _due(host, (await survey.open_items(host)).items):
-            if chase in first and lease.may_start(host.clock.monotonic()):
-                await _comment(host, chase)
+        for reminder in await _due(host, (await survey.open_items(host)).items):
+            if reminder in first and lease.may_start(host.clock.monotonic()):
+                await _comment(host, reminder)
 
 
-async def _due(host: Host, items: Sequence[OpenItem]) -> list[Chase]:
-    """Return the chases that these items need now."""
+async def _due(host: Host, items: Sequence[OpenItem]) -> list[Reminder]:
+    """Return the reminders that these items need now."""
     quiet = [one for one in items if rules.may_stall(one, host.company(), host.clock.now())]
-    return rules.chases(quiet, await survey.facts_about(host, quiet)) if quiet else []
+    return rules.reminders_due(quiet, await survey.facts_about(host, quiet)) if quiet else []
 
 
-async def _comment(host: Host, chase: Chase) -> None:
-    """Remind the item's assignee, or ask the person `chase.ask` if a reminder has not helped."""
-    item = chase.progress.item
+async def _comment(host: Host, reminder: Reminder) -> None:
+    """Remind the item's assignee, or ask the person `reminder.ask` if a reminder has not helped."""
+    item = reminder.progress.item
     assert item.assignee is not None
-    if chase.ask:
+    if reminder.ask:
         text = f"{item.assignee} was reminded once, and still {_STALLED}. What should happen to it?"
-        comment = AddComment(key=item.key, text=text, ask=chase.ask)
+        comment = AddComment(key=item.key, text=text, ask=reminder.ask)
     else:
         text = f"@{item.assignee} {_STALLED}. Finish it, or say what it waits for."
         comment = AddComment(key=item.key, text=text, mentions=(item.assignee,))
-    outsider = not await _was_for_insiders(host, chase.progress)
-    by = Author(name=NODE, role=SYSTEM, turn=CHASE_MARK, outsider=outsider)
-    op_id = _op_id(host, chase.progress.id, chase.counted_from, chase.ask, step="chase")
+    outsider = not await _was_for_insiders(host, reminder.progress)
+    by = Author(name=NODE, role=SYSTEM, turn=REMINDER_TAG, outsider=outsider)
+    op_id = _op_id(host, reminder.progress.id, reminder.counted_from, reminder.ask, step="chase")
     await host.state_logs.write(ADD_COMMENT, comment, by=by, op_id=op_id)
-    log.info("item_chased", item=item.key, seat=item.assignee, asks=chase.ask)
+    log.info("stall_reminder_posted", item=item.key, seat=item.assignee, asks=reminder.ask)
 
 
 async def _withdraw_moot(host: Host, progress: OpenItem) -> None:
@@ -101,8 +102,8 @@ def _op_id(host: Host, *parts: object, step: str) -> str:
 async def _was_for_insiders(host: Host, progress: OpenItem) -> bool:
     """Whether only insiders caused the item's last turn.
 
-    If not, the chase is marked as an outsider's. Otherwise a seat could gain tools by stalling. A
-    seat that took the item itself has had no turn on it, so the turn that took it counts.
+    If not, the reminder is marked as an outsider's. Otherwise a seat could gain tools by stalling.
+    A seat that took the item itself has had no turn on it, so the turn that took it counts.
     """
     handle = progress.item.assignee or ""
     rows = await _events(host, handle, f"{TRACKER}:{progress.item.key}")

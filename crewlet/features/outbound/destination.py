@@ -16,7 +16,7 @@ _COMMANDS: Final = ("slash_command", "shortcut", "view_submission")
 """The events with which a person asks in a chat, without a message."""
 
 
-class Place(Struct, frozen=True, kw_only=True, omit_defaults=True):
+class Destination(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Where a post goes: a conversation at a vendor, and perhaps a thread in it.
 
     - `item` is the conversation without the vendor, such as `OWNER/REPO#7`, or a chat's channel.
@@ -49,7 +49,7 @@ def posts_in(events: Sequence[TurnEvent]) -> list[str]:
     return list(filter(None, ids))
 
 
-def place_of(conversation: str, events: Sequence[TurnEvent] = ()) -> Place | None:
+def destination_of(conversation: str, events: Sequence[TurnEvent] = ()) -> Destination | None:
     """Return where the answer to these events goes, or None if nothing can be posted there.
 
     `conversation` is a key such as `github:OWNER/REPO#7`. The events say which thread in it is
@@ -61,19 +61,19 @@ def place_of(conversation: str, events: Sequence[TurnEvent] = ()) -> Place | Non
     if (vendor not in ACCOUNTS and vendor != TRACKER) or not item:
         if not asker:
             return None
-        return Place(vendor=events[-1].source, item=_last(events, "channel"), asker=asker)
+        return Destination(vendor=events[-1].source, item=_last(events, "channel"), asker=asker)
     if vendor in CHATS:  # only the partition names the thread of a direct channel
         partition = _last(events, "partition_key").partition(":")[2]
         channel, _, thread = (partition or item).partition(":")
-        return Place(vendor=vendor, item=channel, thread=thread, asker=asker)
+        return Destination(vendor=vendor, item=channel, thread=thread, asker=asker)
     asking = [event for event in events if event.addressed] or events
     if vendor == "jira":
         internal = any(event.metadata.get("public") is False for event in events)
-        return Place(
+        return Destination(
             vendor=vendor, item=item, thread=_last(asking, "comment_id"), internal=internal
         )
     threads = {_thread(event) for event in asking} - {""}
-    return Place(
+    return Destination(
         vendor=vendor,
         item=item,
         thread=threads.pop() if len(threads) == 1 else "",

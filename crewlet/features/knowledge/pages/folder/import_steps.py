@@ -26,7 +26,8 @@ from crewlet.features.knowledge.pages.folder.state import (
 class Step(Struct, frozen=True):
     """What to do with one file. `remote` is its page, if there is one.
 
-    `content.parent` is the parent's id, or `placeholder(place)` if that page is yet to be created.
+    `content.parent` is the parent's id, or `placeholder(base_path)` if that page is yet to be
+    created.
     """
 
     action: Literal["create", "update", "unchanged", "skip"]
@@ -36,9 +37,9 @@ class Step(Struct, frozen=True):
     note: str = ""
 
 
-def placeholder(place: str) -> str:
+def placeholder(base_path: str) -> str:
     """Return what stands for the id of a page that this import has yet to create."""
-    return f"new:{place}"
+    return f"new:{base_path}"
 
 
 class _Problem(Exception):
@@ -48,7 +49,7 @@ class _Problem(Exception):
 
 
 class ImportPlan:
-    """Plans an import when it is created, or raises FolderRefused with all its problems.
+    """Works out an import when it is created, or raises FolderRefused with all its problems.
 
     `steps` has parents before their children.
     """
@@ -72,7 +73,8 @@ class ImportPlan:
             if not page.trashed
         }
         self._ids = self._identify(files)
-        self._parents = {"": ""}  # a parent page's id or placeholder, by its place; '' is the top
+        # A parent page's id or placeholder, by its base path; '' is the top.
+        self._parents = {"": ""}
         self.steps: list[Step] = []
         problems = []
         for local in files:
@@ -80,37 +82,37 @@ class ImportPlan:
                 step = self._step(local)
             except _Problem as problem:
                 problems.append(str(problem))
-                self._parents[local.place] = self._ids.get(local.place, placeholder(local.place))
+                self._parents[local.base_path] = self._ids.get(
+                    local.base_path, placeholder(local.base_path)
+                )
                 continue
             self.steps.append(step)
             if step.action == "create":
-                self._parents[local.place] = placeholder(local.place)
+                self._parents[local.base_path] = placeholder(local.base_path)
             elif step.remote is not None and not step.remote.trashed:
-                self._parents[local.place] = step.remote.id
+                self._parents[local.base_path] = step.remote.id
         if problems:
             raise FolderRefused(*problems)
 
     def _identify(self, files: list[Local]) -> dict[str, str]:
-        """Map each file's place to the id of its page, if it has one.
+        """Map each file's base path to the id of its page, if it has one.
 
-        A *place* is a file's path without its suffix.
-
-        The id in the front matter counts first, then the place at the last import or export, and
-        then the title. No page is given to two files.
+        The id in the front matter counts first, then the base path at the last import or export,
+        and then the title. No page is given to two files.
         """
-        by_place = {page.place: id for id, page in self._state.pages.items()}
+        by_base_path = {page.base_path: id for id, page in self._state.pages.items()}
         known = {*self._pages, *self._state.pages}
-        ids = {one.place: id for one in files if (id := one.fields.get(ID, "")) in known}
+        ids = {one.base_path: id for one in files if (id := one.fields.get(ID, "")) in known}
         taken = set(ids.values())
         for by_title in (False, True):
             for one in files:
                 key, index = (
                     (names.canonical(one.title), self._by_title)
                     if by_title
-                    else (one.place, by_place)
+                    else (one.base_path, by_base_path)
                 )
-                if one.place not in ids and (id := index.get(key, "")) and id not in taken:
-                    ids[one.place] = id
+                if one.base_path not in ids and (id := index.get(key, "")) and id not in taken:
+                    ids[one.base_path] = id
                     taken.add(id)
         return ids
 
@@ -121,7 +123,7 @@ class ImportPlan:
         with it shows which of the two has changed since. Raises _Problem if the import would undo a
         change of the page, unless it is forced, or if the file is not valid.
         """
-        id = self._ids.get(local.place, "")
+        id = self._ids.get(local.base_path, "")
         page = self._pages.get(id)
         synced = self._state.pages.get(id)
         content = self._content(local, page)

@@ -1,6 +1,6 @@
-"""Cuts a text into the windows that a model embeds. No I/O.
+"""Cuts a text into the chunks that a model embeds. No I/O.
 
-Where a window ends depends only on the paragraphs near it, so an edit changes few windows.
+Where a chunk ends depends only on the paragraphs near it, so an edit changes few chunks.
 """
 
 import hashlib
@@ -10,12 +10,12 @@ from collections.abc import Iterator
 from typing import Final, NamedTuple
 
 SIZE: Final = 1000
-"""The size of a window in characters, give or take a sentence.
+"""The size of a chunk in characters, give or take a sentence.
 
-The local model reads 256 tokens, and longer windows ranked worse.
+The local model reads 256 tokens, and longer chunks ranked worse.
 """
 
-MAX_WINDOWS: Final = 200
+MAX_CHUNKS: Final = 200
 
 _PARAGRAPH: Final = re.compile(r"(?<=\n\n)(?=[^\n])|(?<=\n\r\n)")
 _SENTENCE: Final = re.compile(r"(?<=[.!?] )|(?<=[\n\u3002])")
@@ -23,7 +23,7 @@ _PIECE: Final = re.compile(rf"(?s).{{1,{SIZE // 4}}}(?:\s|\Z)|.{{1,{SIZE // 4}}}
 """A part of an overlong sentence, which ends at white space if it can."""
 
 
-class Window(NamedTuple):
+class Chunk(NamedTuple):
     """`text` starts with the title. The rest begins at `offset` in the body."""
 
     offset: int
@@ -34,15 +34,15 @@ class Window(NamedTuple):
         return hashlib.sha256(self.text.encode()).digest()[:12]
 
 
-def windows(title: str, body: str) -> list[Window]:
-    """Return the first MAX_WINDOWS windows, and at least one."""
+def chunks(title: str, body: str) -> list[Chunk]:
+    """Return the first MAX_WINDOWS chunks, and at least one."""
     found = []
     offset = 0
-    for part in _parts(body[: 2 * MAX_WINDOWS * SIZE]):
+    for part in _parts(body[: 2 * MAX_CHUNKS * SIZE]):
         if part.strip():
-            found.append(Window(offset, f"{title}\n{part.strip()}"))
+            found.append(Chunk(offset, f"{title}\n{part.strip()}"))
         offset += len(part)
-    return found[:MAX_WINDOWS] or [Window(0, title)]
+    return found[:MAX_CHUNKS] or [Chunk(0, title)]
 
 
 def _parts(body: str) -> Iterator[str]:

@@ -35,14 +35,14 @@ class Step(Struct, frozen=True):
     note: str = ""
 
 
-def plan_export(
+def steps_to_export(
     root: Path, pages: Mapping[str, Remote], state: State, *, force: bool = False
 ) -> list[Step]:
     """Return the steps, removals first. Raises FolderRefused with every problem."""
     steps = []
     problems = []
-    placed = list(_placed(pages, state))
-    new_paths = {page.id: path for page, path, _ in placed}
+    with_paths = list(_with_paths(pages, state))
+    new_paths = {page.id: path for page, path, _ in with_paths}
     for id, synced in state.pages.items():
         if not synced.file or new_paths.get(id) == synced.path:
             continue
@@ -56,14 +56,19 @@ def plan_export(
                 "move the file away, or delete it with --force"
             )
     removed = {step.path for step in steps}
-    folders = {place.rpartition("/")[0] for _, _, place in placed}
-    for page, path, place in placed:
+    folders = {base_path.rpartition("/")[0] for _, _, base_path in with_paths}
+    for page, path, base_path in with_paths:
         found = None if path in removed else _digest(root, path)
         old = state.pages.get(page.id)
-        if old and found is None and place in folders and _is_only_a_folder(page, place, old):
+        if (
+            old
+            and found is None
+            and base_path in folders
+            and _is_only_a_folder(page, base_path, old)
+        ):
             steps.append(Step("unchanged", old.path, page.id, old))
             continue
-        step = _step(page, path, place, old if old and old.path == path else None, found, force)
+        step = _step(page, path, base_path, old if old and old.path == path else None, found, force)
         if isinstance(step, str):
             problems.append(f"{path}: {step}")
         else:
@@ -73,13 +78,13 @@ def plan_export(
     return steps
 
 
-def _is_only_a_folder(page: Remote, place: str, old: Synced) -> bool:
+def _is_only_a_folder(page: Remote, base_path: str, old: Synced) -> bool:
     """Whether an import made the page for a folder without a file, and it has not changed."""
-    return not old.file and (old.place, old.content) == (place, page.content.digest)
+    return not old.file and (old.base_path, old.content) == (base_path, page.content.digest)
 
 
 def _step(
-    page: Remote, path: str, place: str, old: Synced | None, found: str | None, force: bool
+    page: Remote, path: str, base_path: str, old: Synced | None, found: str | None, force: bool
 ) -> Step | str:
     """Return the step for one page, or a text that says what prevents it.
 
@@ -93,7 +98,7 @@ def _step(
     data = page_file.render(fields, content.body).encode()
     synced = Synced(
         path=path,
-        place=place,
+        base_path=base_path,
         title=content.title,
         version=page.version,
         file=digest_of(data),
@@ -130,10 +135,10 @@ def _digest(root: Path, path: str) -> str | None:
     return digest_of(file.read_bytes()) if file.exists() else None
 
 
-def _placed(pages: Mapping[str, Remote], state: State) -> Iterator[tuple[Remote, str, str]]:
-    """Yield each page outside the trash with its path and place, parents first.
+def _with_paths(pages: Mapping[str, Remote], state: State) -> Iterator[tuple[Remote, str, str]]:
+    """Yield each page outside the trash with its path and base path, parents first.
 
-    The place is the path without a suffix. A page keeps both unless it, or a page above it, was
+    The base path is the path without a suffix. A page keeps both unless it, or a page above it, was
     renamed or moved. If a new name is taken, the page's id is added to it.
     """
     live = {id: page for id, page in pages.items() if not page.trashed}
@@ -148,20 +153,22 @@ def _placed(pages: Mapping[str, Remote], state: State) -> Iterator[tuple[Remote,
             for page in below[parent]
             if (old := state.pages.get(page.id)) is not None
             and old.title == page.content.title
-            and old.place.rpartition("/")[0] == folder.removesuffix("/")
+            and old.base_path.rpartition("/")[0] == folder.removesuffix("/")
         }
         # Names are compared as a file system that ignores case and accents does.
-        taken |= {names.canonical(name) for old in kept.values() for name in (old.path, old.place)}
+        taken |= {
+            names.canonical(name) for old in kept.values() for name in (old.path, old.base_path)
+        }
         for page in below[parent]:
             if page.id in kept:
-                place = kept[page.id].place
-                path = kept[page.id].path if kept[page.id].file else f"{place}.md"
+                base_path = kept[page.id].base_path
+                path = kept[page.id].path if kept[page.id].file else f"{base_path}.md"
                 taken.add(names.canonical(path))
             else:
-                place = folder + stem_for(page.content.title)
-                if taken & {names.canonical(place), names.canonical(f"{place}.md")}:
-                    place += f" ({page.id})"
-                path = f"{place}.md"
-                taken |= {names.canonical(place), names.canonical(path)}
-            to_visit.append((page.id, f"{place}/"))
-            yield page, path, place
+                base_path = folder + stem_for(page.content.title)
+                if taken & {names.canonical(base_path), names.canonical(f"{base_path}.md")}:
+                    base_path += f" ({page.id})"
+                path = f"{base_path}.md"
+                taken |= {names.canonical(base_path), names.canonical(path)}
+            to_visit.append((page.id, f"{base_path}/"))
+            yield page, path, base_path
