@@ -61,9 +61,8 @@ async def read(
     base = await forge.tip(landing.base)
     red = [job for job in jobs if job.state == "red"]
     base_jobs = await forge.base_jobs(base) if red or not jobs else []
-    goes_back = (
-        _has_failed_anew(jobs, base_jobs) and landing.state in _AWAITS_CI and not found.is_draft
-    )
+    awaits_ci = landing.state in _AWAITS_CI and not found.is_draft
+    goes_back = awaits_ci and _has_failed_anew(jobs, base_jobs)
     logs = [await _log(forge, job, found.head) for job in red[:MAX_LOGS] if goes_back]
     names = own_names(host.company(), landing.seat, await forge.me()) if reviews else ()
     ahead = await ordering.ahead_of(forge.api.skew, subjects, Links(host.store))
@@ -77,10 +76,8 @@ async def read(
     consent = await consent_from(holds.reads, landing)
     if (spec := host.company().workspaces.get(landing.seat)) is None:
         raise Stale("the seat's `workspace` was changed")
-    now, settings = host.clock.now(), settings_of(spec)
-    is_checked = landing.check and retries.still_holds(
-        landing.check, landing.head, base, settings, now
-    )
+    now, settings, check = host.clock.now(), settings_of(spec), landing.check
+    is_checked = check and retries.still_holds(check, landing.head, base, settings, now)
     has_mender = can_mend(host.company(), landing.seat) and not landing.is_nodes_revert
     seen = PullSnapshot(
         at=now,
@@ -97,7 +94,7 @@ async def read(
         doubt=doubt,
         consent=consent,
         retries=spec.check_retries if has_mender else 0,
-        has_new_settings=landing.check is not None and landing.check.settings != settings,
+        has_new_settings=check is not None and check.settings != settings,
         bots=bots,
         approvals=await _approvals(people, landing, verdicts),
         required_approvals=protection.required_approvals,
@@ -105,9 +102,8 @@ async def read(
         is_rebased=is_rebased,
         left_queue=left_queue,
     )
-    approvals = [
-        replace(one, person=people.author(one.by).name) for one in verdicts if one.approves
-    ]
+    approving = (one for one in verdicts if one.approves)
+    approvals = [replace(one, person=people.author(one.by).name) for one in approving]
     return ordering.with_reviews(seen, approvals, names, ahead)
 
 
