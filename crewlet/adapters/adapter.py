@@ -153,11 +153,11 @@ async def _without_answer(run: FrameworkRun, ending: NoAnswer) -> Outcome:
         run.phase.fail("broken", ending.reason)
         return Nak(ending.reason)
     run.phase.fail("no_reply", ending.reason)
-    if ending.kind == "slip":  # the model gave an unusable answer, and may do better next time
-        slips = await run.slipped(ending.reason)
-        # Give up at every FEW_ATTEMPTS-th slip, and not from then on. A replay of the dead letter
-        # goes on with the same log and its count, and must get as many attempts.
-        if slips % FEW_ATTEMPTS or has_own_attempts(run.turn):
+    if ending.kind == "mistake":  # the model gave an unusable answer, and may do better next time
+        mistakes = await run.log_mistake(ending.reason)
+        # Give up at every FEW_ATTEMPTS-th mistake, and not from then on. A replay of the dead
+        # letter goes on with the same log and its count, and must get as many attempts.
+        if mistakes % FEW_ATTEMPTS or has_own_attempts(run.turn):
             return Nak(ending.reason)
     state_of(run.turn).guard = "max_iter"
     if ending.kind == "limit" and run.session.wrote:

@@ -7,14 +7,14 @@ from crewlet.agents.models.answers.finish import broken_off, finish_of, fix_for
 from crewlet.agents.models.ending import Ending
 from crewlet.turns.contract.outcomes import raised
 
-type Kind = Literal["blocked", "declined", "limit", "slip", "broken"]
+type Kind = Literal["blocked", "declined", "limit", "mistake", "broken"]
 """Why a run has ended without an answer.
 
 - `blocked`: a guardrail has tripped. It is not retried, because the guardrail might then let it
   pass.
 - `declined`: the model or its provider has refused. It is not retried.
 - `limit`: the run has reached one of its limits. It is not retried.
-- `slip`: the model has made a mistake, such as an invalid call. It is retried.
+- `mistake`: the model has erred, as with an invalid call. It is retried.
 - `broken`: the answer broke off. It is retried.
 """
 
@@ -47,7 +47,7 @@ def check_answer(reason: str | None, *, has_calls: bool) -> None:
         case "declined" if has_calls:
             raise declined(reason)
         case "cut" if has_calls:  # LangChain would complete the JSON and make the call
-            raise NoAnswer("slip", CUT_CALL)
+            raise NoAnswer("mistake", CUT_CALL)
         case "whole" | "cut" | "declined":
             return
         case _:
@@ -62,7 +62,7 @@ def check_last(reason: str | None, request: Ending | None = None) -> None:
         case "declined":
             raise declined(reason, request)
         case "cut":
-            raise NoAnswer("slip", CUT, request)
+            raise NoAnswer("mistake", CUT, request)
         case "whole":
             return
         case _:

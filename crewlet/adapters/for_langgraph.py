@@ -36,9 +36,9 @@ _ENDINGS: Final[Mapping[str, Kind]] = {
     "GraphRecursionError": "limit",
     "ModelCallLimitExceededError": "limit",
     "ToolCallLimitExceededError": "limit",
-    "StructuredOutputError": "slip",
-    "OutputParserException": "slip",
-    "LengthFinishReasonError": "slip",
+    "StructuredOutputError": "mistake",
+    "OutputParserException": "mistake",
+    "LengthFinishReasonError": "mistake",
 }
 """What each exception, by class name, means for the turn."""
 
@@ -103,7 +103,7 @@ class LangGraph(Adapter):
         if state.get("structured_response") is None and (last := reporter.source_of(answer)):
             check_last(_finish_reason(last, run))
             if last.invalid_tool_calls:
-                raise NoAnswer("slip", CUT_CALL)
+                raise NoAnswer("mistake", CUT_CALL)
         return state.get("structured_response", answer)
 
     def ending_of(self, error: Exception) -> NoAnswer | None:

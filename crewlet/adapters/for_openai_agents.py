@@ -44,7 +44,7 @@ _ENDINGS: Final[Mapping[str, Kind]] = {
     "ToolOutputGuardrailTripwireTriggered": "blocked",
     "ModelRefusalError": "declined",
     "MaxTurnsExceeded": "limit",
-    "ModelBehaviorError": "slip",
+    "ModelBehaviorError": "mistake",
 }
 """What each of the SDK's exceptions, by class name, means for the turn."""
 
@@ -103,7 +103,7 @@ class OpenAiAgents(Adapter):
             raise SeatBlocked(reason, fix="put the tool on a tool server, under `approve`")
         await _log_results(run, result.to_input_list())
         if reporter.is_cut and isinstance(result.final_output, str):  # parsed output is complete
-            raise NoAnswer("slip", CUT)
+            raise NoAnswer("mistake", CUT)
         return result.final_output
 
     def ending_of(self, error: Exception) -> NoAnswer | None:
@@ -111,7 +111,7 @@ class OpenAiAgents(Adapter):
         if isinstance(error, ModelBehaviorError):
             text = str(error)
             if "reason='max_output_tokens'" in text or "reason='length'" in text:
-                return NoAnswer("slip", CUT)
+                return NoAnswer("mistake", CUT)
             if "reason='content_filter'" in text:
                 return NoAnswer("declined", text)
             if "terminal event" in text or "has no choices" in text:

@@ -29,7 +29,7 @@ _KEY = "request"
 _ENDINGS: Final[Mapping[str, Kind | None]] = {
     "ContentFilterError": "declined",
     "UsageLimitExceeded": "limit",
-    "UnexpectedModelBehavior": "slip",
+    "UnexpectedModelBehavior": "mistake",
     "ModelAPIError": None,  # a bad response has this class too, and a retry may succeed
     "RunCancelled": "limit",
     "RunTimedOut": None,

@@ -44,14 +44,14 @@ INTERRUPTED: Final = (
 )
 NOT_YET: Final = "Not called yet: the turn waits."
 STEP_DONE: Final = "That was one step of this turn. Now do your own part, as your instructions say."
-SLIPPED: Final = "The run ended with this error, and now goes on."
+AFTER_MISTAKE: Final = "The run ended with this error, and now goes on."
 OTHER_CALLS: Final = "A call that the error does not explain may have taken effect."
 
 STEP: Final = "step"
 """The mark of an answer with calls. It has the `step_scope` in which they were chosen."""
 
-SLIPS: Final = "slips"
-"""The log's key for the count of a turn's *slips*: errors after which the run is tried again.
+MISTAKES: Final = "slips"
+"""The log's key for the count of the model's mistakes in a turn, after which it is tried again.
 
 The value is the position at which the turn starts and the count, such as `42 2`."""
 
@@ -135,18 +135,18 @@ class FrameworkRun:
         if self._log.messages[-1]["role"] == "assistant":
             await self._log.append(hint(prompt.GO_ON), with_next=True)
 
-    async def slipped(self, reason: str) -> int:
-        """Log the error for the next attempt, and return the number of this turn's slips."""
-        text = f"{SLIPPED}\n{prompt.fenced(reason)}"
+    async def log_mistake(self, reason: str) -> int:
+        """Log the error for the next attempt, and return the number of this turn's mistakes."""
+        text = f"{AFTER_MISTAKE}\n{prompt.fenced(reason)}"
         calls = [call for call in self._log.open_calls() if not self._is_of_the_seat(call)]
         for call in calls:
             await self._log.append(tool_message(call, f"{text}\n{OTHER_CALLS}", failed=True))
         if not calls:
             await self._log.append(hint(text), with_next=True)
-        start, _, count = self._log.note(SLIPS).partition(" ")
-        slips = int(count) + 1 if start == str(self._log.start) else 1
-        await self._log.set_note(SLIPS, f"{self._log.start} {slips}")
-        return slips
+        start, _, count = self._log.note(MISTAKES).partition(" ")
+        mistakes = int(count) + 1 if start == str(self._log.start) else 1
+        await self._log.set_note(MISTAKES, f"{self._log.start} {mistakes}")
+        return mistakes
 
     def _is_of_the_seat(self, call: Call) -> bool:
         return call.name in (READ_MORE.name, *self.session.tool_names)

@@ -46,7 +46,7 @@ log = structlog.get_logger(__name__)
 
 @dataclass
 class Chore:
-    """Background work that is done in *rounds*, each one call of `round`.
+    """Background work that calls `round` again and again.
 
     `every_s` is the wait between two rounds, or a function that returns it. With None, only `wake`
     begins the next round.

@@ -64,7 +64,7 @@ def step_doubt(cron: str) -> str:
     A step only picks values of its field. It does not count on into the next hour, day or year.
     """
     for index, (field, words) in enumerate(zip(cron.split(), _STEPS, strict=True)):
-        name, size, units, period, place = words
+        name, size, units, period, word = words
         for term in field.split(","):
             span, _, step = term.partition("/")
             if not step or int(step) in (1, size) or span[0] in "Ll":
@@ -73,9 +73,9 @@ def step_doubt(cron: str) -> str:
             alone = " ".join(term if at == index else "*" for at in range(len(_STEPS)))
             picked = sorted(map(str, getattr(CronSim(alone, datetime(2024, 1, 1)), name)), key=int)
             if len(picked) == 1:
-                when = f"{period}, {place} {picked[0]}"
+                when = f"{period}, {word} {picked[0]}"
             elif span == "*" and index < 2 and 2 * int(step) > size:  # `*/45`: minutes 0 and 45
-                when = f"{place}s {' and '.join(picked)}"
+                when = f"{word}s {' and '.join(picked)}"
             else:
                 continue
             return f"does not mean every {step} {units}: the step `{term}` fires {when}"

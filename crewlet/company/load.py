@@ -12,11 +12,11 @@ import crewlet.company.env_file as env_file
 from crewlet.company.keys import COMPANY_SECTIONS
 from crewlet.company.model import FIELDS, Company
 from crewlet.company.node_file import NODE_SECTIONS
-from crewlet.company.problems import FileRefused, Mark, Problem, Report
+from crewlet.company.problems import FileRefused, Location, Problem, Report
 from crewlet.company.reader import SectionReader, SectionValues
 from crewlet.company.references import Reference, references
 from crewlet.company.sections.directory import Directory
-from crewlet.company.sections.seats import build_units, place_roles
+from crewlet.company.sections.seats import assign_units, build_units
 from crewlet.company.yaml import (
     LIBYAML_ABOVE,
     Table,
@@ -101,7 +101,7 @@ def _parse(source: str | bytes, report: Report, env: Mapping[str, str]) -> Compa
         return CompanyFile(None, report)
     if _is_node_file(table):
         way = "give it with `--node`, as in `crewlet up COMPANY.yaml --node NODE.yaml`"
-        report.add(Mark(), "", f"this is a node file, not a company file: {way}")
+        report.add(Location(), "", f"this is a node file, not a company file: {way}")
         return CompanyFile(None, report)
     record = SectionReader(COMPANY_SECTIONS, env, report, _app_names(table)).record(
         table, "company"
@@ -143,9 +143,11 @@ def _collector_paused() -> Iterator[None]:
 def _build(record: SectionValues, directory: Directory) -> Company:
     """Build a company from the readable values. It is valid only if the report has no errors."""
     report = directory.report
-    place_roles(record, record.line("name"), directory)
+    assign_units(record, record.line("name"), directory)
     if not directory.placed and not report:
-        report.add(record.mark, "", "the company has no roles; write `roles:` here or in a unit")
+        report.add(
+            record.location, "", "the company has no roles; write `roles:` here or in a unit"
+        )
     directory.units = build_units(record, directory)
     fields = {name: one.read(record, directory) for name, one in FIELDS.items()}
     return record.onto(Company(name=""), **fields)

@@ -17,7 +17,7 @@ from actors.machines.timing import LONGEST_TTL_S, Timing, scaled
 from crewlet.broker import settings as stream
 from crewlet.broker.settings import LEAF_SECRET_VARIABLE, SECRET_VARIABLE, StreamSettings
 from crewlet.company.key import Key, Section
-from crewlet.company.problems import FileRefused, Mark, Problem, Report, shown
+from crewlet.company.problems import FileRefused, Location, Problem, Report, shown
 from crewlet.company.reader import SectionReader, SectionValues, is_filter
 from crewlet.company.sign_in import (
     SIGN_IN_KEYS,
@@ -418,7 +418,9 @@ def read_node_settings(
     if (table := read_yaml(source, report, may_be_empty=True)) is not None:
         written = {key.text for key, _ in table.entries}
         if "name" in written and written & {"roles", "units"}:
-            report.add(Mark(), "", "this is a company file, not a node file: leave out `--node`")
+            report.add(
+                Location(), "", "this is a company file, not a node file: leave out `--node`"
+            )
             return None
         record = SectionReader(NODE_SECTIONS, env, report).record(table, "node file")
         settings = _settings(record, env, report)
@@ -429,7 +431,7 @@ def read_node_settings(
 def _settings(record: SectionValues, env: Mapping[str, str], report: Report) -> NodeSettings:
     """Build the settings from the file's values, and report those that do not fit together."""
     api = record.block("api")
-    node = record.record("node") or SectionValues(Mark(), "")
+    node = record.record("node") or SectionValues(Location(), "")
     broker = _stream(record, node.lines("roles"), env, report)
     node_id = _written_id(node, env, report)
     if _is_clustered(broker) and not node_id:
@@ -492,7 +494,7 @@ def _stream(
         _check_roles(settings, roles)
         return stream.checked(settings)
     except ConfigError as error:
-        report.add((block or record).mark, "stream", str(error))
+        report.add((block or record).location, "stream", str(error))
     return settings
 
 
@@ -543,8 +545,8 @@ def _lease(record: SectionValues, report: Report) -> Timing:
     try:
         return scaled(given.get("ttl_s"), given.get("renew_s"), given.get("margin_s"))
     except ValueError as error:
-        if all(word in block.values for word in block.marks):  # else already reported
-            report.add(block.mark, block.path, str(error))
+        if all(word in block.values for word in block.locations):  # else already reported
+            report.add(block.location, block.path, str(error))
         return Timing()
 
 
@@ -564,7 +566,7 @@ def _written_id(node: SectionValues, env: Mapping[str, str], report: Report) -> 
     name = env.get(NODE_ID_VARIABLE, "")
     if name and not is_handle(name):
         report.add(
-            node.mark,
+            node.location,
             "node.id",
             f"{shown(name)} in {NODE_ID_VARIABLE} is not a valid node id: {_ID_RULE}",
         )

@@ -17,7 +17,7 @@ MAX_PROBLEMS: Final = 100
 """Maximum number of problems listed per file. A longer list usually has one common cause."""
 
 
-class Mark(Struct, frozen=True, order=True):
+class Location(Struct, frozen=True, order=True):
     """A position in a file, counted from 1. Line 0 means the whole file."""
 
     line: int = 0
@@ -38,9 +38,9 @@ class Problem(Struct, frozen=True, kw_only=True):
     severity: Severity = "error"
 
     def __str__(self) -> str:
-        place = f"{self.file}:{self.line}:{self.column}" if self.line else self.file
+        where = f"{self.file}:{self.line}:{self.column}" if self.line else self.file
         label = "warning" if self.severity == "warning" else ""
-        return ": ".join(part for part in (place, label, self.path, self.message) if part)
+        return ": ".join(part for part in (where, label, self.path, self.message) if part)
 
 
 class FileRefused(ConfigError):
@@ -68,18 +68,18 @@ class Report:
         self._errors: dict[Problem, None] = {}
         self._warnings: dict[Problem, None] = {}
 
-    def add(self, mark: Mark, path: str, message: str) -> None:
+    def add(self, location: Location, path: str, message: str) -> None:
         """Record an error."""
-        self._errors[self._problem(mark, path, message, "error")] = None
+        self._errors[self._problem(location, path, message, "error")] = None
 
-    def add_unless_stored(self, mark: Mark, path: str, message: str) -> None:
+    def add_unless_stored(self, location: Location, path: str, message: str) -> None:
         """Record that a key is missing. A revision opens, and fails only where it needs it."""
         if not self.is_stored:
-            self.add(mark, path, message)
+            self.add(location, path, message)
 
-    def warn(self, mark: Mark, path: str, message: str) -> None:
+    def warn(self, location: Location, path: str, message: str) -> None:
         """Record a warning."""
-        self._warnings[self._problem(mark, path, message, "warning")] = None
+        self._warnings[self._problem(location, path, message, "warning")] = None
 
     def clear(self) -> None:
         """Drop all findings, because their common cause was found."""
@@ -112,11 +112,11 @@ class Report:
         """Return the line and column of each error."""
         return {(each.line, each.column) for each in self._errors}
 
-    def _problem(self, mark: Mark, path: str, message: str, severity: Severity) -> Problem:
+    def _problem(self, location: Location, path: str, message: str, severity: Severity) -> Problem:
         return Problem(
             file=self.file,
-            line=mark.line,
-            column=mark.column,
+            line=location.line,
+            column=location.column,
             path=path,
             message=message,
             severity=severity,
@@ -127,7 +127,7 @@ class Report:
         more = len(found) - MAX_PROBLEMS
         if more <= 0:
             return found
-        rest = self._problem(Mark(), "", f"and {more} more; fix these first", found[0].severity)
+        rest = self._problem(Location(), "", f"and {more} more; fix these first", found[0].severity)
         return [*found[:MAX_PROBLEMS], rest]
 
     def __bool__(self) -> bool:

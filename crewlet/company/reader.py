@@ -20,7 +20,7 @@ from crewlet.company.environment import (
     referenced,
 )
 from crewlet.company.key import Key, Section
-from crewlet.company.problems import Mark, Report, nearest, shown
+from crewlet.company.problems import Location, Report, nearest, shown
 from crewlet.company.secret import Masked, Secret
 from crewlet.company.yaml import Items, Node, Table, Text
 
@@ -44,21 +44,22 @@ class SectionValues:
 
     The getters (`line`, `number`, `record` and so on) return an empty value or the default for a
     key that is missing or invalid.
-    - `mark`, `path`: where the mapping is, as a position in the file and as in `roles[0].contact`.
+    - `location`, `path`: where the mapping is, as a position in the file and as in
+      `roles[0].contact`.
     - `table`: the name of the section that defines its keys, such as `role`.
-    - `marks`: the position of each key's value, even of an invalid one.
+    - `locations`: the position of each key's value, even of an invalid one.
     - `typed`: each scalar value as written, before variables are expanded.
     - `texts`: the keys of the shape `text`.
     - `removed`: whether the file gives `none` in place of this named table.
     - `variables`: for a key of the shape `mapping`, the environment variables that its values use.
     """
 
-    def __init__(self, mark: Mark, path: str, table: str = "") -> None:
-        self.mark = mark
+    def __init__(self, location: Location, path: str, table: str = "") -> None:
+        self.location = location
         self.path = path
         self.table = table
         self.values: dict[str, object] = {}
-        self.marks: dict[str, Mark] = {}
+        self.locations: dict[str, Location] = {}
         self.typed: dict[str, str] = {}
         self.texts: set[str] = set()
         self.removed = False
@@ -66,7 +67,7 @@ class SectionValues:
 
     def has(self, key: str) -> bool:
         """Whether the key is in the file, even if its value is invalid."""
-        return key in self.marks
+        return key in self.locations
 
     def line(self, key: str) -> str:
         value = self.values.get(key, "")
@@ -97,7 +98,7 @@ class SectionValues:
 
     def block(self, key: str) -> SectionValues:
         """Like `record`, but a missing table is an empty one."""
-        return self.record(key) or SectionValues(self.mark, self.path)
+        return self.record(key) or SectionValues(self.location, self.path)
 
     def records(self, key: str) -> list[SectionValues]:
         value = self.values.get(key)
@@ -120,9 +121,9 @@ class SectionValues:
         }
         return structs.replace(defaults, **stated | fields)
 
-    def at(self, key: str) -> tuple[Mark, str]:
+    def at(self, key: str) -> tuple[Location, str]:
         """Return the position and path of a key's value; the mapping's position if missing."""
-        return self.marks.get(key, self.mark), joined(self.path, key)
+        return self.locations.get(key, self.location), joined(self.path, key)
 
     def written(self, key: str) -> str:
         """Return the value as typed, quoted for a message. Variables are not expanded."""
@@ -154,14 +155,14 @@ class SectionReader:
         `path` locates the table in messages, as in `roles[0]`.
         """
         keys = self._sections[section]
-        record = SectionValues(table.mark, path, section)
+        record = SectionValues(table.location, path, section)
         for word, node in table.entries:
             name = _canonical(word.text, keys)
             if name is None:
                 self._unknown(word, section, path)
             elif record.has(name):
                 self._report.add(
-                    word.mark,
+                    word.location,
                     joined(path, word.text),
                     f"this is another spelling of {name!r}, which is also given; keep one",
                 )
@@ -170,7 +171,7 @@ class SectionReader:
         for name, key in keys.items():
             if key.required and not record.has(name):
                 self._report.add(
-                    table.mark, path, f"the key {name!r} is missing" + _example(name, key)
+                    table.location, path, f"the key {name!r} is missing" + _example(name, key)
                 )
         return record
 
@@ -184,12 +185,14 @@ class SectionReader:
         elif has_reference(word.text):
             hint = "; variables are expanded only in values, not in keys"
         self._report.add(
-            word.mark, joined(path, _segment(word.text)), f"unknown key {shown(word.text)}{hint}"
+            word.location,
+            joined(path, _segment(word.text)),
+            f"unknown key {shown(word.text)}{hint}",
         )
 
     def _entry(self, record: SectionValues, name: str, key: Key, node: Node) -> None:
         """Store one key's position in `record`, and its value if that is valid."""
-        record.marks[name] = node.mark
+        record.locations[name] = node.location
         path = joined(record.path, name)
         if isinstance(node, Text):
             node = node if key.shape == "text" else _trimmed(node)
@@ -219,7 +222,7 @@ class SectionReader:
                 return self._named(node, key, path)
             case "lines", Items():
                 items = tuple(map(_trimmed, node.items))
-                return self._lines(Items(items, node.mark), path, key.choices)
+                return self._lines(Items(items, node.location), path, key.choices)
             case "lines", Text() if key.instead and node.text == key.instead:
                 return (key.instead,)
             case "command", Items():
@@ -232,7 +235,9 @@ class SectionReader:
             case shape, Text() if shape not in _CONTAINERS:
                 return self._scalar(node, key, path)
         hint = self._slip(node, key) or self._form(key, path.rpartition(".")[2])
-        self._report.add(node.mark, path, f"{_wanted(key)} is needed here, not {_kind(node)}{hint}")
+        self._report.add(
+            node.location, path, f"{_wanted(key)} is needed here, not {_kind(node)}{hint}"
+        )
         return None
 
     def _slip(self, node: Node, key: Key) -> str:
@@ -279,7 +284,9 @@ class SectionReader:
             else:
                 hint = self._slip(item, key) or self._form(key, "")
                 self._report.add(
-                    item.mark, inner, f"a mapping of keys is needed here, not {_kind(item)}{hint}"
+                    item.location,
+                    inner,
+                    f"a mapping of keys is needed here, not {_kind(item)}{hint}",
                 )
         return records
 
@@ -289,7 +296,7 @@ class SectionReader:
             inner = joined(path, _segment(word.text))
             if _NAME.fullmatch(word.text) is None:
                 self._report.add(
-                    word.mark,
+                    word.location,
                     inner,
                     f"{shown(word.text)} is not a valid name: "
                     "use lower-case letters, digits, '-' and '_'",
@@ -297,19 +304,21 @@ class SectionReader:
             elif isinstance(item, Table):
                 named[word.text] = self.record(item, key.of, inner)
             elif key.removable and isinstance(item, Text) and item.text == "none":
-                named[word.text] = SectionValues(item.mark, inner)
+                named[word.text] = SectionValues(item.location, inner)
                 named[word.text].removed = True
             elif key.removable:
                 wanted = "a mapping of keys or `none`"
-                self._report.add(item.mark, inner, f"{wanted} is needed here, not {_kind(item)}")
+                self._report.add(
+                    item.location, inner, f"{wanted} is needed here, not {_kind(item)}"
+                )
             else:
                 self._report.add(
-                    item.mark, inner, f"a mapping of keys is needed here, not {_kind(item)}"
+                    item.location, inner, f"a mapping of keys is needed here, not {_kind(item)}"
                 )
         return named
 
     def _mapping(self, node: Table, item: Key, path: str) -> SectionValues:
-        record = SectionValues(node.mark, path)
+        record = SectionValues(node.location, path)
         for word, value in node.entries:
             self._entry(record, word.text, item, value)
         names = (name for text in record.typed.values() for name in referenced(text))
@@ -330,7 +339,7 @@ class SectionReader:
             inner = joined(path, _segment(word.text))
             if not is_filter(word.text):
                 self._report.add(
-                    word.mark,
+                    word.location,
                     inner,
                     f"{shown(word.text)} is not a valid name: "
                     "use lower-case letters, digits and '_'",
@@ -344,15 +353,15 @@ class SectionReader:
         path = joined(record.path, name)
         self._warn_of_typing(node, path)
         if fault := _unset(node):
-            self._report.add(node.mark, path, fault)
+            self._report.add(node.location, path, fault)
             return
         try:
             words = shlex.split(node.text)
         except ValueError:
-            self._report.add(node.mark, path, "the command has an unclosed quote; write a list")
+            self._report.add(node.location, path, "the command has an unclosed quote; write a list")
             return
-        items = tuple(Text(word, False, node.mark) for word in words)
-        if (value := self._value(Items(items, node.mark), key, path)) is not None:
+        items = tuple(Text(word, False, node.location) for word in words)
+        if (value := self._value(Items(items, node.location), key, path)) is not None:
             record.values[name] = value
 
     def _scalar(self, node: Text, key: Key, path: str) -> object | None:
@@ -363,7 +372,7 @@ class SectionReader:
             and not node.text.isascii()
             and (doubt := typos.name_doubt(node.text))
         ):
-            self._report.warn(node.mark, path, doubt)
+            self._report.warn(node.location, path, doubt)
         fault = _unset(node)
         if not fault:
             try:
@@ -377,11 +386,11 @@ class SectionReader:
             else:
                 converted = _converted(value, node, key)
                 if doubt := _doubt(converted, value, node, key):
-                    self._report.warn(node.mark, path, doubt)
+                    self._report.warn(node.location, path, doubt)
                 if not isinstance(converted, _Fault):
                     return converted
                 fault = converted.message
-        self._report.add(node.mark, path, fault)
+        self._report.add(node.location, path, fault)
         return None
 
     def _warn_of_typing(self, node: Text, path: str, *, free: bool = True) -> None:
@@ -391,9 +400,9 @@ class SectionReader:
         of the value.
         """
         if node.cut and free:
-            self._report.warn(node.mark, path, typos.CUT)
+            self._report.warn(node.location, path, typos.CUT)
         if node.plain and not node.text.isascii() and (doubt := typos.text_doubt(node.text)):
-            self._report.warn(node.mark, path, doubt)
+            self._report.warn(node.location, path, doubt)
 
 
 def _trimmed[N: Node](node: N) -> N | Text:

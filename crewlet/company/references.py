@@ -8,7 +8,7 @@ from typing import Final, Literal
 
 from msgspec import Struct
 
-from crewlet.company.problems import Mark
+from crewlet.company.problems import Location
 from crewlet.company.reader import SectionValues
 from crewlet.company.sections.directory import Directory
 from crewlet.company.sections.models import OWN_CLIENT, provider_of
@@ -26,7 +26,7 @@ class Reference(Struct, frozen=True):
 
     kind: Literal["python", "command", "lookup", "provider", "nothing"]
     words: tuple[str, ...]
-    mark: Mark
+    location: Location
     path: str
     seats: tuple[str, ...] = ()
 
@@ -59,7 +59,7 @@ def _handlers(company: SectionValues, directory: Directory) -> Iterator[Referenc
         elif company.record("handler") is not None:
             inheriting.append(seat.handle)
         elif not directory.report:  # an error may have hidden the handler
-            yield Reference("nothing", (), role.mark, role.path, (seat.handle,))
+            yield Reference("nothing", (), role.location, role.path, (seat.handle,))
     if inheriting:
         yield from _handler(company, tuple(inheriting))
 

@@ -9,7 +9,7 @@ import unicodedata
 from collections.abc import Iterator
 from typing import Final
 
-from crewlet.company.problems import Mark
+from crewlet.company.problems import Location
 
 DASH: Final = "; put a space after the '-' of a list entry"
 COLON: Final = "; put a space after the ':' of a key"
@@ -60,7 +60,7 @@ _START_OF_LINE: Final = (
 """Mistakes that are recognised after a line's indentation and list dashes."""
 
 
-def explain(text: str, problem: str, at: Mark, context: Mark) -> tuple[Mark, str]:
+def explain(text: str, problem: str, at: Location, context: Location) -> tuple[Location, str]:
     """Return the position and message for a parser's error.
 
     `at` is where the parser gave up, and `context` is where the unfinished construct began.
@@ -68,11 +68,13 @@ def explain(text: str, problem: str, at: Mark, context: Mark) -> tuple[Mark, str
     if "'\\t'" in problem:
         return at, "YAML allows only spaces here, not a tab"
     lines = {number: line for number, line in _structure(text) if number <= at.line}
-    mark, cause = _cause(lines, problem, at, context)
-    return mark, f"invalid YAML: {cause}"
+    location, cause = _cause(lines, problem, at, context)
+    return location, f"invalid YAML: {cause}"
 
 
-def _cause(lines: dict[int, str], problem: str, at: Mark, context: Mark) -> tuple[Mark, str]:
+def _cause(
+    lines: dict[int, str], problem: str, at: Location, context: Location
+) -> tuple[Location, str]:
     """Return the position and description of the likeliest mistake.
 
     `lines` has the file's lines by number, up to the one where the parser gave up. `problem` is
@@ -104,19 +106,19 @@ def _cause(lines: dict[int, str], problem: str, at: Mark, context: Mark) -> tupl
     return _open_quote(lines, at) or _bad_value(line, problem, at)
 
 
-def _bad_start(number: int, line: str) -> tuple[Mark, str] | None:
+def _bad_start(number: int, line: str) -> tuple[Location, str] | None:
     """Return the mistake with which a line starts (see `_START_OF_LINE`), or None."""
     start = _content(line)
     for pattern, message in _START_OF_LINE:
         if re.match(pattern, line[start:]):
-            return Mark(number, start + 1), message
+            return Location(number, start + 1), message
     return None
 
 
-def _in_brackets(line: str, at: Mark, context: Mark) -> tuple[Mark, str]:
+def _in_brackets(line: str, at: Location, context: Location) -> tuple[Location, str]:
     """Explain an error inside `{ }` or `[ ]`, whose opening bracket is at `context`."""
     if line[: at.column].endswith("${"):
-        return Mark(at.line, at.column - 1), (
+        return Location(at.line, at.column - 1), (
             'a value with a variable needs quotes inside { } or [ ]: write "${NAME}"'
         )
     if at.line > context.line:
@@ -127,7 +129,7 @@ def _in_brackets(line: str, at: Mark, context: Mark) -> tuple[Mark, str]:
     )
 
 
-def _misaligned(lines: dict[int, str], at: Mark) -> str:
+def _misaligned(lines: dict[int, str], at: Location) -> str:
     """Describe a line whose indentation fits no block, and name the nearest column that does."""
     indent = at.column - 1
     if lines[at.line].lstrip().startswith("- "):
@@ -141,25 +143,25 @@ def _misaligned(lines: dict[int, str], at: Mark) -> str:
     return f"the indentation of this line fits no block above it{hint}"
 
 
-def _runs_on(above: str, before: int, line: str, number: int) -> tuple[Mark, str]:
+def _runs_on(above: str, before: int, line: str, number: int) -> tuple[Location, str]:
     """Explain a key that the parser read as the continuation of the text above it.
 
     `above` is that text's line and `before` its number. `line` and `number` are the key's.
     """
     start = _content(above)
     if re.fullmatch(_KEY, above[start:].rstrip()):
-        return Mark(before, len(above.rstrip()) + 1), "a ':' is missing after this key"
+        return Location(before, len(above.rstrip()) + 1), "a ':' is missing after this key"
     if ":" not in above and _indent(line) <= start:
-        return Mark(before, start + 1), (
+        return Location(before, start + 1), (
             "this line has no `key: `; add the ':', or start the line with '#' if it is a comment"
         )
-    return Mark(number, _indent(line) + 1), (
+    return Location(number, _indent(line) + 1), (
         f"the indentation makes this line a part of the value above it; start a key in column "
         f"{start + 1}, or quote a value that contains ': '"
     )
 
 
-def _open_quote(lines: dict[int, str], at: Mark) -> tuple[Mark, str] | None:
+def _open_quote(lines: dict[int, str], at: Location) -> tuple[Location, str] | None:
     """Find an earlier quote that runs on until a quote on the parser's line."""
     for number in sorted((each for each in lines if each < at.line), reverse=True):
         start = _value_start(lines[number])
@@ -167,17 +169,17 @@ def _open_quote(lines: dict[int, str], at: Mark) -> tuple[Mark, str] | None:
         if value.startswith(("'", '"')):
             closed = value[0] in value[1:] or value[0] not in lines.get(at.line, "")[: at.column]
             message = "the quote that opens here is not closed"
-            return None if closed else (Mark(number, start + 1), message)
+            return None if closed else (Location(number, start + 1), message)
     return None
 
 
-def _bad_value(line: str, problem: str, at: Mark) -> tuple[Mark, str]:
+def _bad_value(line: str, problem: str, at: Location) -> tuple[Location, str]:
     """Explain a value that needs quotes or has the wrong ones. Otherwise keep PyYAML's message."""
     start = _value_start(line)
     first = line[start : start + 1]
-    mark = Mark(at.line, start + 1)
+    location = Location(at.line, start + 1)
     if "alphabetic or numeric" in problem and "*" in line[: at.column]:
-        return Mark(at.line, line.rindex("*", 0, at.column) + 1), (
+        return Location(at.line, line.rindex("*", 0, at.column) + 1), (
             "a value that starts with '*' needs quotes, as in `cron: \"*/5 * * * *\"`"
         )
     if first == "'" and line.count("'") > 2:
@@ -185,11 +187,11 @@ def _bad_value(line: str, problem: str, at: Mark) -> tuple[Mark, str]:
     if first in ("'", '"'):
         return at, "the text goes on after its closing quote; put other quotes around all of it"
     if first and first in _OPENING:
-        return mark, _CURLY
+        return location, _CURLY
     if advice := bracket(line, start):
-        return mark, advice
+        return location, advice
     if first and first in "@`%&>|-?,[" and "mapping values" not in problem:
-        return mark, f"a value that starts with {first!r} needs quotes"
+        return location, f"a value that starts with {first!r} needs quotes"
     if "mapping values are not allowed" in problem:
         return at, f"{problem}; quote a value that contains ': ' or ends with ':'"
     return at, problem
@@ -202,7 +204,7 @@ def bracket(text: str, start: int) -> str:
     return f"a value that starts with {text[start]!r} needs quotes"
 
 
-def odd_spaces(text: str) -> list[tuple[Mark, str]]:
+def odd_spaces(text: str) -> list[tuple[Location, str]]:
     """Find unusual spaces in the indentation, and around the ':' of a key."""
     if text.isascii():
         return []
@@ -211,7 +213,7 @@ def odd_spaces(text: str) -> list[tuple[Mark, str]]:
         match = _ODD_SPACE.match(line)
         # After a bare word the space may be inside a list entry's text, as in "- Dr. Who".
         if match and not (match[0][-2:-1].isalnum() and line[match.end() :][:1] != ":"):
-            found.append((Mark(number, match.start(1) + 1), _odd_space(match[1])))
+            found.append((Location(number, match.start(1) + 1), _odd_space(match[1])))
     return found
 
 

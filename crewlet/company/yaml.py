@@ -19,7 +19,7 @@ from yaml.events import CollectionStartEvent, NodeEvent
 
 from crewlet.common.text_files import NotText, decoded
 from crewlet.company import typos
-from crewlet.company.problems import Mark, Report, shown
+from crewlet.company.problems import Location, Report, shown
 
 MAX_BYTES: Final = 7 * 1024 * 1024
 """A revision stores the file as one JSON string in a message of at most 8 MiB. Line breaks, quotes
@@ -53,7 +53,7 @@ class Text(Struct, frozen=True):
 
     text: str
     plain: bool
-    mark: Mark
+    location: Location
     block: bool = False
     cut: bool = False
 
@@ -62,7 +62,7 @@ class Items(Struct, frozen=True):
     """A list. If it looks like a text in brackets, `advice` is a hint to add to an error."""
 
     items: tuple[Node, ...]
-    mark: Mark
+    location: Location
     advice: str = ""
 
 
@@ -70,7 +70,7 @@ class Table(Struct, frozen=True):
     """A mapping with unique text keys, in file order. For `advice`, see `Items`."""
 
     entries: tuple[tuple[Text, Node], ...]
-    mark: Mark
+    location: Location
     advice: str = ""
 
 
@@ -101,9 +101,9 @@ def read_source(path: Path, report: Report) -> bytes | None:
         with path.open("rb") as file:
             return file.read(MAX_BYTES + 1)
     except OSError as error:
-        report.add(Mark(), "", f"the file can't be read: {error.strerror or error}")
+        report.add(Location(), "", f"the file can't be read: {error.strerror or error}")
     except ValueError:
-        report.add(Mark(), "", "the file can't be read: the path is not valid")
+        report.add(Location(), "", "the file can't be read: the path is not valid")
     return None
 
 
@@ -127,18 +127,20 @@ def parse_yaml(source: str, report: Report, *, may_be_empty: bool = False) -> Ta
     except _Refused:
         return None
     except yaml.MarkedYAMLError as error:
-        mark, message = typos.explain(
+        location, message = typos.explain(
             text,
             error.problem or error.context or "the parser gave up",
-            _mark(error.problem_mark or error.context_mark),
-            _mark(error.context_mark or error.problem_mark),
+            _location(error.problem_mark or error.context_mark),
+            _location(error.context_mark or error.problem_mark),
         )
-        report.add(mark, "", message)
+        report.add(location, "", message)
     except yaml.reader.ReaderError as error:
-        report.add(_mark_at(text, error.position), "", _bad_character(ord(text[error.position])))
+        report.add(
+            _location_at(text, error.position), "", _bad_character(ord(text[error.position]))
+        )
     except (yaml.YAMLError, ValueError, OverflowError, IndexError, RecursionError) as error:
         # PyYAML's scanner converts escapes and version numbers without checking them first.
-        report.add(Mark(1, 1), "", f"this is not readable as YAML ({type(error).__name__})")
+        report.add(Location(1, 1), "", f"this is not readable as YAML ({type(error).__name__})")
     return None
 
 
@@ -158,24 +160,26 @@ def blame_odd_spaces(source: str | bytes, report: Report) -> None:
     text = text_of(source, Report(report.file)) if report else None
     if text and (found := typos.odd_spaces(text)):
         report.clear()
-        for mark, message in found:
-            report.add(mark, "", message)
+        for location, message in found:
+            report.add(location, "", message)
 
 
 def text_of(source: str | bytes, report: Report) -> str | None:
     """Return the text of a file. If it has none or is too long, report why and return None."""
     raw = source.encode("utf-8", "surrogatepass") if isinstance(source, str) else source
     if len(raw) > MAX_BYTES:
-        report.add(Mark(), "", f"the file has {len(raw):,} bytes; at most {MAX_BYTES:,} are read")
+        report.add(
+            Location(), "", f"the file has {len(raw):,} bytes; at most {MAX_BYTES:,} are read"
+        )
         return None
     try:
         text = decoded(raw)
     except NotText as error:
-        report.add(Mark(error.line, error.column), "", str(error))
+        report.add(Location(error.line, error.column), "", str(error))
         return None
     if (stored := len(msgspec.json.encode(text)) - len('""')) > MAX_BYTES:
         message = f"the file takes {stored:,} bytes when stored; at most {MAX_BYTES:,} are allowed"
-        report.add(Mark(), "", message)
+        report.add(Location(), "", message)
         return None
     return text
 
@@ -243,14 +247,14 @@ class _Builder:
                 top = self._node(self._next(), 1).node
         if top is None or (isinstance(top, Text) and top.plain and not top.text):
             if may_be_empty:
-                return Table((), Mark(1, 1))
-            self._report.add(Mark(1, 1), "", "the file is empty")
+                return Table((), Location(1, 1))
+            self._report.add(Location(1, 1), "", "the file is empty")
             raise _Refused
         if not isinstance(top, Table):
             kind = "a list" if isinstance(top, Items) else "a text"
             hint = typos.missing_space(top.text) if isinstance(top, Text) and top.plain else ""
             message = f"the file must be a mapping (`key: value`), not {kind}{hint}"
-            self._report.add(top.mark, "", message)
+            self._report.add(top.location, "", message)
             raise _Refused
         return top
 
@@ -307,9 +311,9 @@ class _Builder:
             value = self._node(self._next(), depth + 1)
             made.append(value)
             if key.text in entries:
-                first = entries[key.text][0].mark.line
+                first = entries[key.text][0].location.line
                 self._report.add(
-                    key.mark,
+                    key.location,
                     "",
                     f"the key {shown(key.text)} appears twice, first on line {first}",
                 )
@@ -374,17 +378,17 @@ def _span(event: yaml.Event) -> tuple[int, int]:
     return (start.index, end.index) if start and end else (0, 0)
 
 
-def _position(event: yaml.Event) -> Mark:
-    return _mark(event.start_mark)
+def _position(event: yaml.Event) -> Location:
+    return _location(event.start_mark)
 
 
-def _mark(mark: _Position | None) -> Mark:
-    return Mark(mark.line + 1, mark.column + 1) if mark else Mark(1, 1)
+def _location(location: _Position | None) -> Location:
+    return Location(location.line + 1, location.column + 1) if location else Location(1, 1)
 
 
-def _mark_at(text: str, index: int) -> Mark:
+def _location_at(text: str, index: int) -> Location:
     line = text.count("\n", 0, index) + 1
-    return Mark(line, index - (text.rfind("\n", 0, index) + 1) + 1)
+    return Location(line, index - (text.rfind("\n", 0, index) + 1) + 1)
 
 
 def _bad_character(code: int) -> str:

@@ -1,7 +1,4 @@
-"""Turns an action on the demo's board into a line for the terminal and GitHub's webhooks. No I/O.
-
-The *board* is the demo's imitation of a repository's issues and pull requests.
-"""
+"""Turns an action on a made-up issue or pull request into a line and GitHub's webhooks. No I/O."""
 
 from collections.abc import Sequence
 from typing import Any

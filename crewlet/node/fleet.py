@@ -1,8 +1,8 @@
 """The fleet as one node sees it, and the operator actions on that node.
 
-Each node holds a lease, its *session*, which it keeps renewing. Each seat and singleton has a lease
-too, which names the node that runs it. Queries read a local cache of these leases, so they send no
-request to the broker.
+Each node keeps renewing the lease of its session. Each seat and singleton has a lease too, which
+names the node that runs it. Queries read a local cache of these leases, so they send no request to
+the broker.
 """
 
 from collections.abc import Callable, Mapping, Sequence

@@ -1,7 +1,7 @@
 """Builds the `FleetSpec` of a node: its seats, its singletons and its listener for fleet events.
 
-The fleet actors decide which node runs what. A *singleton* is a background task that runs on one
-node of the fleet. A *companion* is a background task of one seat, on the node that owns the seat.
+The fleet actors decide which node runs what. Singletons run on one node of the fleet. `companions`
+are background tasks that run beside each seat, on its node.
 """
 
 import secrets

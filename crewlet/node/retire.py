@@ -1,6 +1,6 @@
 """The singleton that retires removed seats: it deletes their mailboxes and what they hold.
 
-The *roster* has a stored record for each seat: present, absent, retiring or retired. Nothing is
+The stored roster says of each seat whether it is present, absent, retiring or retired. Nothing is
 changed if the roster is unreadable or the node is behind the active revision.
 
 To retire a seat, the singleton acquires the seat's lease, so that no node runs the seat. It also

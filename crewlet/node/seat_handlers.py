@@ -25,7 +25,7 @@ log = structlog.get_logger(__name__)
 
 
 class SeatHandlers:
-    """The handlers of one company's agent seats. A *handler* is what runs a seat's turns.
+    """The handlers that run the turns of one company's agent seats.
 
     They are built once for each company. One invalid handler raises ConfigError for the whole
     company. `turn` is the function that an embedding program gave to `Node`, if any.

@@ -14,7 +14,7 @@ _SECONDS: Final = re.compile(r"[0-9]{1,11}(\.[0-9]{1,9})?")
 _FENCE: Final = "```"
 
 
-class ChatPlace(Struct, frozen=True, kw_only=True):
+class ChatAddress(Struct, frozen=True, kw_only=True):
     """The location of a chat message.
 
     `thread` is the first message of its thread, or empty outside a thread. `direct` marks an

@@ -1,8 +1,7 @@
 """Describes an event without a text, such as a deployment or an alert, by its payload's values.
 
-The description goes into the notification's *side fields*, one line of metadata that the agent
-reads beside the body. No event is known by name here, so a kind that a vendor adds later is
-described too.
+The description goes into one line of metadata, which the agent reads beside the body. No event is
+known by name here, so a kind that a vendor adds later is described too.
 """
 
 import re

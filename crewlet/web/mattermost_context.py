@@ -1,6 +1,6 @@
-"""Asks Mattermost's API for what a *frame*, one message of its websocket, leaves out.
+"""Asks Mattermost's API for what a frame of its websocket leaves out.
 
-The added facts are the frame's *context*. `crewlet.sources.mattermost.posts` reads them.
+`crewlet.sources.mattermost.posts` reads the added facts.
 """
 
 import time

@@ -2,8 +2,8 @@
 
 Each post is first completed with facts from the server's API. Every node publishes a post under the
 same id, so the broker keeps one copy per account. The frames of two accounts differ in their
-mentions, so both are routed; a seat is still woken once. A *gap* is a report that posts may be
-lost.
+mentions, so both are routed; a seat is still woken once. If posts may be lost, the feed reports a
+gap.
 """
 
 import asyncio

@@ -19,7 +19,7 @@ from crewlet.broker.jetstream import names
 from crewlet.broker.jetstream.client import JetStreamBroker
 from crewlet.broker.jetstream.wire import silences
 from crewlet.broker.server import files as server_files
-from crewlet.broker.server.config import ServerPlan, configuration
+from crewlet.broker.server.config import ServerSpec, configuration
 from crewlet.broker.server.embedded import EmbeddedServer
 from crewlet.broker.settings import ClusterSettings, StreamSettings, membership
 from crewlet.errors import BrokerRefused, ConfigError, NodeRefused, StoreUnavailable
@@ -407,7 +407,7 @@ def test_a_members_configuration_is_private_and_admits_no_outsiders(tmp_path: Pa
     server_files.prepare_folder(tmp_path)
     cluster = ClusterSettings(peers=("a:1", "b:1", "c:1"), secret=SECRET)
     member = membership(cluster, "node-1")
-    server_files.write_config(tmp_path, configuration(ServerPlan("u", "p", member=member), -1))
+    server_files.write_config(tmp_path, configuration(ServerSpec("u", "p", member=member), -1))
     path = tmp_path / server_files.CONFIG
     text = path.read_text()
     assert stat.S_IMODE(path.stat().st_mode) == 0o600

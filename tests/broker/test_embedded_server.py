@@ -19,7 +19,7 @@ from crewlet.broker.jetstream.wire.connection import NatsConnection
 from crewlet.broker.jetstream.wire.dial import Address
 from crewlet.broker.server import embedded, progress
 from crewlet.broker.server import files as server_files
-from crewlet.broker.server.config import ServerPlan, configuration
+from crewlet.broker.server.config import ServerSpec, configuration
 from crewlet.broker.server.embedded import EmbeddedServer
 from crewlet.broker.settings import StreamSettings
 from crewlet.errors import BrokerRefused, NodeRefused
@@ -85,7 +85,7 @@ def test_only_the_owner_can_read_the_configuration(tmp_path: Path) -> None:
     server_files.prepare_folder(tmp_path)
     old = os.umask(0)
     try:
-        server_files.write_config(tmp_path, configuration(ServerPlan("u", "p"), -1))
+        server_files.write_config(tmp_path, configuration(ServerSpec("u", "p"), -1))
     finally:
         os.umask(old)
     path = tmp_path / server_files.CONFIG

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from crewlet.cli.setup.data_place import how_to_move
+from crewlet.cli.setup.data_folder_advice import how_to_move
 from crewlet.company import env_file
 from tests.agents.workspaces.conftest import sh
 

@@ -146,8 +146,13 @@ def test_every_node_has_its_position() -> None:
     assert isinstance(roles, Items) and isinstance(roles.items[0], Table)
     (_, name), (_, handle) = roles.items[0].entries
     assert isinstance(name, Text) and isinstance(handle, Text)
-    assert (name.text, name.plain, name.mark.line, name.mark.column) == ("No", False, 3, 11)
-    assert (handle.text, handle.plain, handle.mark.line, handle.mark.column) == ("No", True, 4, 13)
+    assert (name.text, name.plain, name.location.line, name.location.column) == ("No", False, 3, 11)
+    assert (handle.text, handle.plain, handle.location.line, handle.location.column) == (
+        "No",
+        True,
+        4,
+        13,
+    )
 
 
 def test_problems_come_in_the_order_of_the_file() -> None:

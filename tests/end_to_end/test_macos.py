@@ -184,7 +184,7 @@ def test_java_takes_the_sandboxs_folder_and_ipv4(macos, origin, tmp_path):
 
 
 def test_a_closed_profile_allows_what_those_of_codex_and_sandbox_runtime_both_do():
-    argv = seatbelt.command(["true"], {}, ports=[], mark="M")
+    argv = seatbelt.command(["true"], {}, ports=[], variable="M")
     profile = argv[argv.index("-p") + 1]
     words = set(re.findall(r"[\w.*/-]+", profile))
     prefixes = tuple(re.findall(r'sysctl-name-prefix "(.*?)"', profile))

@@ -98,13 +98,13 @@ def test_files_are_for_the_user_alone(tmp_path: Path) -> None:
 def test_the_configuration_is_private_while_it_is_there(tmp_path: Path) -> None:
     """The real file exists for milliseconds, so the test writes one with the same code."""
     from crewlet.broker.server import files as server_files
-    from crewlet.broker.server.config import ServerPlan, configuration
+    from crewlet.broker.server.config import ServerSpec, configuration
 
     before = os.umask(0)
     try:
         folder = tmp_path / "broker"
         server_files.prepare_folder(folder)
-        server_files.write_config(folder, configuration(ServerPlan("u", "p"), -1))
+        server_files.write_config(folder, configuration(ServerSpec("u", "p"), -1))
     finally:
         os.umask(before)
     assert _mode(folder) == 0o700 and _mode(folder / "run") == 0o700

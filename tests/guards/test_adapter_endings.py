@@ -189,7 +189,7 @@ def test_only_the_options_that_the_adapter_sets_are_refused():
 @pytest.mark.parametrize(("more", "attempts"), [("", 3), ("retry: {attempts: 4}\n", 4)])
 def test_a_slip_gets_three_attempts_unless_the_file_sets_a_number(more, attempts):
     async def test(night):
-        agent = Framework(night, raises(NoAnswer("slip", "no such tool")))
+        agent = Framework(night, raises(NoAnswer("mistake", "no such tool")))
         with pytest.raises(TaskFailed, match="no such tool"):
             await agent.ask()
         assert agent.outcomes == ["Nak"] * attempts
@@ -274,7 +274,7 @@ def test_a_declined_request_counts_as_a_guards_ending():
 
 def test_a_task_whose_slips_follow_a_write_can_be_replayed():
     async def test(night):
-        slip = NoAnswer("slip", "no such tool")
+        slip = NoAnswer("mistake", "no such tool")
         agent = Framework(night, raises(slip, after=CREATE), raises(slip))
         with pytest.raises(TaskFailed, match="no such tool"):
             await agent.ask()

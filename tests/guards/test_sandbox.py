@@ -182,7 +182,7 @@ def test_a_command_has_no_network_and_no_socket_of_a_service(machine):
     assert access_by(words)("/run/service.sock") == "none"
     assert {"--unshare-pid", "--unshare-ipc", "--die-with-parent", "--proc", "--dev"} <= set(words)
     assert after(words, "--cap-drop") == ["ALL"]
-    assert sandbox.MARK in after(words, "--setenv")
+    assert sandbox.SANDBOX_VARIABLE in after(words, "--setenv")
 
 
 def test_links_lead_to_what_is_shown_and_nothing_hidden_takes_writes(machine):

@@ -1,6 +1,6 @@
 """Encodes the rows of a conversation's log, and stores values of any size for it (ADR 22).
 
-Each write is *fenced*: the store refuses it if this node has lost the seat meanwhile.
+The store refuses each write if this node has lost the seat meanwhile.
 """
 
 import hashlib

@@ -1,7 +1,7 @@
 """Finds the conversation log that a turn continues.
 
 A turn on a colleague's answer, or on the end of a run, belongs to the log of the turn that caused
-it. So that turn leaves a small row, its *origin*, when it asks or is suspended.
+it. So that turn stores an `Origin` when it asks or is suspended.
 """
 
 from collections.abc import Collection

@@ -1,7 +1,6 @@
 """The rows of a conversation log. They are stored as JSON, so changes may only add fields.
 
-A row's *position* is its number in the log. A *note* is here a stored key and value (`Note`), and
-not a person's message to a running turn. A *writing call* is a tool call that has an effect.
+Rows refer to each other by their positions in the log.
 """
 
 from datetime import datetime
@@ -155,7 +154,7 @@ class Output(_Row, frozen=True, kw_only=True, tag="output"):
 
     - `text` has the tool's arguments if the kind is `call`.
     - `call` is the id that a row of the kind `call` shares with its `result`.
-    - `place` identifies the start of the program, and gives the row's number in its output. A node
+    - `cursor` identifies the start of the program, and gives the row's number in its output. A node
       that takes over a running program uses it to log no row twice.
     """
 
@@ -164,7 +163,7 @@ class Output(_Row, frozen=True, kw_only=True, tag="output"):
     tool: str = ""
     call: str = ""
     status: Status | None = None
-    place: tuple[str, int] | None = None
+    cursor: tuple[str, int] | None = field(default=None, name="place")
 
 
 class End(_Row, frozen=True, kw_only=True, tag="end"):

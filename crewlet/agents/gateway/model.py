@@ -84,7 +84,7 @@ class ModelRoute:
         self._meter = meter
         self._refusals = refusals
         self._upstream = Upstream()
-        self._places = asyncio.Semaphore(MAX_AT_ONCE)
+        self._slots = asyncio.Semaphore(MAX_AT_ONCE)
         self._serving: set[asyncio.Task[Any] | None] = set()
 
     async def aclose(self) -> None:
@@ -95,7 +95,7 @@ class ModelRoute:
     async def __call__(self, exchange: Exchange) -> None:
         self._serving.add(task := asyncio.current_task())
         try:
-            async with self._places:
+            async with self._slots:
                 await self._serve(exchange)
         except Refusal as refusal:
             if exchange.is_answered:

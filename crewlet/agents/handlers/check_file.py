@@ -32,7 +32,7 @@ def warn_of_missing_handlers(
     for each in file.references:
         if each.kind == "nothing" and not provided(each.seats[0]):
             file.report.warn(
-                each.mark,
+                each.location,
                 each.path,
                 f"{each.users}no handler, so its messages wait; add `handler:` to the role or to "
                 "the company, or `kind: human`",
@@ -73,7 +73,7 @@ def check_references(file: CompanyFile, folder: Path | None, *, imports: bool) -
 def _report(file: CompanyFile, reference: Reference, text: str, refused: bool) -> None:
     if text:
         add = file.report.add if refused else file.report.warn
-        add(reference.mark, reference.path, reference.users + text)
+        add(reference.location, reference.path, reference.users + text)
 
 
 def _import_problem(target: str, folder: Path, given: str) -> str:

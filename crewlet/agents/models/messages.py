@@ -14,12 +14,9 @@ from crewlet.agents.models.reply import Json
 ORIGIN: Final = "reasoning_origin"
 """The key of an assistant message that says where its reasoning is valid. It is never sent.
 
-Its value is `VENDOR`, or `VENDOR/SEAL`, or `VENDOR/SEAL/anew`. The *seal* is a digest of the
-model's name, and for Claude also of the tools and of the messages before the answer. `anew` means
-that the vendor had refused all earlier reasoning.
-
-Version 0.2 knows only the first form, and drops the reasoning of the others, which it could not
-pass back.
+Its value is `VENDOR`, or `VENDOR/SEAL`, or `VENDOR/SEAL/anew`. SEAL is a digest of the model's
+name, and for Claude also of the tools and of the messages before the answer. `anew` means that the
+vendor had refused all earlier reasoning.
 """
 
 IMAGE_TOKENS: Final = 1600

@@ -87,7 +87,7 @@ class Follower:
         self._open: dict[str, None] = {}  # the ids of the calls without a result, oldest first
         self.entries = 0
         self.has_call = False
-        last_start, last = ("", 0) if log is None else log.state.output_place
+        last_start, last = ("", 0) if log is None else log.state.output_cursor
         # The number of this start's last row that the log already has.
         self._written = last if last_start == start_id else 0
         self._reading = asyncio.Lock()
@@ -160,13 +160,13 @@ class Follower:
         self.has_call |= row.kind == "call"
         if row.kind == "result" and self.entries > self._written:
             self._on_result(row.text)
-        return structs.replace(row, place=(self._start_id, self.entries))
+        return structs.replace(row, cursor=(self._start_id, self.entries))
 
     async def _write(self, rows: list[Output]) -> None:
         if (log := self._log) is None:
             return
         for row in rows:
-            if (row.place and row.place[1] <= self._written) or log.state.outputs > MAX_ROWS:
+            if (row.cursor and row.cursor[1] <= self._written) or log.state.outputs > MAX_ROWS:
                 continue
             is_last = log.state.outputs == MAX_ROWS
             await log.stage(Output(kind="text", text=FULL) if is_last else stored(row))

@@ -15,7 +15,7 @@ from msgspec import structs
 from crewlet.agents.tools import fields, limits, results
 from crewlet.agents.tools.caller import Caller
 from crewlet.agents.tools.credentials import Credentials
-from crewlet.agents.tools.folders import Place
+from crewlet.agents.tools.folders import LaunchSpec
 from crewlet.agents.tools.forms import Form, form_of
 from crewlet.agents.tools.http import HttpTransport
 from crewlet.agents.tools.limits import CallLost, Overdue, SessionExpired, StartFailed
@@ -56,7 +56,7 @@ log = structlog.get_logger(__name__)
 class Connection:
     """Lists and calls tools while `open` is entered.
 
-    `place` says where the server's process is started. It is None for a server at a URL.
+    `launch` says how the server's process is started. It is None for a server at a URL.
     """
 
     _client: Client
@@ -65,7 +65,7 @@ class Connection:
         self,
         spec: ToolServerSpec,
         protocol: str,
-        place: Place | None,
+        launch: LaunchSpec | None,
         listings: Listings,
         credentials: Credentials,
         logins: Logins | None,
@@ -75,13 +75,13 @@ class Connection:
         self._listings = listings
         self._logins = logins
         self.transport: HttpTransport | StdioTransport
-        if place is None:
+        if launch is None:
             auth = None if logins is None else logins.auth(spec.address)
             self.transport = HttpTransport(
                 spec.address, self._listing, credentials.header_value, auth, sse=protocol == "sse"
             )
         else:
-            self.transport = StdioTransport(spec.name, spec.address, place)
+            self.transport = StdioTransport(spec.name, spec.address, launch)
         self.ended = self.transport.ended
         self.connected = False
         self._has_resources: bool | None = None

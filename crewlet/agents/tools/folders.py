@@ -38,7 +38,7 @@ _PROJECT_FILES: Final = {
 _SEPARATORS: Final = re.compile(r"""[\s=:,;'"<>|&()]+""")
 
 
-class Place(Struct, frozen=True):
+class LaunchSpec(Struct, frozen=True):
     """How to start a server's process: its folder, its command, and additional variables."""
 
     folder: Path
@@ -90,28 +90,30 @@ class Folders:
         )
 
     @asynccontextmanager
-    async def place(self, spec: ToolServerSpec, seat: str, scope: Scope) -> AsyncIterator[Place]:
-        """Yield the place for one start. `seat` is empty for a shared server.
+    async def launch_spec(
+        self, spec: ToolServerSpec, seat: str, scope: Scope
+    ) -> AsyncIterator[LaunchSpec]:
+        """Yield how to start the server once. `seat` is empty for a shared server.
 
         Raises OSError and SeatBlocked.
         """
         program, *words = spec.address.command
         program = str(self.company / program) if "/" in program else program
         if self.in_company_folder(spec):
-            yield Place(self.company, (program, *words))
+            yield LaunchSpec(self.company, (program, *words))
             return
         command = (program, *map(self._anchored, words))
         if wants_checkout(spec) and (scope.checkout or scope.open):
-            async with _in_checkout(command, scope) as place:
-                yield place
+            async with _in_checkout(command, scope) as launch:
+                yield launch
         elif spec.per == "seat":
             folder = self._own() / (seat or ".shared") / spec.name
             folder.mkdir(parents=True, exist_ok=True)
-            yield Place(folder, command)
+            yield LaunchSpec(folder, command)
         else:
             folder = Path(tempfile.mkdtemp(dir=self._own() / ".conversations"))
             try:
-                yield Place(folder, command)
+                yield LaunchSpec(folder, command)
             finally:
                 await asyncio.to_thread(shutil.rmtree, folder, ignore_errors=True)
 
@@ -147,8 +149,8 @@ def wants_checkout(spec: ToolServerSpec) -> bool:
 
 
 @asynccontextmanager
-async def _in_checkout(command: tuple[str, ...], scope: Scope) -> AsyncIterator[Place]:
-    """Yield the place of a server that runs in the turn's checkout.
+async def _in_checkout(command: tuple[str, ...], scope: Scope) -> AsyncIterator[LaunchSpec]:
+    """Yield how to start a server that runs in the turn's checkout.
 
     It runs in the sandbox, because git, `npx` and `python -m` run what a model has written there.
     """
@@ -156,7 +158,7 @@ async def _in_checkout(command: tuple[str, ...], scope: Scope) -> AsyncIterator[
         assert opened.checkout is not None
         confined = tuple(opened.confined(command))
         try:
-            yield Place(opened.checkout, confined, opened.variables)
+            yield LaunchSpec(opened.checkout, confined, opened.variables)
         except StartFailed as failure:
             failure.fix = failure.fix or await fix_for_hidden(command, opened)
             raise

@@ -14,7 +14,7 @@ import structlog
 
 from crewlet.agents.tools.caller import Scope
 from crewlet.agents.tools.credentials import Credentials
-from crewlet.agents.tools.folders import Folders, Place
+from crewlet.agents.tools.folders import Folders, LaunchSpec
 from crewlet.agents.tools.limits import StartFailed
 from crewlet.agents.tools.listings import Listings
 from crewlet.company.sections.tools import ServerAddress, ToolServerSpec
@@ -220,9 +220,9 @@ class ServerPool:
         try:
             async with (
                 self._start_slot(server) as started,
-                at_url or self._folders.place(spec, key.seat, scope) as place,
+                at_url or self._folders.launch_spec(spec, key.seat, scope) as launch,
             ):
-                await self._connect(server, place, started)
+                await self._connect(server, launch, started)
         except Exception as error:
             fix = error.fix if isinstance(error, SeatBlocked) else ""
             unexpected = StartFailed(f"could not be started: {error}", fix=fix)
@@ -233,7 +233,7 @@ class ServerPool:
             self._fail(server, failure)
 
     async def _connect(
-        self, server: Server, place: Place | None, started: Callable[[], None]
+        self, server: Server, launch: LaunchSpec | None, started: Callable[[], None]
     ) -> None:
         """Connect to the server, and serve until it ends.
 
@@ -249,7 +249,7 @@ class ServerPool:
         first_failure = None
         while True:
             connection = server.connection = Connection(
-                spec, protocol, place, self._listings, self._credentials, logins
+                spec, protocol, launch, self._listings, self._credentials, logins
             )
             try:
                 return await self._serve(server, started, protocol)

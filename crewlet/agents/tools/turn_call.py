@@ -2,7 +2,7 @@
 
 If the server asks something, the question goes to a person and the turn is suspended. When the turn
 resumes, the same call is made again and is given the answer. The questions and answers are kept in
-a *note*, a value that the conversation log stores under a key, so that they outlast the attempt.
+the conversation log, so that they outlast the attempt.
 
 The model is also told if the server was restarted since its last call.
 """

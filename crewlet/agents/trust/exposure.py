@@ -6,7 +6,7 @@ also if a colleague passes it on. This module answers two questions:
 - Which text of an event did a person of the company write (`words_in`)? A model is shown that text
   as an instruction, and the rest of the event as data.
 - Is all text of these events from such people or from schedules (`are_trusted`)? If not, the
-  conversation counts as *exposed*: its model has read text of unknown origin.
+  conversation's model is exposed to text of unknown origin.
 
 For example, Ada comments "Please fix this:" and quotes a customer's mail below it. Her words are
 "Please fix this:". Because of the quotation, the event is not trusted.

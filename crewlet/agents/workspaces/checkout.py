@@ -3,9 +3,9 @@
 A linked `git worktree` would share branches and objects for writing, so one turn could damage the
 work of all.
 
-A turn can write to `.git`. So before the node runs git here, it *reclaims* the tree: it writes the
-git configuration anew (`Tree.reclaim`). What the node must remember about a checkout is in files
-beside its folder, such as `NAME.refusal`.
+A turn can write to `.git`. So before the node runs git here, it writes the git configuration anew
+(`Tree.sanitize`). What the node must remember about a checkout is in files beside its folder, such
+as `NAME.refusal`.
 """
 
 import asyncio
@@ -167,7 +167,7 @@ class Checkout:
         new.path.mkdir()
         await new._tree.init(self.origin.branch)
         new._tree.exclude(["__pycache__/"])  # or each run of Python would look like work
-        await new._reclaimed()
+        await new._sanitized()
         notes = await new._follow(fetched, is_empty=True)
         new.path.rename(self.path)
         self._base = fetched.base
@@ -182,7 +182,7 @@ class Checkout:
     async def update(self, fetched: Fetched) -> list[str]:
         """Follow the repository as far as that loses no work. Return what the turn must know."""
         self._base = fetched.base
-        tree = await self._reclaimed()
+        tree = await self._sanitized()
         branch = self.origin.branch
         if not await tree.succeeds("rev-parse", "--git-dir"):
             raise Damaged("git does not recognise its .git folder")
@@ -201,7 +201,7 @@ class Checkout:
     ) -> list[str]:
         """Bring the checkout up to date with the remote, and return notes for the agent.
 
-        The tree must have been reclaimed. `seen` is the remote branch's commit as the last turn
+        The tree must have been sanitized. `seen` is the remote branch's commit as the last turn
         left it. `is_empty` says that nothing is checked out yet.
         """
         tree = self._tree
@@ -288,7 +288,7 @@ class Checkout:
         """Whether `git fsck` fails. It reads every object, so ask only after git has failed."""
         if not self.path.exists():
             return False
-        return not await (await self._reclaimed()).succeeds("fsck", "--no-dangling")
+        return not await (await self._sanitized()).succeeds("fsck", "--no-dangling")
 
     def rest(self) -> None:
         """Make the checkout small until its next turn."""
@@ -299,7 +299,7 @@ class Checkout:
 
         `force` replaces only commits that this checkout once had.
         """
-        tree = structs.replace(await self._reclaimed(), env=env)
+        tree = structs.replace(await self._sanitized(), env=env)
         branch = self.origin.branch
         await remove_stale_locks(tree.git_dir, self.path)
         if await self._index.has_submodules(tree):
@@ -343,7 +343,7 @@ class Checkout:
         The node keeps a copy of a branch that was amended after its merge. No turn has to push such
         a copy, so it counts only `with_copies`, as when the checkout is about to be deleted.
         """
-        tree = await self._reclaimed()
+        tree = await self._sanitized()
         has_submodules = await self._index.has_submodules(tree)
         found = (
             (await submodules.changed_files(tree), "changed file"),
@@ -408,13 +408,13 @@ class Checkout:
         )
 
     async def _uncommitted(self) -> tuple[str, ...]:
-        tree = await self._reclaimed()
+        tree = await self._sanitized()
         changed = (entry[3:] for entry in await tree.status("-unormal"))
         return (*changed, *await self._ignored(tree))[:NAMED_FILES]
 
     async def differs_from(self, base: str) -> bool:
         """Whether the commits since `base` change a file."""
-        tree = await self._reclaimed()
+        tree = await self._sanitized()
         return bool(await changes_between(tree.git_dir, base, await self._head()))
 
     def note_written(self, name: str) -> None:
@@ -424,7 +424,7 @@ class Checkout:
 
     async def ignored(self) -> list[str]:
         """Return those files of `note_written` that a commit leaves out."""
-        return await self._ignored(await self._reclaimed())
+        return await self._ignored(await self._sanitized())
 
     async def _ignored(self, tree: Tree) -> list[str]:
         untracked = await self._index.untracked(tree, self._written())
@@ -446,7 +446,7 @@ class Checkout:
 
     async def snapshot(self) -> Snapshot:
         """Return the checkout's `Snapshot`. Ask for a new one after a process has run here."""
-        return Snapshot(await self._reclaimed(), self.origin.branch)
+        return Snapshot(await self._sanitized(), self.origin.branch)
 
     async def files(self) -> list[str]:
         """Return a line with the name and the object of each file that git tracks.
@@ -455,11 +455,11 @@ class Checkout:
         if self.is_new:  # the clone has listed them already
             rows = (row.split(" ", 2) for row in await self.clone.files(self._made_at))
             return [f"{mode} " + rest.replace("\t", " 0\t", 1) for mode, _, rest in rows]
-        return await self._index.entries(await self._reclaimed())
+        return await self._index.entries(await self._sanitized())
 
     async def commit_edits(self, message: str) -> None:
         """Commit all changed and new files. An unfinished merge or rebase stays as it is."""
-        tree = await self._reclaimed()
+        tree = await self._sanitized()
         await remove_stale_locks(tree.git_dir, self.path)
         await Snapshot(tree, self.origin.branch).restore()
         is_merging = await tree.commit_of("MERGE_HEAD") or await tree.git("ls-files", "--unmerged")
@@ -491,7 +491,7 @@ class Checkout:
             raise Conflicts(str(error), paths.split("\0")[:-1]) from None
         if had_submodules:
             await tree.git("clean", "--quiet", "-ffd")  # a merge leaves a removed submodule behind
-        tree = await self._reclaimed()  # and the old URL of one that has moved
+        tree = await self._sanitized()  # and the old URL of one that has moved
         await self._fill_submodules(tree)
         for name in self.unfilled:  # outdated files must not let a check pass
             await asyncio.to_thread(remove_tree, self.path / name)
@@ -522,7 +522,7 @@ class Checkout:
 
     async def resolve(self, name: str) -> str:
         """Return the id of an object as a push would send it, or ''."""
-        tree = await self._reclaimed()
+        tree = await self._sanitized()
         with suppress(GitFailed):
             return await tree.git("--no-replace-objects", "rev-parse", "--verify", name)
         return ""
@@ -532,13 +532,13 @@ class Checkout:
         return await self._tree.commit_of("HEAD")
 
     async def _head(self) -> str:
-        """Like `head`, mostly without a process. Reclaim the tree first."""
+        """Like `head`, mostly without a process. Sanitize the tree first."""
         tree = self._tree
         return refs.loose_head(tree.git_dir, self.origin.branch) or await tree.commit_of("HEAD")
 
     async def changes_since(self, commit: str) -> tuple[list[str], list[str]]:
         """The new commits, and the files that differ from `commit`, each as a line."""
-        tree = await self._reclaimed()
+        tree = await self._sanitized()
         plain = ("--no-renames", "--ignore-submodules=dirty", "--no-ext-diff", "--name-only", "-z")
         commits = ""
         files = await tree.git("ls-files", "-z", "--others", "--exclude-standard")
@@ -556,11 +556,11 @@ class Checkout:
         does what no commit holds: nested repositories, submodules and an unfinished merge.
         """
         await self.commit_edits(f"{UNFINISHED}\n\nIts checkout was put away.")
-        tree = await self._reclaimed()
+        tree = await self._sanitized()
         kept = [".git", *(entry[3:] for entry in await tree.status()), *await self._ignored(tree)]
         kept += (str(one.path.relative_to(self.path)) for one in await submodules.registered(tree))
-        for mark in tree.git_dir.glob(f"{SET_UP}*"):
-            remove_tree(mark)
+        for marker in tree.git_dir.glob(f"{SET_UP}*"):
+            remove_tree(marker)
         await asyncio.to_thread(disk.flush_everything, self.path)  # the commit is the only copy
         # Renamed first, so that after a crash the missing files do not look like edits.
         saved = self.path.rename(self.path.with_suffix(SAVED))
@@ -569,7 +569,7 @@ class Checkout:
     async def bring_back(self) -> None:
         """Undo `put_away`. The folder appears when it is complete."""
         path = self.path.with_suffix(SAVED)
-        tree = await Checkout(path, self.clone, self.origin, self._env, self._one_host)._reclaimed()
+        tree = await Checkout(path, self.clone, self.origin, self._env, self._one_host)._sanitized()
         await remove_stale_locks(tree.git_dir, path)
         missing = [entry[3:] for entry in await tree.status() if entry.startswith(" D")]
         for start in range(0, len(missing), MAX_FILES):
@@ -605,18 +605,18 @@ class Checkout:
             one_host=self._one_host,
         )
 
-    async def _reclaimed(self) -> Tree:
+    async def _sanitized(self) -> Tree:
         tree = self._tree
-        await asyncio.to_thread(self._reclaim, tree)
+        await asyncio.to_thread(self._sanitize, tree)
         return tree
 
-    def _reclaim(self, tree: Tree) -> None:
-        """Reclaim the git folder, and point it to the bare clone's objects again."""
+    def _sanitize(self, tree: Tree) -> None:
+        """Sanitize the git folder, and point it to the bare clone's objects again."""
         branches = filter(None, (self.origin.branch, self._base))
         config = {f"branch {quoted(b)}": {"remote": "origin", "merge": HEADS + b} for b in branches}
         if self.origin.is_direct:
             config['remote "origin"'] = {"receivepack": " ".join(receive_pack())}
-        tree.reclaim(config)
+        tree.sanitize(config)
         (tree.git_dir / "objects/info").mkdir(parents=True, exist_ok=True)
         borrowed = bytes(self.clone.path / "objects") + b"\n"
         (tree.git_dir / "objects/info/alternates").write_bytes(borrowed)

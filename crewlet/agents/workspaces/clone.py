@@ -63,8 +63,8 @@ class BareClone:
         """
         known = self._fetched
         self._fetched = {}
-        if (mark := self.path / DISTRUSTED).exists():
-            await asyncio.to_thread(remove_ref_locks, url, mark.stat().st_mtime)
+        if (marker := self.path / DISTRUSTED).exists():
+            await asyncio.to_thread(remove_ref_locks, url, marker.stat().st_mtime)
             await self._rebuild(url, env, "the machine went down")
         elif not (self.path / "HEAD").exists():
             known = {}

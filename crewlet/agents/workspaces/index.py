@@ -13,7 +13,7 @@ _MAX_BYTES: Final = 64 * 1024 * 1024
 
 
 class Index:
-    """Caches the list of a tree's tracked files. Call `Tree.reclaim` before each method.
+    """Caches the list of a tree's tracked files. Call `Tree.sanitize` before each method.
 
     The methods raise GitFailed.
     """

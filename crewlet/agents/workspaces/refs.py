@@ -3,8 +3,7 @@
 `git fetch` would write two files for each branch into each checkout. So `lend` writes the refs
 before a turn, and `take_back` drops most of them after it.
 
-A turn can write to the git folder. "Reclaim" below means `Tree.reclaim`, which removes the links
-that it may have put there.
+A turn can write to the git folder. `Tree.sanitize` removes the links that it may have put there.
 """
 
 import os
@@ -29,7 +28,7 @@ _MAX_LOG_BYTES: Final = 1024 * 1024
 
 
 def lend(git_dir: Path, refs: Mapping[str, str], *, branch: str, base: str, default: str) -> None:
-    """Replace the checkout's remote refs by `refs`. Reclaim the folder first. Raises OSError.
+    """Replace the checkout's remote refs by `refs`. Sanitize the folder first. Raises OSError.
 
     `branch` is the checkout's own, `base` the one it starts from, and `default` the repository's
     default. The local `base` branch moves along, unless a turn has changed it or checked it out.
@@ -70,7 +69,7 @@ def take_back(git_dir: Path, kept: Collection[str]) -> None:
 
 
 def loose_head(git_dir: Path, branch: str) -> str:
-    """Return HEAD's commit if the branch's own file has it, or ''. Reclaim the folder first."""
+    """Return HEAD's commit if the branch's own file has it, or ''. Sanitize the folder first."""
     ref = f"refs/heads/{branch}"
     with (
         suppress(OSError),
@@ -89,7 +88,7 @@ def create(git_dir: Path, ref: str, commit: str) -> None:
 
 
 def pushes(git_dir: Path) -> dict[str, str]:
-    """Return the commit of each branch pushed since `lend`. Reclaim the folder first."""
+    """Return the commit of each branch pushed since `lend`. Sanitize the folder first."""
     folder = git_dir / "logs" / ORIGIN
     found = {}
     for path in filter(Path.is_file, sorted(folder.rglob("*"))):
@@ -101,7 +100,7 @@ def pushes(git_dir: Path) -> dict[str, str]:
 
 
 def tips(git_dir: Path, branch: str) -> tuple[str, ...]:
-    """Return the commits that a remote branch has had since `lend`. Reclaim the folder first."""
+    """Return the commits that a remote branch has had since `lend`. Sanitize the folder first."""
     found = [_read(git_dir / "packed-refs").get(ORIGIN + branch, "")]
     if (path := git_dir / "logs" / ORIGIN / branch).is_file():
         with path.open("rb") as file:

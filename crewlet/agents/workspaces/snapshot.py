@@ -24,7 +24,7 @@ type Choose = Callable[[list[str]], Awaitable[list[str]]]
 
 
 class Snapshot:
-    """The saved state of a tree and its submodules. Call `Tree.reclaim` before each method.
+    """The saved state of a tree and its submodules. Call `Tree.sanitize` before each method.
 
     The methods raise GitFailed, Damaged and OSError.
     """

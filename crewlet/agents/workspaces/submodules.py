@@ -1,7 +1,7 @@
 """Fills a checkout's submodules, laid out as `git submodule update --init --recursive` does.
 
 That command would run git under each submodule's configuration, which a turn may have written. Here
-each tree is first reclaimed: `Tree.reclaim` replaces its configuration with the node's own.
+each tree is first sanitized: `Tree.sanitize` replaces its configuration with the node's own.
 """
 
 import asyncio
@@ -39,7 +39,7 @@ class Submodule(Struct, frozen=True):
 
 
 async def registered(parent: Tree) -> list[Submodule]:
-    """Register the submodules in a reclaimed tree's configuration, and list them."""
+    """Register the submodules in a sanitized tree's configuration, and list them."""
     entries = (await parent.git("ls-files", "--stage", "-z")).split("\0")
     links = (one.partition("\t") for one in entries if one.startswith("160000 "))
     commits = {path: facts.split()[1] for facts, _, path in links}
@@ -110,7 +110,7 @@ async def with_work(parent: Tree, depth: int = 1) -> int:
         if one.tree is None or depth > MAX_DEPTH or not one.tree.git_dir.exists():
             count += 1
             continue
-        await _reclaim(one.tree)
+        await _sanitize(one.tree)
         own = ("--exclude=refs/tags/*", "--all", "--not", "--remotes", f"--glob={PUSHED}*")
         commits = int(await one.tree.git("rev-list", "--count", *own))
         changed = commits or await changed_files(one.tree)
@@ -125,14 +125,14 @@ async def _left_behind(parent: Tree) -> list[Pointer]:
     found = []
     for one in await registered(parent):
         if one.tree is not None and one.tree.git_dir.exists() and (one.path / ".git").exists():
-            await _reclaim(one.tree)
+            await _sanitize(one.tree)
             name = str(one.path.relative_to(parent.path))
             found.append(await moved_pointer(parent.git, one.tree.git, name, one.commit))
     return [pointer for pointer in found if pointer and not pointer.is_unclear]
 
 
 async def changed_files(tree: Tree) -> int:
-    """Count the changes of a reclaimed tree. A submodule that is merely outdated is no change."""
+    """Count the changes of a sanitized tree. A submodule that is merely outdated is no change."""
     count = await tree.changed_files()
     behind = await _left_behind(tree) if count else []
     unchanged = [one.name for one in behind if not one.is_staged]
@@ -140,12 +140,12 @@ async def changed_files(tree: Tree) -> int:
 
 
 async def filled(parent: Tree, depth: int = 1) -> AsyncIterator[Tree]:
-    """Yield the reclaimed tree of each checked-out submodule, and after it those nested in it."""
+    """Yield the sanitized tree of each checked-out submodule, and after it those nested in it."""
     if depth > MAX_DEPTH or not (parent.path / ".gitmodules").exists():
         return
     for one in await registered(parent):
         if one.tree is not None and one.tree.git_dir.exists() and (one.path / ".git").exists():
-            await _reclaim(one.tree)
+            await _sanitize(one.tree)
             yield one.tree
             async for inner in filled(one.tree, depth + 1):
                 yield inner
@@ -189,9 +189,9 @@ async def _update(tree: Tree, commit: str) -> bool:
     tree.path.mkdir(parents=True, exist_ok=True)
     if not (tree.git_dir / "HEAD").exists():
         tree.git_dir.mkdir(parents=True, exist_ok=True)
-        await _reclaim(tree)
+        await _sanitize(tree)
         await tree.init("main")
-    await _reclaim(tree)
+    await _sanitize(tree)
     head = await tree.commit_of("HEAD")
     filled = (tree.path / ".git").is_file()
     pushed = await tree.commit_of(PUSHED)
@@ -222,9 +222,9 @@ async def _check_out(tree: Tree, commit: str, *, force: bool) -> None:
     await exempt_files(tree, edited)
 
 
-async def _reclaim(tree: Tree) -> None:
+async def _sanitize(tree: Tree) -> None:
     worktree = _relative(tree.path, tree.git_dir)
-    await asyncio.to_thread(tree.reclaim, {"core": {"worktree": worktree}})
+    await asyncio.to_thread(tree.sanitize, {"core": {"worktree": worktree}})
 
 
 def _relative(path: Path, start: Path) -> str:

@@ -1,6 +1,6 @@
 """A work tree whose git folder a turn may have written, and in which the node runs git.
 
-The node runs git outside the sandbox. So `reclaim` first removes all that could make git run a
+The node runs git outside the sandbox. So `sanitize` first removes all that could make git run a
 program or write elsewhere.
 """
 
@@ -36,7 +36,7 @@ _KEPT: Final = re.compile(
     r"(?im)^\t(ignorecase|precomposeunicode|filemode|symlinks|hookspath)"
     r' = "?([\w./-]+)"?$'
 )
-"""The settings that survive when `reclaim` rewrites the configuration.
+"""The settings that survive when `sanitize` rewrites the configuration.
 
 They are what `git init` found out about the disk, and where `setup` put the repository's hooks.
 None can make the node run a program, because the node's git sets `core.hooksPath` itself.
@@ -168,7 +168,7 @@ class Tree(Struct, frozen=True, kw_only=True):
         staging = ("update-index", "--add", "--remove", "--replace", "-z", "--stdin")
         await self.git(*staging, stdin=os.fsencode("\0".join(names)))
 
-    def reclaim(self, more: Config) -> None:
+    def sanitize(self, more: Config) -> None:
         """Make the git folder safe for the node's git, after a turn may have written to it.
 
         This removes links and pipes from it, and replaces its configuration with the node's own
@@ -184,7 +184,7 @@ class Tree(Struct, frozen=True, kw_only=True):
         (self.git_dir / "config").write_bytes(os.fsencode(text))
 
     def exclude(self, patterns: Iterable[str]) -> None:
-        """Have git ignore these in this tree alone. Reclaim the folder first."""
+        """Have git ignore these in this tree alone. Sanitize the folder first."""
         (self.git_dir / "info").mkdir(exist_ok=True)
         with (self.git_dir / "info/exclude").open("ab") as file:
             file.writelines(os.fsencode(f"\n{pattern}\n") for pattern in patterns)

@@ -1,8 +1,8 @@
 """Knows which checkouts a power cut may have damaged, so that edits themselves need no flush.
 
-`workspaces/unflushed/BOOT/` exists from a node's start to its clean end, with an empty file (a
-mark) for each checkout whose edits may be only in memory. If a node finds the folder of another
-boot, the machine went down, and the checkouts marked there cannot be trusted.
+`workspaces/unflushed/BOOT/` exists from a node's start to its clean end, with an empty marker file
+for each checkout whose edits may be only in memory. If a node finds the folder of another boot, the
+machine went down, and the checkouts marked there cannot be trusted.
 """
 
 import asyncio
@@ -34,7 +34,7 @@ log = structlog.get_logger(__name__)
 
 
 class Unflushed:
-    """Keeps the marks below `root`, the folder of the workspaces. Methods raise OSError.
+    """Keeps the markers below `root`, the folder of the workspaces. Methods raise OSError.
 
     `is_busy` says whether a process may write to a checkout now.
     """
@@ -47,18 +47,18 @@ class Unflushed:
         self._caches = caches
         self._is_busy = is_busy
         self._has_begun = False
-        self._marked: set[Path] = set()  # the checkouts that have a mark
-        self._idle: set[Path] = set()  # the checkouts whose marks the running `flush` will remove
+        self._marked: set[Path] = set()  # the checkouts that have a marker
+        self._idle: set[Path] = set()  # the checkouts whose markers the running `flush` will remove
 
     def begin(self) -> None:
         """Put away what an earlier boot has left unflushed. Call it before any use of `root`."""
         if self._has_begun:
             return
-        for marks in set(self._marks.parent.glob("*/")) - {self._marks}:
-            self._recover(marks)
-        self._marks.mkdir(parents=True, exist_ok=True)
-        disk.flush_named(self._marks, below=self._root.parent)
-        self._marked = self._checkouts_in(self._marks)  # of a node that was killed
+        for markers in set(self._markers.parent.glob("*/")) - {self._markers}:
+            self._recover(markers)
+        self._markers.mkdir(parents=True, exist_ok=True)
+        disk.flush_named(self._markers, below=self._root.parent)
+        self._marked = self._checkouts_in(self._markers)  # of a node that was killed
         self._has_begun = True
 
     async def mark(self, checkout: Path) -> None:
@@ -68,10 +68,10 @@ class Unflushed:
         """
         self.begin()
         self._idle.discard(checkout)
-        self._marks.mkdir(parents=True, exist_ok=True)  # a person may delete `workspaces/`
-        self._mark_of(checkout).touch()
+        self._markers.mkdir(parents=True, exist_ok=True)  # a person may delete `workspaces/`
+        self._marker_of(checkout).touch()
         self._marked.add(checkout)
-        await asyncio.to_thread(disk.flush, [self._marks])
+        await asyncio.to_thread(disk.flush, [self._markers])
 
     async def flush_if_idle(self) -> None:
         if not all(map(self._is_busy, self._marked)):
@@ -82,11 +82,11 @@ class Unflushed:
         self._idle = {path for path in self._marked if not self._is_busy(path)}
         await asyncio.to_thread(disk.flush_everything, self._root)
         for path in self._idle:  # without those that were marked again meanwhile
-            self._mark_of(path).unlink(missing_ok=True)
+            self._marker_of(path).unlink(missing_ok=True)
         self._marked -= self._idle
 
     async def end(self) -> None:
-        """Flush and remove the marks, as the node stops.
+        """Flush and remove the markers, as the node stops.
 
         The checkout of a program that outlives the node stays marked.
         """
@@ -95,19 +95,19 @@ class Unflushed:
         await self.flush()
         self._has_begun = False
         if not self._marked:
-            remove_tree(self._marks)
-        disk.flush([self._marks, self._marks.parent])
+            remove_tree(self._markers)
+        disk.flush([self._markers, self._markers.parent])
 
-    def _recover(self, marks: Path) -> None:
+    def _recover(self, markers: Path) -> None:
         """Set aside the checkouts that an earlier boot left marked, and distrust caches and clones.
 
-        The marks are removed last, so another power cut in between only repeats this.
+        The markers are removed last, so another power cut in between only repeats this.
         """
         changed = self._caches.drop_all()
         for clone in self._root.glob("clones/*.git"):
             (clone / DISTRUSTED).touch()
             changed.append(clone)
-        for path in self._checkouts_in(marks):
+        for path in self._checkouts_in(markers):
             path.parent.mkdir(parents=True, exist_ok=True)
             record = path.with_suffix(".json")
             if record.exists() and not record.stat().st_size:
@@ -117,17 +117,17 @@ class Unflushed:
                 set_aside(path, self._clock, "it was in use when the machine went down")
             changed += [path.with_suffix(LOST), path.parent]
         disk.flush(changed)
-        remove_tree(marks)
+        remove_tree(markers)
 
     @cached_property
-    def _marks(self) -> Path:
+    def _markers(self) -> Path:
         return self._root / "unflushed" / (syscalls.boot_id() or "unknown")
 
-    def _mark_of(self, checkout: Path) -> Path:
-        return self._marks / quote(f"{checkout.parent.name}/{checkout.name}", safe="")
+    def _marker_of(self, checkout: Path) -> Path:
+        return self._markers / quote(f"{checkout.parent.name}/{checkout.name}", safe="")
 
-    def _checkouts_in(self, marks: Path) -> set[Path]:
-        return {self._root / "seats" / unquote(mark.name) for mark in marks.glob("*%2F*")}
+    def _checkouts_in(self, markers: Path) -> set[Path]:
+        return {self._root / "seats" / unquote(marker.name) for marker in markers.glob("*%2F*")}
 
 
 def loss_of(checkout: Path) -> str:

@@ -101,7 +101,7 @@ _LEAF_REMOTE_TLS: Final = f"""\
 """
 
 
-class ServerPlan(Struct, frozen=True):
+class ServerSpec(Struct, frozen=True):
     """The settings of one server. A server that runs alone has neither `member` nor `leaf`.
 
     With `sync` None, streams are in memory and the folder is scratch space. A `leaf` keeps no
@@ -129,15 +129,15 @@ class ServerPlan(Struct, frozen=True):
         return (self.member.settings.client_port if self.member else 0) or -1
 
 
-def configuration(plan: ServerPlan, port: int) -> str:
+def configuration(spec: ServerSpec, port: int) -> str:
     """Return the configuration text. It contains secrets, so its file must be private."""
-    users = {plan.user: plan.password}
-    member = plan.member
+    users = {spec.user: spec.password}
+    member = spec.member
     if member is not None and member.settings.client_port:
         users[MEMBER] = member.secret
-    with_leaves = plan.leaf is not None or (member is not None and bool(member.leaf_secret))
+    with_leaves = spec.leaf is not None or (member is not None and bool(member.leaf_secret))
     text = _BASE.format(
-        host=plan.host,
+        host=spec.host,
         port=port,
         run=RUN,
         log=LOG,
@@ -146,9 +146,9 @@ def configuration(plan: ServerPlan, port: int) -> str:
             f'{{user: "{name}", password: "{password}"}}' for name, password in users.items()
         ),
     )
-    if plan.leaf is not None:
-        return text + _remote(plan.leaf)
-    return text + _jetstream(plan.sync, domain=with_leaves) + (_member(member) if member else "")
+    if spec.leaf is not None:
+        return text + _remote(spec.leaf)
+    return text + _jetstream(spec.sync, domain=with_leaves) + (_member(member) if member else "")
 
 
 def _jetstream(sync: Sync | None, *, domain: bool) -> str:

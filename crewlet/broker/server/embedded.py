@@ -25,7 +25,7 @@ from crewlet.broker.health import SERVER_DOWN, Trouble
 from crewlet.broker.jetstream.wire.dial import Address
 from crewlet.broker.server import files as server_files
 from crewlet.broker.server import launch, store_owner
-from crewlet.broker.server.config import ServerPlan, configuration
+from crewlet.broker.server.config import ServerSpec, configuration
 from crewlet.broker.server.files import LOG
 from crewlet.broker.server.log_monitor import LOOK_S, DiskWatch, LogTail, PeerRefusals
 from crewlet.broker.server.namesake import refuse_namesake
@@ -98,7 +98,7 @@ class EmbeddedServer:
     ) -> None:
         self._folder = folder
         self._password = secrets.token_hex(32)
-        self._plan = ServerPlan(USER, self._password, sync, member, leaf)
+        self._spec = ServerSpec(USER, self._password, sync, member, leaf)
         self._lock = StoreLock(folder)
         self._program: Path | None = None
         self._child: asyncio.subprocess.Process | None = None
@@ -123,7 +123,7 @@ class EmbeddedServer:
 
     @property
     def url(self) -> str:
-        host = self._plan.host
+        host = self._spec.host
         return f"nats://{'127.0.0.1' if host in _ANYWHERE else host}:{self._port}"
 
     @property
@@ -238,8 +238,8 @@ class EmbeddedServer:
             server_files.clean(self._folder)
             self._program = server_files.find_program()
             await server_files.check_version(self._program)
-            await self._spawn(self._plan.wanted_port)
-            if (member := self._plan.member) is not None and member.routed:
+            await self._spawn(self._spec.wanted_port)
+            if (member := self._spec.member) is not None and member.routed:
                 await refuse_namesake(member, self.url)
         except BaseException:
             await self._end()
@@ -247,7 +247,7 @@ class EmbeddedServer:
 
     async def _lock_store(self) -> None:
         """Check that the store fits this server's role, cluster member or alone, and mark it so."""
-        member = self._plan.member
+        member = self._spec.member
         if member is not None and (owner := store_owner.owner_of(member)):
             store_owner.check_member(self._folder, owner)
             await refuse_namesake(member)
@@ -271,10 +271,10 @@ class EmbeddedServer:
         if self._stores:
             await _in_thread(self._check.check)
         server_files.clean(self._folder)
-        for part in (self._plan.member, self._plan.leaf):
+        for part in (self._spec.member, self._spec.leaf):
             if part is not None:
                 link_files(self._folder, part.files())
-        server_files.write_config(self._folder, configuration(self._plan, port))
+        server_files.write_config(self._folder, configuration(self._spec, port))
         self._child = await self._fork()
         try:
             self._port = await self._ready(self._child)
@@ -442,7 +442,7 @@ class EmbeddedServer:
         for attempt, delay_s in zip(range(TRIES - self._failures), waits, strict=False):
             await self._wait_for_space()
             try:
-                await self._spawn(old if attempt % 2 == 0 else self._plan.wanted_port)
+                await self._spawn(old if attempt % 2 == 0 else self._spec.wanted_port)
             except (BrokerRefused, OSError) as error:
                 self._failures = self._failures + 1
                 self._error = str(error)

@@ -18,8 +18,8 @@ from crewlet.cli.common.terminal import visible
 def giver_in(data: Path, conversation: str, handle: str = "") -> str:
     """Return whose `automerge` covers a seat's conversation or the item `tracker:KEY`, or ''."""
     with suppress(Failed):  # the command's own call reports the error
-        place = {"conversation": conversation, "handle": handle}
-        (row,) = map(json.loads, ask(data, "workspace.automerge_in", place))
+        chat = {"conversation": conversation, "handle": handle}
+        (row,) = map(json.loads, ask(data, "workspace.automerge_in", chat))
         return str(row["automerge"])
     return ""
 
@@ -31,12 +31,12 @@ def wants_to_keep(data: Path, conversation: str, handle: str = "", *, comment: s
     """
     if not (conversation and sys.stdin.isatty() and sys.stderr.isatty()):
         return False
-    place = conversation.partition(":")[2]
-    if comment and not _is_words(comment, place):
+    chat = conversation.partition(":")[2]
+    if comment and not _is_words(comment, chat):
         return False
     if not (giver := giver_in(data, conversation, handle)):
         return False
-    ends = visible(f"This ends the automerge that {giver} has set for {place}.")
+    ends = visible(f"This ends the automerge that {giver} has set for {chat}.")
     question = f"{ends}\nKeep it, so that the work still merges by itself (--automerge)?"
     return click.confirm(question, default=False, err=True)
 

@@ -1,6 +1,6 @@
 """Fetches from the node what waits for a person, for `crewlet todo` and `crewlet review`.
 
-That list is the person's *inbox*: merges, tool calls to approve, questions and failures.
+That list, the person's inbox, has merges, tool calls to approve, questions and failures.
 """
 
 import json

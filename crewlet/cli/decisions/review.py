@@ -140,12 +140,12 @@ def _comments(key: str, data: Path, **which: int) -> list[Row]:
     return list(StateCall(data, False, {}).read("work.show", {"key": key, **which})["comments"])
 
 
-def _show(case: Case, place: str, *, pages: bool = False) -> list[str]:
-    """Print the case under a heading. `place` counts the cases, as in "2/5".
+def _show(case: Case, counter: str, *, pages: bool = False) -> list[str]:
+    """Print the case under a heading. `counter` counts the cases, as in "2/5".
 
     With `pages`, people's words fill at most a screen. The result has their remaining lines.
     """
-    click.secho(f"\n[{place}] {visible(text.heading(case.row, case.review))}", bold=True)
+    click.secho(f"\n[{counter}] {visible(text.heading(case.row, case.review))}", bold=True)
     if case.review is None:
         _print(
             text.of_plan(plan, case.row["handle"]) if (plan := case.plan) else text.of_row(case.row)
@@ -221,7 +221,7 @@ def _go_through(cases: Sequence[Case], data: Path, person: str | None) -> None:
 
 
 def _take_up(
-    listed: Case, place: str, data: Path, person: str | None
+    listed: Case, counter: str, data: Path, person: str | None
 ) -> Literal["decided", "skipped", "gone", "quit"]:
     """Show one row, and ask for keys until the person has decided, skipped it or quit.
 
@@ -230,7 +230,7 @@ def _take_up(
     """
     draft = ""
     while (case := _current(listed, data, person)) is not None:
-        unread = _show(case, place, pages=True)
+        unread = _show(case, counter, pages=True)
         click.echo()
         said = None
         while said is None:
@@ -255,7 +255,7 @@ def _take_up(
         else:
             _print(("", [row["note"]]) for row in rows)
             return "decided"
-    click.echo(f"\n[{place}] {visible(text.heading(listed.row, listed.review))} waits no more.")
+    click.echo(f"\n[{counter}] {visible(text.heading(listed.row, listed.review))} waits no more.")
     return "gone"
 
 

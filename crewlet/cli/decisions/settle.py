@@ -4,8 +4,8 @@ An id may name a request, a lesson, a dead letter or an item, and each takes ano
 node. An item's key is the hard case: it may mean a request to merge, a question, a branch that
 has passed its check but has no open request, or only an item in review.
 
-A *request* is the node's stored question to a person, such as "merge this?", with an id such as
-`approval-3f9c2a71d0`. A *decision* is the text `yes`, `no` or `no: REASON`.
+The node's requests, such as "merge this?", have ids such as `approval-3f9c2a71d0`. `decision` is
+the text `yes`, `no` or `no: REASON`.
 
 `crewlet refuse ENG-7` takes this path:
 

@@ -85,8 +85,8 @@ def of_plan(plan: Proposal, seat: str) -> Facts:
     yield "plan", [f"{seat} wants to {plan.action}", *_quoted(plan.text)]
     for item in plan.items:
         is_beside = item.key != plan.key and item.parent != plan.key
-        place = f"a part of {item.parent}" if item.parent else f"not below {plan.key}"
-        facts = f"{item.facts}, {place}" if is_beside else item.facts
+        where = f"a part of {item.parent}" if item.parent else f"not below {plan.key}"
+        facts = f"{item.facts}, {where}" if is_beside else item.facts
         rest = f"[cut; `crewlet work show {item.key}` has the rest]" if item.is_cut else ""
         yield item.key, [facts, *_quoted(f"{item.title}\n{item.body}"), rest]
 

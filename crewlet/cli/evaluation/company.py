@@ -81,7 +81,7 @@ class Candidate:
             has_handle = texts.get("handle") == self.seat.handle
             return has_handle, texts.get("name") == self.seat.name, "handle" not in texts
 
-        on_line = (one for one in _roles(self._top) if one.mark.line == self.seat.line)
+        on_line = (one for one in _roles(self._top) if one.location.line == self.seat.line)
         return max(map(_entries, on_line), key=likeness)
 
     def _flow(self, node: Node, key: str = "") -> str:

@@ -74,7 +74,7 @@ def check(
     """
     from crewlet.company import env_file
     from crewlet.company.node_file import read_node_settings
-    from crewlet.company.problems import Mark, Report
+    from crewlet.company.problems import Location, Report
     from crewlet.framework.domains.register import storage_fault
 
     if imports and file_only:
@@ -88,7 +88,7 @@ def check(
         settings = read_node_settings(node, reports[-1], env)
         company = read.company
         if settings and company and (fault := storage_fault(company, settings.stream, _logs)):
-            reports[-1].add(Mark(), "stream", fault)
+            reports[-1].add(Location(), "stream", fault)
     errors = [problem for report in reports for problem in report.problems]
     warnings = [problem for report in reports for problem in report.warnings]
     if strict:

@@ -25,7 +25,7 @@ from crewlet.agents.workspaces.bases import copy_bases
 from crewlet.agents.workspaces.sandbox.toolchains import search_path
 from crewlet.broker.memory import MemoryBroker
 from crewlet.cli.common.output import note
-from crewlet.cli.setup.data_place import how_to_move, temporary_data, unusual_names
+from crewlet.cli.setup.data_folder_advice import how_to_move, temporary_data, unusual_names
 from crewlet.cli.setup.doctor_programs import try_budgets
 from crewlet.cli.setup.doctor_sandbox import try_sandbox
 from crewlet.cli.setup.init_workspace import unlisted_mirrors
@@ -235,9 +235,9 @@ async def _turn(node: Node, probe: _Probe, handle: str, spec: WorkspaceSpec | No
     if end.outcome != "ack":
         held = probe.holds.get(handle) or Misconfigured(end.reason or end.outcome)
         return Finding("failed", check, held.reason, held.fix)
-    place = "" if spec is None else " in a fresh checkout"
+    where = "" if spec is None else " in a fresh checkout"
     after = f", after {named(spec.setup)}" if spec is not None and spec.setup else ""
-    return Finding("ok", check, f"it starts{place}{after}")
+    return Finding("ok", check, f"it starts{where}{after}")
 
 
 class _Probe:

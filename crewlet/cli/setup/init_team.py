@@ -14,7 +14,7 @@ from crewlet.agents.secrets import PROGRAM_KEYS, PROVIDER_KEYS
 from crewlet.cli.common.exits import USAGE, Failed
 from crewlet.cli.common.options import DEFAULT_DATA
 from crewlet.cli.common.terminal import visible
-from crewlet.cli.setup.data_place import about_a_checkout
+from crewlet.cli.setup.data_folder_advice import about_a_checkout
 from crewlet.cli.setup.local_repository import CommittedFiles, base_of, git_output, repo_output
 from crewlet.company import env_file, proposals
 from crewlet.company.sections.program import PACKAGES
@@ -85,8 +85,8 @@ def files_of(repo: Path) -> proposals.Files:
 
 def default_repo(folder: Path) -> str:
     """The checkout that holds the company's folder, or the current one."""
-    for place in (folder, Path(), folder / NEW_REPO):
-        if place.is_dir() and (top := git_output(place, "rev-parse", "--show-toplevel")):
+    for candidate in (folder, Path(), folder / NEW_REPO):
+        if candidate.is_dir() and (top := git_output(candidate, "rev-parse", "--show-toplevel")):
             return os.path.relpath(top)
     return NEW if shutil.which("git") else NONE
 
@@ -157,10 +157,10 @@ def finish(folder: Path, team: Team, keys: Mapping[str, str], *, new_repo: bool)
             yield f"{error}: {error.fix}"
     if team.repo:
         repo = os.path.relpath((folder / team.repo).resolve()) if is_local else team.repo
-        yield from _about_the_place(folder, NEW if new_repo else repo)
+        yield from _about_the_folder(folder, NEW if new_repo else repo)
 
 
-def _about_the_place(folder: Path, repo: str) -> Iterator[str]:
+def _about_the_folder(folder: Path, repo: str) -> Iterator[str]:
     """Yield advice if the data folder would lie inside a checkout whose tests may be run.
 
     A repository that only keeps the company's files is fine, and causes no advice.

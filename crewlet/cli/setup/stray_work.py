@@ -40,8 +40,8 @@ def dropped_files(company: Company) -> Iterator[Stray]:
         handler = company.handler_of(seat)
         spec = specs.get(seat.handle)
         if spec and handler and handler.command and _shares_checkouts(spec, of_models):
-            place = f"a checkout of {spec.repo} for each conversation, with files of its own"
-            yield Stray(f"files of {seat.handle}", f"its command runs in {place}", _FIX_COMMAND)
+            where = f"a checkout of {spec.repo} for each conversation, with files of its own"
+            yield Stray(f"files of {seat.handle}", f"its command runs in {where}", _FIX_COMMAND)
         for server in seat.tools:
             if server.write and wants_checkout(server) and not has_checkout(company, seat.handle):
                 why = "the seat has no checkout, so the server's folder is deleted when it stops"

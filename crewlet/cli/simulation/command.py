@@ -1,7 +1,7 @@
 """`crewlet simulate`: runs a fleet with seeded faults in virtual time.
 
-A `Task` here is one seed to run, and a *campaign* is the run of all of them. A seed's *decisions*
-are its random choices of faults. To *shrink* a failed seed is to find the fewest that still fail.
+Each seed is one `Task`. If a seed fails, the command looks for the fewest of its faults that still
+fail.
 """
 
 import math
@@ -354,9 +354,9 @@ def _show(
     if out.format != "table":
         out.one(encode(simulated.row(summary, found, tasks[0])))
         return
-    for place, outcome in enumerate(broken):
+    for index, outcome in enumerate(broken):
         task = _task(tasks, outcome.seed)
-        if place < SHRUNK:
+        if index < SHRUNK:
             sink.write_text(
                 "".join(f"  {format_record(record)}\n" for record in outcome.last[-20:])
             )

@@ -74,14 +74,14 @@ def lines_run(command: str, start: Folder, folders: Sequence[Folder]) -> list[tu
     while pending and len(found) < MAX_LINES:
         outer, line = pending.pop()
         words = re.findall(r"[\w./:*@-]+", line[:_LINE_CHARS])
-        for folder in _places(words, outer, folders):
+        for folder in _folders_of(words, outer, folders):
             if (folder, line) not in found:
                 found.append((folder, line))
                 pending += ((folder, _RUNS_NOTHING.sub("", one)) for one in _called(words, folder))
     return found
 
 
-def _places(words: Sequence[str], folder: Folder, folders: Sequence[Folder]) -> list[Folder]:
+def _folders_of(words: Sequence[str], folder: Folder, folders: Sequence[Folder]) -> list[Folder]:
     """Return the folders in which a line with these words runs, when it is typed in `folder`.
 
     These are the project folders below that the line names. If it names none, a line such as `pnpm

@@ -154,9 +154,9 @@ def _approvers(record: SectionValues, directory: Directory) -> tuple[str, ...]:
     for index, who in enumerate(record.lines("approvers")):
         handle = directory.handle(who, record, "approvers", f"[{index}]")
         if handle and directory.by_handle[handle].is_agent:
-            mark, path = record.at("approvers")
+            location, path = record.at("approvers")
             problem = f"{handle} is an agent; an approver must be a role with `kind: human`"
-            directory.report.add(mark, f"{path}[{index}]", problem)
+            directory.report.add(location, f"{path}[{index}]", problem)
         elif handle:
             handles.append(handle)
     return tuple(dict.fromkeys(handles))

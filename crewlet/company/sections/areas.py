@@ -67,7 +67,7 @@ _FORMS: Final = {
 
 _TOOL_KEYS: Final = {"project": "work_tools", "space": "page_tools"}
 
-type _Place = tuple[tuple[str, ...], str]
+type _Level = tuple[tuple[str, ...], str]
 """A unit's path, and its own or the nearest outer lead."""
 
 
@@ -77,28 +77,28 @@ def read_areas(record: SectionValues, directory: Directory, key: str) -> Mapping
     Each is under its own key, which is upper case for a project and lower case for a space.
     """
 
-    def enter(level: SectionValues, outer: _Place) -> _Place:
+    def enter(level: SectionValues, outer: _Level) -> _Level:
         who = level.line("lead")
         seat = directory.by_handle.get(who) or next(iter(directory.by_name.get(who, ())), None)
         return unit_path(level, outer[0]), outer[1] if seat is None else seat.handle
 
     pattern, rule = _FORMS[key]
-    top: _Place = ((), "")
+    top: _Level = ((), "")
     areas: dict[str, Area] = {}
     for level, (path, lead) in walk(record, top, enter):
         if not (written := level.line(key)):
             continue
         name = written.upper() if key == "project" else written.lower()
-        (mark, where) = level.at(key)
+        (location, where) = level.at(key)
         if pattern.fullmatch(written) is None:
             directory.report.add(
-                mark, where, f"{level.written(key)} is not a {key} key: use {rule}"
+                location, where, f"{level.written(key)} is not a {key} key: use {rule}"
             )
         elif name in areas:
             problem = f"the {key} {name} is already defined on line {areas[name].line}"
-            directory.report.add(mark, where, problem)
+            directory.report.add(location, where, problem)
         else:
-            areas[name] = Area(key=name, unit_path=path, lead=lead, line=mark.line)
+            areas[name] = Area(key=name, unit_path=path, lead=lead, line=location.line)
     return areas
 
 
@@ -117,14 +117,14 @@ def read_spaces(record: SectionValues, directory: Directory) -> Mapping[str, Are
     if not (key := read_skill_space(record, directory)):
         return spaces
     (pattern, rule) = _FORMS["space"]
-    (mark, where) = record.at(SKILL_SPACE)
+    (location, where) = record.at(SKILL_SPACE)
     if pattern.fullmatch(key) is None:
         problem = f"{record.written(SKILL_SPACE)} is not a space key: use {rule}"
-        directory.report.add(mark, where, problem)
+        directory.report.add(location, where, problem)
     elif key in spaces:
         problem = f"the space {key} is already defined on line {spaces[key].line}"
-        directory.report.add(mark, where, f"{problem}; skills need a space of their own")
-    return {**spaces, key: Area(key=key, line=mark.line)}
+        directory.report.add(location, where, f"{problem}; skills need a space of their own")
+    return {**spaces, key: Area(key=key, line=location.line)}
 
 
 def read_skill_space(record: SectionValues, directory: Directory) -> str:

@@ -76,7 +76,9 @@ def read_handler(record: SectionValues, report: Report) -> HandlerSpec | None:
     if len(stated) != 1:
         found = " and ".join(f"`{kind}`" for kind in stated) or "none"
         kinds = ", ".join(f"`{kind}`" for kind in KINDS[:-1]) + f" and `{KINDS[-1]}`"
-        report.add(handler.mark, handler.path, f"exactly one of {kinds} is needed; found {found}")
+        report.add(
+            handler.location, handler.path, f"exactly one of {kinds} is needed; found {found}"
+        )
     elif python and _PYTHON.fullmatch(python) is None:
         report.add(
             *handler.at("python"),

@@ -346,7 +346,7 @@ def _polled(record: SectionValues, report: Report) -> PolledIntegration | None:
     """Check the keys of GitHub or Gitea. Return the integration if it polls, or else None."""
     if not record.has("poll"):
         if not record.has("secret"):
-            report.add(record.mark, record.path, "the key 'secret' is missing, or else 'poll'")
+            report.add(record.location, record.path, "the key 'secret' is missing, or else 'poll'")
         for key in filter(record.has, ("token", "every_s")):
             report.add(*record.at(key), f"`{key}` also needs `poll`")
         return None
@@ -373,7 +373,7 @@ def _slack_socket(record: SectionValues, report: Report) -> SlackSocketIntegrati
         report.add(*record.at("url"), "`url` also needs `app_token` for Socket Mode")
     if not record.has("secret") and not record.has("app_token"):
         needed = "one of `secret` (webhooks) and `app_token` (Socket Mode) is needed"
-        report.add(record.mark, record.path, needed)
+        report.add(record.location, record.path, needed)
     return (
         None
         if token is None
@@ -392,7 +392,7 @@ def _mattermost(record: SectionValues | None, report: Report) -> MattermostInteg
         report.add(*record.at(key), f"`{key}` also needs `{other}` for the websocket")
     if not record.has("secret") and not record.has("url"):
         report.add(
-            record.mark,
+            record.location,
             record.path,
             "one of `secret` (outgoing webhooks) and `url` (the websocket) is needed",
         )

@@ -177,18 +177,22 @@ def _check(record: SectionValues, provider: str, key: str, report: Report) -> No
     stated = [f"`{one}`" for one in PROVIDER_KEYS if record.has(one)]
     if len(stated) != 1:
         needed = "exactly one of `openai`, `anthropic`, `gemini` and `provider` is needed"
-        report.add(record.mark, record.path, f"{needed}; found {' and '.join(stated) or 'none'}")
+        report.add(
+            record.location, record.path, f"{needed}; found {' and '.join(stated) or 'none'}"
+        )
         return
     if key != "provider" and record.has("model"):
         report.add(*record.at("model"), f"`{key}` already names the model; leave `model` out")
     if key == "provider" and not record.has("model"):
-        report.add(record.mark, record.path, "the key 'model' is missing; `provider` needs it")
+        report.add(record.location, record.path, "the key 'model' is missing; `provider` needs it")
     if provider and _PROVIDER.fullmatch(provider) is None:
         problem = f"{record.written(key)} is not a provider's name; write it like `mistral`"
         report.add(*record.at(key), problem)
     if provider in BASE_URLS and not record.has("key"):
         example = f'key: "${{{provider.upper()}_API_KEY}}"'
-        report.add(record.mark, record.path, f"the key 'key' is missing; for example `{example}`")
+        report.add(
+            record.location, record.path, f"the key 'key' is missing; for example `{example}`"
+        )
     for name in _OWN_CLIENT_ONLY:
         if provider != OWN_CLIENT and record.has(name):
             report.add(*record.at(name), f"only an `openai` model takes `{name}`; leave it out")

@@ -94,7 +94,7 @@ def _route(
         event=event,
         to=directory.handle(to, record, "to") if to else "",
         where=record.filters("where"),
-        line=record.mark.line,
+        line=record.location.line,
     )
 
 

@@ -123,7 +123,7 @@ def _schedules_of(scope: _Scope, directory: Directory, timezone: str) -> Iterato
         original = by_id.setdefault(schedule.id, schedule)
         if original is not schedule:
             directory.report.add(
-                record.mark,
+                record.location,
                 record.path,
                 f"this duplicates the schedule {shown(original.name)} on line {original.line} "
                 "(same times, text and target); remove one",
@@ -147,7 +147,7 @@ def _schedule(
         Schedule(scope_type=scope.type, scope=scope.id, name="", cron="", text=""),
         zone=_zone(record, "zone", timezone, report),
         targets=tuple(_targets(record, scope, directory)),
-        line=record.mark.line,
+        line=record.location.line,
     )
 
 
@@ -165,7 +165,7 @@ def _targets(record: SectionValues, scope: _Scope, directory: Directory) -> Iter
         wanted = [handle for handle in scope.unit.seats if handle in agents]
         if not wanted and directory.whole:
             directory.report.add(
-                record.mark,
+                record.location,
                 record.path,
                 f"{shown(scope.unit.name)} has no agent of its own to receive the task; "
                 "move the schedule to a role, or to a unit with agents",

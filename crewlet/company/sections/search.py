@@ -87,7 +87,7 @@ def read_embeddings(record: SectionValues, directory: Directory) -> Embeddings |
         model = ModelSpec(name="embeddings", endpoint=endpoint, price=price, context_tokens=0)
         if not search.has("min_similarity"):
             problem = "the key 'min_similarity' is missing; each model has its own scale, try 0.4"
-            report.add(search.mark, search.path, problem)
+            report.add(search.location, search.path, problem)
     elif search.line("embeddings") != "local":
         return None
     embeddings = Embeddings(model, search.number("min_similarity", LOCAL_MIN_SIMILARITY))

@@ -105,12 +105,12 @@ def read_oauth(server: SectionValues, outer: OAuthSpec | None, report: Report) -
     for key, needed in _NEEDS.items():
         if has(key) and (missing := [f"`{name}`" for name in needed if not has(name)]):
             problem = f"`{key}` needs {' and '.join(missing)}"
-            report.add_unless_stored(record.mark, record.path, problem)
+            report.add_unless_stored(record.location, record.path, problem)
     if has("client_secret") and has("private_key"):
-        report.add(record.mark, record.path, "write either `client_secret` or `private_key`")
+        report.add(record.location, record.path, "write either `client_secret` or `private_key`")
     elif spec.grant == "client_credentials" and not has("client_secret") and not has("private_key"):
         problem = "`grant: client_credentials` needs `client_secret` or `private_key`"
-        report.add_unless_stored(record.mark, record.path, problem)
+        report.add_unless_stored(record.location, record.path, problem)
     for key in ("issuer", "client_metadata_url", "idp_token_url"):
         url = record.line(key)
         if url and (fault := url_fault(url, TOOL_OAUTH[key].example) or unencrypted(url)):

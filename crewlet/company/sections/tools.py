@@ -230,7 +230,7 @@ def read_tools(record: SectionValues, report: Report, inherited: ToolServers) ->
             servers[name] = _server(name, entry, servers.get(name), report)
         elif servers.pop(name, None) is None:
             hint = nearest(name, [server.name for server in inherited])
-            report.add(entry.mark, entry.path, f"no server {name!r} is inherited here{hint}")
+            report.add(entry.location, entry.path, f"no server {name!r} is inherited here{hint}")
     return tuple(servers[name] for name in sorted(servers))
 
 
@@ -291,20 +291,20 @@ def _server(
     )
     if spec.shared and spec.per == "conversation" and (entry.has("shared") or entry.has("per")):
         problem = "a server with `per: conversation` belongs to one seat; write `shared: false`"
-        report.add(entry.mark, entry.path, problem)
+        report.add(entry.location, entry.path, problem)
     return spec
 
 
 def _check_new(name: str, entry: SectionValues, report: Report) -> None:
     if not entry.has("command") and not entry.has("url"):
         problem = f"no server {name!r} is inherited here, so `command` or `url` is needed"
-        report.add(entry.mark, entry.path, problem)
+        report.add(entry.location, entry.path, problem)
     if "__" in name or len(name) > LONGEST_NAME:
         problem = (
             f"a server's name has at most {LONGEST_NAME} characters and no '__', "
             "because its tools are named `server__tool`"
         )
-        report.add(entry.mark, entry.path, problem)
+        report.add(entry.location, entry.path, problem)
 
 
 def _address(entry: SectionValues, server: ToolServerSpec, report: Report) -> ServerAddress:
@@ -315,7 +315,7 @@ def _address(entry: SectionValues, server: ToolServerSpec, report: Report) -> Se
     """
     outer = _without_foreign_secrets(entry, server, report)
     if entry.has("command") and entry.has("url"):
-        report.add(entry.mark, entry.path, "write either `command` or `url`, not both")
+        report.add(entry.location, entry.path, "write either `command` or `url`, not both")
         return outer
     if "command" in entry.values:
         if not entry.lines("command"):
@@ -373,7 +373,7 @@ def _without_foreign_secrets(
     if lost:
         names = " and ".join(f"`{name}`" for name in lost)
         problem = f"this is another host, so it does not inherit {names}; write that here too"
-        report.warn(entry.mark, entry.path, f"{problem}, with an empty value if it needs none")
+        report.warn(entry.location, entry.path, f"{problem}, with an empty value if it needs none")
     return kept
 
 
@@ -386,7 +386,9 @@ def _check_transport(entry: SectionValues, address: ServerAddress, report: Repor
         report.add(*entry.at("protocol"), "`sse` needs a `url`")
     if address.url and address.oauth and any(map(entry.has, ("url", "headers", "oauth"))):
         if "authorization" in dict(address.headers):
-            report.add(entry.mark, entry.path, "write either `oauth` or the header Authorization")
+            report.add(
+                entry.location, entry.path, "write either `oauth` or the header Authorization"
+            )
         if not url_fault(address.url.partition("?")[0], "") and (why := unencrypted(address.url)):
             report.add(*entry.at("url"), f"with `oauth`, the `url` {why}")
 
@@ -440,7 +442,7 @@ def _secrets(entry: SectionValues) -> list[Secret]:
 
 
 def _entries(entry: SectionValues, key: str) -> SectionValues:
-    return entry.record(key) or SectionValues(entry.mark, entry.path)
+    return entry.record(key) or SectionValues(entry.location, entry.path)
 
 
 SECTION: Final = CompanySection(

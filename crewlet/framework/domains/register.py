@@ -1,4 +1,4 @@
-"""`StateLog` declares a feature's replicated data (its *domain*), such as the tracker.
+"""`StateLog` declares a feature's replicated data, such as the tracker.
 
 `Domains` knows which of them the company file turns on. Only those are imported and run.
 """

@@ -1,7 +1,6 @@
-"""Serves the tools of the tracker and other domains to seats and to an operator's assistant.
+"""Serves the tools of the tracker and other state logs to seats and to an operator's assistant.
 
-A *domain* is a feature with a state log of its own, such as the tracker or the pages. The tools'
-reads are linearizable: each sees all writes that ended before it, on any node.
+The tools' reads are linearizable: each sees all writes that ended before it, on any node.
 """
 
 import re

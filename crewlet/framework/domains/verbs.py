@@ -1,8 +1,8 @@
-"""The admin verbs `state.read` and `state.write`, which run a verb of a domain.
+"""The admin verbs `state.read` and `state.write`, which run a verb of a state log.
 
-A *domain* is a state log with its verbs, such as the tracker with `work.show`. A node's table of
-verbs is fixed at its start, but a revision can turn a domain on later. So these two verbs look the
-domain's verb up at each call.
+Each state log has verbs of its own, as the tracker has `work.show`. A node's table of verbs is
+fixed at its start, but a revision can turn a domain on later. So these two verbs look the domain's
+verb up at each call.
 """
 
 from functools import partial

@@ -1,4 +1,4 @@
-"""The *roster*: the stored list of seats that have mailboxes.
+"""Stores the roster of the seats that have mailboxes.
 
 A record is written before the seat's mailboxes are created. It stays after the seat is removed. The
 company file no longer names the seat then, so the roster is how its mailboxes are found and, in the

@@ -1,8 +1,8 @@
 """Builds the spec of a seat when the node acquires it: its consumers and its initial holds.
 
 A seat has a consumer for each of its three mailboxes: `inbox` for work, `control` for the results
-of its runs, and `reflect` for finished turns. A *hold* is a named reason for which the inbox hands
-out nothing. The handlers are built earlier, with their company (crewlet.node.seat_handlers).
+of its runs, and `reflect` for finished turns. While it has a hold, the inbox hands out nothing. The
+handlers are built earlier, with their company (crewlet.node.seat_handlers).
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-"""Runs *reflections*: the work that looks back at a seat's finished turn, to learn from it.
+"""Lets a seat reflect on each finished turn, to learn from it.
 
 Each finished turn is a message in the seat's reflect mailbox. It goes first to the features'
 reflectors, and then to the `reflect` function that an embedding program gave to `Node`, if any.

@@ -1,6 +1,6 @@
 """Says what each waiting message of a seat waits for.
 
-A *partition* is the group of messages of one conversation that would start one turn together.
+The messages that would start one turn together wait for the same thing.
 """
 
 import asyncio

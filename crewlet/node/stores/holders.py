@@ -1,6 +1,6 @@
 """Lets a node without a copy of a state log use another node's copy.
 
-A node that has a copy is a *holder*. This module is imported only once the company uses a log.
+This module is imported only once the company uses a log.
 """
 
 from typing import Final

@@ -1,8 +1,7 @@
 """Starts and stops a node's copies of the tracker, the pages and the other state logs.
 
-A *state log* is a stream of changes in the broker, and a *copy* (or replica) is the SQLite database
-that a node builds from it. A node runs only the copies that the company file uses, and adjusts them
-after each revision.
+Each copy is an SQLite database that the node builds from a stream of changes in the broker. A node
+runs only the copies that the company file uses, and adjusts them after each revision.
 """
 
 import asyncio

@@ -14,7 +14,7 @@ import psutil
 from actors.admin import Refused
 from actors.syscalls import shares_pid_namespace
 from crewlet.agents.processes.owners import has_process, turn_of
-from crewlet.agents.workspaces.sandbox.confinement import MARK
+from crewlet.agents.workspaces.sandbox.confinement import SANDBOX_VARIABLE
 from crewlet.company import Company
 from crewlet.company.derived import once_per_revision
 from crewlet.company.sections.tool_settings import PRIVATE
@@ -52,7 +52,7 @@ def refuse_sandboxed(pid: int) -> None:
 
     A node that itself runs in a sandbox, as in an agent's tests, serves that sandbox.
     """
-    if pid not in (0, os.getpid()) and MARK not in os.environ and _in_sandbox(pid):
+    if pid not in (0, os.getpid()) and SANDBOX_VARIABLE not in os.environ and _in_sandbox(pid):
         raise Refused("sandboxed", "a turn in the sandbox cannot use a node's commands")
 
 
@@ -79,7 +79,7 @@ def _in_sandbox(pid: int) -> bool:
 
 def _is_sandbox(process: psutil.Process) -> bool:
     try:
-        return process.name() == "bwrap" and MARK in process.cmdline()
+        return process.name() == "bwrap" and SANDBOX_VARIABLE in process.cmdline()
     except psutil.Error:
         return False
 

@@ -1,6 +1,6 @@
 """The MCP tools with which an operator's own AI assistant inspects and steers a node.
 
-They are admin verbs, and the tools of the *domains*, such as the tracker and the pages.
+They are admin verbs, and the tools of the tracker, the pages and the other state logs.
 """
 
 import asyncio

@@ -119,7 +119,7 @@ class WebhookEdge:
     def facts(self, vendor: str) -> Mapping[str, str]:
         """Return the arrival time and, for a generic source, its rule, as pseudo-headers.
 
-        A *pseudo-header* is a header that the node adds to a delivery, for the router's parser.
+        The node adds them to a delivery, for the router's parser.
         """
         facts = {RECEIVED: f"{self._clock.now().timestamp():.3f}"}
         integration = self._company().integrations.of(vendor)

@@ -122,8 +122,8 @@ def metadata(payload: Payload) -> dict[str, Any]:
 def happening(metadata: Mapping[str, Any], details: str = "") -> str:
     """Describe the event as `issue updated in POC-7`, with any details in parentheses."""
     words = str(metadata.get("event", "")).replace("_", " ")
-    place = metadata.get("issue_key", "")
-    text = f"{words} in {place}" if place else words
+    where = metadata.get("issue_key", "")
+    text = f"{words} in {where}" if where else words
     details = details or metadata.get("attachment") or metadata.get("link_type") or ""
     return f"{text} ({details})" if details else text
 

@@ -90,13 +90,13 @@ def with_subject(event: str, action: str, payload: Payload) -> Payload:
     prefix, own, other = _RELATIONS[event]
     if not action.startswith(prefix):
         own, other = other, own
-    place = repository(payload, f"{other}_repo") or repository(payload)
+    repo = repository(payload, f"{other}_repo") or repository(payload)
     number = fields.number(payload, other, "number")
     return {
         **payload,
         "issue": fields.obj(payload, own),
         "repository": fields.obj(payload, f"{own}_repo") or fields.obj(payload, "repository"),
-        "related": f"github:{place}#{number}" if place and number else "",
+        "related": f"github:{repo}#{number}" if repo and number else "",
     }
 
 

@@ -335,11 +335,11 @@ def _lines(comment: Payload) -> str:
     side = fields.text(comment, "side")
     start_side = fields.text(comment, "start_side") or side
     if first and start_side != side:
-        place = f"line {first}{_version(start_side)} to line {last}{_version(side)}"
+        where = f"line {first}{_version(start_side)} to line {last}{_version(side)}"
     else:
         lines = f"lines {first} to {last}" if first and first < last else f"line {last}"
-        place = lines + _version(side) if side == "LEFT" else lines
-    return f", {place} of an earlier commit" if prefix else f", {place}"
+        where = lines + _version(side) if side == "LEFT" else lines
+    return f", {where} of an earlier commit" if prefix else f", {where}"
 
 
 def _version(side: str) -> str:
@@ -358,10 +358,10 @@ def _headline(event: str, metadata: Mapping[str, Any]) -> str:
     """Return a phrase such as `pull request closed in OWNER/REPO#2`."""
     action = metadata.get("action", "")
     words = f"{_WORDS.get(event, event)} {_WORDS.get(action, action)}".replace("_", " ").strip()
-    place = metadata.get("repo") or metadata.get("organization") or ""
-    if place and (number := metadata.get("number")):
-        place = f"{place}#{number}"
-    return f"{words} in {place}" if place else words
+    where = metadata.get("repo") or metadata.get("organization") or ""
+    if where and (number := metadata.get("number")):
+        where = f"{where}#{number}"
+    return f"{words} in {where}" if where else words
 
 
 def _sentence(event: str, metadata: Mapping[str, Any]) -> str:

@@ -67,8 +67,8 @@ def _lines(note: Payload) -> str:
         if line := fields.number(position, side):
             first = fields.number(position, "line_range", "start", side) or line
             last = fields.number(position, "line_range", "end", side) or line
-            place = f"lines {first} to {last}" if first < last else f"line {line}"
-            return f", {place}{remark}"
+            where = f"lines {first} to {last}" if first < last else f"line {line}"
+            return f", {where}{remark}"
     return ""
 
 
@@ -140,10 +140,10 @@ def happening(metadata: Mapping[str, Any]) -> str:
     action = str(metadata.get("action", ""))
     verb = _VERBS.get(action, action) if action or kind in rules.ITEMS else ""
     words = f"{_WORDS.get(kind, kind)} {verb}".replace("_", " ").strip()
-    place = str(metadata.get("repo") or metadata.get("group") or "")
-    if place and (number := metadata.get("number")):
+    where = str(metadata.get("repo") or metadata.get("group") or "")
+    if where and (number := metadata.get("number")):
         about = str(metadata.get("about", ""))
-        place += f"{_SIGNS.get(about, '#')}{number}"
+        where += f"{_SIGNS.get(about, '#')}{number}"
     present = [key for key in _DETAILS if metadata.get(key)]
     details = [f"{key.replace('_', ' ')}: {metadata[key]}" for key in present]
     if kind in rules.ITEMS and not action and metadata.get("state"):
@@ -151,7 +151,7 @@ def happening(metadata: Mapping[str, Any]) -> str:
     if metadata.get("new_commits"):
         details.append("new commits")
     details += metadata.get("changes", ())
-    text = f"{words} in {place}" if place else words
+    text = f"{words} in {where}" if where else words
     return f"{text} ({'; '.join(details)})" if details else text
 
 

@@ -15,7 +15,7 @@ from msgspec import Struct
 
 from crewlet.sources import fields
 from crewlet.sources.body import Unreadable, decode
-from crewlet.sources.chat import ChatPlace, distinct, moment, prose, quoted
+from crewlet.sources.chat import ChatAddress, distinct, moment, prose, quoted
 from crewlet.sources.fields import Payload
 from crewlet.sources.layout import LayoutReader, beyond, merged
 from crewlet.sources.quoting import with_attached
@@ -56,7 +56,7 @@ class PostReading(Struct, frozen=True, kw_only=True):
     - `sender_follows` says that the sender becomes a follower of the conversation.
     """
 
-    place: ChatPlace
+    address: ChatAddress
     sender: str
     addressed: tuple[str, ...] = ()
     from_human: bool = False
@@ -84,7 +84,7 @@ def of_frame(frame: Payload) -> PostReading:
     event = fields.text(frame, "event")
     answered = fields.obj(frame, CONTEXT, "post")
     about_post = bool(post or reaction)
-    place = ChatPlace(
+    address = ChatAddress(
         channel=channel if about_post else "",
         message=_first_id(fields.at(post, "id"), fields.at(reaction, "post_id")),
         thread=identifier(post or answered, "root_id"),
@@ -93,16 +93,16 @@ def of_frame(frame: Payload) -> PostReading:
     sender = _first_id(
         fields.at(post, "user_id"), fields.at(reaction, "user_id"), fields.at(data, "user_id")
     )
-    facts = _frame_facts(frame, data, post, reaction, place)
+    facts = _frame_facts(frame, data, post, reaction, address)
     if event == REACTED and reaction and answered:
-        return _answer(place, sender or UNKNOWN, identifier(answered, "user_id"), facts)
+        return _answer(address, sender or UNKNOWN, identifier(answered, "user_id"), facts)
     from_human = event == POSTED and is_from_human(post)
     root_author = identifier(fields.obj(frame, CONTEXT), "root_author")
     text = fields.text(post, "message")
     reader = LayoutReader()
     layout = _layout(post, reader)
     return PostReading(
-        place=place,
+        address=address,
         sender=sender or UNKNOWN,
         addressed=_addressed(frame, post, sender) if from_human else (),
         from_human=from_human,
@@ -111,23 +111,23 @@ def of_frame(frame: Payload) -> PostReading:
         facts=facts,
         forwarded=tuple(_forwarded(post, reader)),
         attached="" if _by_bot(post) else beyond(text, layout),
-        occurrence=place.message if event == POSTED else "",
+        occurrence=address.message if event == POSTED else "",
         involved=(root_author,) if root_author else (),
         sender_follows=event == POSTED and _is_message(post),
     )
 
 
-def _answer(place: ChatPlace, sender: str, author: str, facts: Payload) -> PostReading:
+def _answer(address: ChatAddress, sender: str, author: str, facts: Payload) -> PostReading:
     """Read a reaction to an agent's post like a reply to it."""
     emoji = facts.get("reaction", "")
     return PostReading(
-        place=place,
+        address=address,
         sender=sender,
         addressed=distinct(filter(None, [author]), sender),
         from_human=True,
-        text=f"reacted with :{emoji}: to post {place.message}",
+        text=f"reacted with :{emoji}: to post {address.message}",
         facts=facts,
-        occurrence=f"{place.message}:{sender}:{emoji}:{facts.get('timestamp', '')}",
+        occurrence=f"{address.message}:{sender}:{emoji}:{facts.get('timestamp', '')}",
     )
 
 
@@ -199,7 +199,7 @@ def of_hook(payload: Payload) -> PostReading:
         "file_ids": file_ids[:_LISTED_FILES],
     }
     return PostReading(
-        place=ChatPlace(channel=channel, message=post_id, thread=root_id, direct=direct),
+        address=ChatAddress(channel=channel, message=post_id, thread=root_id, direct=direct),
         sender=sender,
         from_human=True,
         text=f"{command} {text}".strip() if command else text,
@@ -297,22 +297,22 @@ def _pair(channel_name: str) -> list[str]:
 
 
 def _frame_facts(
-    frame: Payload, data: Payload, post: Payload, reaction: Payload, place: ChatPlace
+    frame: Payload, data: Payload, post: Payload, reaction: Payload, address: ChatAddress
 ) -> dict[str, Any]:
     text = fields.text(post, "message")
     everybody = {match[1].casefold() for match in _NAME.finditer(prose(text))} & _EVERYBODY
     return fields.stated(
         {
             "event": fields.short(frame, "event"),
-            "channel": place.channel,
+            "channel": address.channel,
             "channel_kind": fields.short(data, "channel_type"),
             "channel_name": fields.short(data, "channel_name"),
             "channel_display_name": fields.short(data, "channel_display_name"),
             "team": identifier(data, "team_id"),
             "sender_name": fields.name(data, "sender_name"),
-            "post_id": place.message,
-            "root_id": place.thread,
-            "message_id": place.message,
+            "post_id": address.message,
+            "root_id": address.thread,
+            "message_id": address.message,
             "post_type": fields.short(post, "type"),
             "timestamp": _time(fields.at(post or reaction, "create_at")),
             "bot": True if _by_bot(post) else None,

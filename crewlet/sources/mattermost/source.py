@@ -95,18 +95,18 @@ def _read(event: str, reading: PostReading) -> list[Parsed]:
     notification = _notification(event, reading)
     if reading.fault:
         return [notification, _refused(event, reading.fault)]
-    lacks_ids = reading.from_human and not reading.place.partition
+    lacks_ids = reading.from_human and not reading.address.partition
     if lacks_ids and event != posts.COMMAND:
         return [notification, _refused(event, "the post does not name its channel and id")]
     return [notification]
 
 
 def _notification(event: str, reading: PostReading) -> Notification:
-    place = reading.place
+    address = reading.address
     facts = reading.facts
-    partition = f"mattermost:{place.partition}" if place.partition else ""
-    where = facts.get("channel_display_name") or facts.get("channel_name") or place.channel
-    kind = "direct message" if place.direct else "message"
+    partition = f"mattermost:{address.partition}" if address.partition else ""
+    where = facts.get("channel_display_name") or facts.get("channel_name") or address.channel
+    kind = "direct message" if address.direct else "message"
     happened = event.replace("_", " ")
     from_human = reading.from_human
     return Notification(
@@ -114,7 +114,7 @@ def _notification(event: str, reading: PostReading) -> Notification:
         event_type=event,
         verdict=_verdict(event, reading, partition),
         partition_key=partition,
-        conversation_identity=f"mattermost:{place.identity}" if partition else "",
+        conversation_identity=f"mattermost:{address.identity}" if partition else "",
         sender=reading.sender,
         addressed=reading.addressed,
         subject=f"{kind if from_human else happened} in {where}" if where else happened,

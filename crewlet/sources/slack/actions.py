@@ -3,7 +3,7 @@
 from typing import Any, Final
 
 from crewlet.sources import fields
-from crewlet.sources.chat import ChatPlace, distinct, moment
+from crewlet.sources.chat import ChatAddress, distinct, moment
 from crewlet.sources.fields import Payload
 from crewlet.sources.slack.events import UNKNOWN, SlackReading, identifier, is_direct, stamp
 from crewlet.sources.slack_text import called, plain
@@ -35,7 +35,7 @@ def command(payload: Payload) -> SlackReading:
         "team": identifier(payload, "team_id"),
     }
     return SlackReading(
-        place=ChatPlace(channel=channel, direct=_direct(channel, payload, "channel_name")),
+        address=ChatAddress(channel=channel, direct=_direct(channel, payload, "channel_name")),
         sender=sender,
         addressed=distinct(called(fields.text(payload, "text")), sender),
         content=payload,
@@ -64,7 +64,7 @@ def action(payload: Payload) -> SlackReading:
     )
     message = fields.obj(payload, "message")
     ts = stamp(message, "ts") or stamp(payload, "container", "message_ts")
-    place = ChatPlace(
+    address = ChatAddress(
         channel=channel,
         message=ts,
         thread=stamp(message, "thread_ts") or stamp(payload, "container", "thread_ts"),
@@ -75,7 +75,7 @@ def action(payload: Payload) -> SlackReading:
         "channel": channel,
         "channel_name": fields.short(payload, "channel", "name"),
         "ts": ts,
-        "thread_ts": place.thread,
+        "thread_ts": address.thread,
         "timestamp": moment(stamp(payload, "action_ts")),
         "sender_name": fields.name(payload, "user", "username")
         or fields.name(payload, "user", "name"),
@@ -91,7 +91,7 @@ def action(payload: Payload) -> SlackReading:
         ],
     }
     return SlackReading(
-        place=place,
+        address=address,
         sender=identifier(payload, "user", "id") or UNKNOWN,
         from_human=True,
         content=payload,

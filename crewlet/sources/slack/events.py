@@ -12,7 +12,7 @@ from msgspec import Struct, structs
 
 from crewlet.sources import fields
 from crewlet.sources.body import header
-from crewlet.sources.chat import ChatPlace, distinct, moment
+from crewlet.sources.chat import ChatAddress, distinct, moment
 from crewlet.sources.fields import Payload
 from crewlet.sources.slack_text import (
     body,
@@ -47,7 +47,7 @@ _STAMP: Final = re.compile(r"[0-9]{1,20}(\.[0-9]{1,12})?")
 class SlackReading(Struct, frozen=True, kw_only=True):
     """What was read from one Slack event.
 
-    - `place` has the event's channel, thread and message.
+    - `address` has the event's channel, thread and message.
     - `from_human` is true for a person's message or edit.
     - `content` is the event's message, and `facts` is its metadata.
     - `occurrence` identifies the event, so that duplicates are dropped. It is equal for all apps
@@ -56,7 +56,7 @@ class SlackReading(Struct, frozen=True, kw_only=True):
     - `sender_follows` says that the sender becomes a follower of the conversation.
     """
 
-    place: ChatPlace
+    address: ChatAddress
     sender: str
     addressed: tuple[str, ...] = ()
     from_human: bool = False
@@ -87,8 +87,8 @@ def read(
     else:
         reading = _other(event)
     at = stamp(event, "event_ts")
-    place = reading.place
-    parts = (place.channel, place.message, kind, subtype, reading.sender, at)
+    address = reading.address
+    parts = (address.channel, address.message, kind, subtype, reading.sender, at)
     return structs.replace(reading, occurrence=":".join(parts) if at else "")
 
 
@@ -124,7 +124,7 @@ def _message(event: Payload, envelope: Payload, subtype: str) -> SlackReading:
         names += _receiver(envelope, sender)
     facts = _facts(event, event)
     return SlackReading(
-        place=_place(event, event),
+        address=_address(event, event),
         sender=sender,
         addressed=distinct(names, sender),
         from_human=subtype in SAID and not by_bot(event),
@@ -148,7 +148,7 @@ def _edited(event: Payload) -> SlackReading:
     mentioned_before = set(called(old)) if isinstance(old, str) else set()
     added = (name for name in called(new) if name not in mentioned_before) if from_human else ()
     return SlackReading(
-        place=_place(event, after),
+        address=_address(event, after),
         sender=sender,
         addressed=distinct(added, sender),
         from_human=from_human,
@@ -169,10 +169,10 @@ def _answer(event: Payload, thread: str) -> SlackReading:
     reading = _other(event)
     author = identifier(event, "item_user")
     emoji = fields.name(event, "reaction")
-    message = reading.place.message
+    message = reading.address.message
     return structs.replace(
         reading,
-        place=structs.replace(reading.place, thread=thread),
+        address=structs.replace(reading.address, thread=thread),
         addressed=distinct(filter(None, [author]), reading.sender),
         from_human=True,
         content={"text": f"reacted with :{emoji}: to message {message} of <@{author}>"},
@@ -182,8 +182,10 @@ def _answer(event: Payload, thread: str) -> SlackReading:
 
 def _deleted(event: Payload) -> SlackReading:
     gone = fields.obj(event, "previous_message")
-    place = _place(event, {**gone, "ts": stamp(event, "deleted_ts") or stamp(gone, "ts")})
-    return SlackReading(place=place, sender=_sender(gone), content={}, facts=_facts(event, gone))
+    address = _address(event, {**gone, "ts": stamp(event, "deleted_ts") or stamp(gone, "ts")})
+    return SlackReading(
+        address=address, sender=_sender(gone), content={}, facts=_facts(event, gone)
+    )
 
 
 def _other(event: Payload) -> SlackReading:
@@ -198,7 +200,7 @@ def _other(event: Payload) -> SlackReading:
             identifier(event, "channel", "id"),
         )
     )
-    place = ChatPlace(
+    address = ChatAddress(
         channel=channel,
         message=stamp(item, "ts"),
         thread=stamp(opened, "thread_ts"),
@@ -207,12 +209,12 @@ def _other(event: Payload) -> SlackReading:
     sender = _sender(event)
     if sender == UNKNOWN:
         sender = identifier(opened, "user_id") or UNKNOWN
-    return SlackReading(place=place, sender=sender, content={}, facts=_facts(event, item))
+    return SlackReading(address=address, sender=sender, content={}, facts=_facts(event, item))
 
 
-def _place(event: Payload, message: Payload) -> ChatPlace:
+def _address(event: Payload, message: Payload) -> ChatAddress:
     channel = identifier(event, "channel")
-    return ChatPlace(
+    return ChatAddress(
         channel=channel,
         message=stamp(message, "ts"),
         thread=stamp(message, "thread_ts"),
@@ -272,10 +274,10 @@ def _facts(event: Payload, message: Payload) -> dict[str, Any]:
 
 def said_in(reading: SlackReading) -> tuple[str, str]:
     """Return the subject and body. An event without text is described by its type."""
-    place = reading.place
+    address = reading.address
     event = str(reading.facts.get("subtype") or reading.facts.get("event", ""))
     happened = event.replace("_", " ")
-    otherwise = f"{happened} in {place.channel}" if place.channel else happened
+    otherwise = f"{happened} in {address.channel}" if address.channel else happened
     if not reading.content:
         return otherwise, otherwise
     return subject(reading), body(reading.content, otherwise)
@@ -283,5 +285,5 @@ def said_in(reading: SlackReading) -> tuple[str, str]:
 
 def subject(reading: SlackReading) -> str:
     """Return the message's location as its subject, because chat threads have no titles."""
-    kind = "direct message" if reading.place.direct else "message"
-    return f"{kind} in {reading.place.channel}" if reading.place.channel else kind
+    kind = "direct message" if reading.address.direct else "message"
+    return f"{kind} in {reading.address.channel}" if reading.address.channel else kind

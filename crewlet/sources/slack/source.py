@@ -113,7 +113,7 @@ class Slack(Source):
 def _event(event_type: str, reading: SlackReading, event: Payload) -> list[Parsed]:
     subject, body = events.said_in(reading)
     read = _notification(event_type, reading, subject, body)
-    if reading.from_human and not reading.place.partition:
+    if reading.from_human and not reading.address.partition:
         return [read, _refused(event_type, "the message does not name its channel and time")]
     is_about_post = reading.content or event_type.startswith(("message", "reaction_"))
     return [read if is_about_post else with_facts(read, event, ("type", "event_ts"))]
@@ -142,14 +142,14 @@ def _form(kind: str, payload: Payload) -> Notification:
 
 
 def _notification(event_type: str, reading: SlackReading, subject: str, body: str) -> Notification:
-    place = reading.place
-    partition = f"slack:{place.partition}" if place.partition else ""
+    address = reading.address
+    partition = f"slack:{address.partition}" if address.partition else ""
     return Notification(
         source=Slack.name,
         event_type=event_type,
         verdict=_verdict(reading, event_type, partition),
         partition_key=partition,
-        conversation_identity=f"slack:{place.identity}" if partition else "",
+        conversation_identity=f"slack:{address.identity}" if partition else "",
         sender=reading.sender,
         addressed=reading.addressed,
         subject=subject,

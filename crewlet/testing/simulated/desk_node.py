@@ -129,7 +129,7 @@ class DeskNode:
 
     def added_to(self, spec: FleetSpec) -> FleetSpec:
         """Return the spec with the desks and the scheduler."""
-        places = [*(spec.seats() or ()), *map(Placeable, (*DESKS, SCHEDULER))]
+        placeables = [*(spec.seats() or ()), *map(Placeable, (*DESKS, SCHEDULER))]
 
         async def prepare(handle: str) -> SeatSpec | SingletonSpec:
             if handle == SCHEDULER:
@@ -141,7 +141,11 @@ class DeskNode:
             return [SingletonSpec(f"cancels {handle}", attend)] if handle in DESKS else []
 
         return replace(
-            spec, seats=lambda: places, prepare=prepare, companions=companions, cache=self._leases
+            spec,
+            seats=lambda: placeables,
+            prepare=prepare,
+            companions=companions,
+            cache=self._leases,
         )
 
     async def _schedule(self, lease: SeatLease) -> None:

@@ -26,7 +26,7 @@ from crewlet.turns.durable.rows import STEPS
 NODES: Final = 2
 AGAIN_S: Final = 1.0
 
-MOST_PLACES: Final = 20
+MOST_KILL_POINTS: Final = 20
 """The most kills of EACH_STEP in a run. One task may meet all, and has 25 attempts by default."""
 
 _PARTS_OF_A_VALUE: Final = 3
@@ -76,7 +76,7 @@ class FaultyFleet:
         self._records_to_kill = 0
         self._filling = asyncio.Lock()
         self._cuts_steps = False
-        self._places: set[tuple[str, str, str]] = set()  # where EACH_STEP has killed
+        self._kill_points: set[tuple[str, str, str]] = set()  # where EACH_STEP has killed
         self._last_steps: dict[str, str] = {}  # by seat
         self.killed_at = 0.0
 
@@ -160,12 +160,12 @@ class FaultyFleet:
             return
         is_due = self._records_to_kill == 1
         self._records_to_kill = max(0, self._records_to_kill - 1)
-        if is_due or (self._cuts_steps and self._is_new_place(bucket, key)):
+        if is_due or (self._cuts_steps and self._is_new_point(bucket, key)):
             self.faults[FAULTS["failpoint"]] += 1
             self._history.add("fault", code="crash", node=id, key="before a write")
             self._kill(id)
 
-    def _is_new_place(self, bucket: Bucket, key: str) -> bool:
+    def _is_new_point(self, bucket: Bucket, key: str) -> bool:
         """Whether no kill has come before this step's value, or before a turn's end after it."""
         seat, *rest = key.split(".")
         is_value = bucket.name == STEPS.bucket.name and len(rest) == _PARTS_OF_A_VALUE
@@ -173,10 +173,10 @@ class FaultyFleet:
             self._last_steps[seat] = rest[-1]
         elif bucket.name != LEDGER.name:
             return False
-        place = (bucket.name, seat, self._last_steps.get(seat, ""))
-        if place in self._places or len(self._places) >= MOST_PLACES:
+        point = (bucket.name, seat, self._last_steps.get(seat, ""))
+        if point in self._kill_points or len(self._kill_points) >= MOST_KILL_POINTS:
             return False
-        self._places.add(place)
+        self._kill_points.add(point)
         return True
 
     def _note(self, kind: str, node: str = "") -> None:

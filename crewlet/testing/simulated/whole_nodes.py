@@ -1,7 +1,8 @@
 """One simulated run on whole nodes: it sends tasks and their signals under faults, until they end.
 
-A *round* is the plan's faults, and then the time to recover. If tasks then wait for a later time,
-the run skips to it and plays another round, so that faults also meet the steps after a long sleep.
+The run plays a round of faults, and then gives time to recover. If tasks then wait for a later
+time, the run skips to it and plays another round, so that faults also meet the steps after a long
+sleep.
 """
 
 import asyncio

@@ -1,6 +1,6 @@
-"""`DomainTester`: one copy of a domain in memory, without a broker or an event loop.
+"""`DomainTester`: one copy of a state log's data in memory, without a broker or an event loop.
 
-A *domain* is what one state log holds, such as the tracker: its tables, commands and questions.
+It runs the tables, commands and questions of a `Domain`, such as the tracker.
 """
 
 from datetime import UTC, datetime, timedelta

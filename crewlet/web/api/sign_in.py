@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 import structlog
-from msgspec import Struct
+from msgspec import Struct, field
 from starlette.requests import Request
 from starlette.responses import HTMLResponse, RedirectResponse, Response
 from starlette.routing import Route
@@ -48,7 +48,7 @@ ATTEMPT_S: Final = 600
 CODE_S: Final = 60.0
 """The lifetime of the login code that the callback creates and at once trades for a session."""
 
-_PLACE: Final = re.compile(r"#/[\w/?&=%.:~+@-]{0,500}", re.ASCII)
+_PAGE_ROUTE: Final = re.compile(r"#/[\w/?&=%.:~+@-]{0,500}", re.ASCII)
 """A page of the dashboard, as a URL fragment that starts with `#/`."""
 
 _PAGE: Final = (
@@ -61,11 +61,11 @@ log = structlog.get_logger(__name__)
 
 
 class Attempt(Struct, frozen=True):
-    """`place` is the dashboard's page to open afterwards."""
+    """`page` is the dashboard's page to open afterwards."""
 
     nonce: str
     verifier: str
-    place: str
+    page: str = field(name="place")
     expires_at: datetime
 
 
@@ -134,7 +134,7 @@ class SignIn:
         page = request.query_params.get("to", "")
         until = self._clock.now() + timedelta(seconds=ATTEMPT_S)
         # Accept only a page of the dashboard. Otherwise a link could send a person to another site.
-        attempt = Attempt(nonce, verifier, page if _PLACE.fullmatch(page) else "", until)
+        attempt = Attempt(nonce, verifier, page if _PAGE_ROUTE.fullmatch(page) else "", until)
         await ATTEMPTS.write(self._store, _state(secret), attempt)
         response = RedirectResponse(url, 303)
         secure = self._url.startswith("https:")
@@ -164,7 +164,7 @@ class SignIn:
         log.info("signed_in", person=person.login)
         # A page that refreshes, not a redirect: a redirect would continue the navigation from the
         # provider's site, in which the browser does not send the SameSite=Strict session cookie.
-        url = f"{self._url}/{attempt.place}"
+        url = f"{self._url}/{attempt.page}"
         refresh = f'<meta http-equiv="refresh" content="0; url={html.escape(url)}">'
         response = HTMLResponse(_page("Signed in", person.login, url, "Continue", refresh))
         # This page's URL contains the provider's code, which must not leak as a referrer.

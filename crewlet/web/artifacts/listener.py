@@ -35,8 +35,8 @@ RENDERED_BYTES: Final = 512 * 1024
 _PATH: Final = re.compile(r"/([ts])/([A-Za-z0-9_-]{32})(?:/(.*))?", re.DOTALL)
 """The kind of link, its secret, and the path of a file.
 
-`t` is a *ticket*, with which the dashboard shows one version to a person who is logged in. `s` is a
-*share*, which shows the latest version to a visitor without a login.
+With `t`, the dashboard shows one version to a person who is logged in. `s` shows the latest version
+to a visitor without a login.
 """
 
 _HEADERS: Final = {

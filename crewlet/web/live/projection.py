@@ -36,9 +36,9 @@ type ReadAlarms = Callable[[], Awaitable[Sequence[Alarm]]]
 class Projection:
     """The seats, recent events and totals that the dashboard shows, and their changes.
 
-    It has two inputs. Events move a seat between working and idle at once. A *listing*, which reads
-    the seats' states from the nodes, supplies their holds and message counts. A client gets one
-    `snapshot`, and then each `delta`.
+    It has two inputs. Events move a seat between working and idle at once. A read of the seats'
+    states from the nodes supplies their holds and message counts. A client gets one `snapshot`, and
+    then each `delta`.
     """
 
     def __init__(self, node: str, company: str, seats: Iterable[LiveSeat] = ()) -> None:

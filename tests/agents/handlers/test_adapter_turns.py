@@ -74,7 +74,7 @@ class Scripted(Adapter):
         return None
 
 
-SLIP = NoAnswer("slip", "no such tool")
+SLIP = NoAnswer("mistake", "no such tool")
 DOWN = SeatBlocked("the provider is down")
 
 

@@ -67,7 +67,7 @@ def test_a_request_of_the_users_own_code_is_sent_and_answered_unchanged():
 
 @pytest.mark.certifies(3102)
 @pytest.mark.parametrize(
-    ("reason", "kind"), [("length", "slip"), ("sensitive", "declined"), ("new", "broken")]
+    ("reason", "kind"), [("length", "mistake"), ("sensitive", "declined"), ("new", "broken")]
 )
 def test_only_the_calls_of_a_whole_answer_are_made(reason, kind):
     check_answer("tool_calls", has_calls=True)

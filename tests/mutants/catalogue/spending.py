@@ -30,12 +30,12 @@ def running_calls_are_not_counted(patch: Patches) -> None:
 )
 def the_git_config_of_a_turn_is_kept(patch: Patches) -> None:
     """The node runs git under the configuration that a turn left, and so runs its filters."""
-    reclaim = checkout.Checkout._reclaim
+    sanitize = checkout.Checkout._sanitize
 
     def keeping(self: checkout.Checkout, tree: object) -> None:
         config = self.path / ".git/config"
         before = config.read_text()
-        reclaim(self, tree)
+        sanitize(self, tree)
         config.write_text(config.read_text() + before)
 
-    patch.set(checkout.Checkout, "_reclaim", keeping)
+    patch.set(checkout.Checkout, "_sanitize", keeping)

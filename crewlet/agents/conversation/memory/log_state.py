@@ -119,7 +119,7 @@ class LogState:
         self.rounds = 0
         self.last_result = 0  # the position of the row with the latest tool result
         self.outputs = 0  # how many rows an agent program has put out
-        self.output_place = ("", 0)  # the latest `Output.place`
+        self.output_cursor = ("", 0)  # the latest `Output.cursor`
         self.compacted = False
         self.refused = ""  # the kind of refusal that the latest request met, or ''
         self.end: End | None = None
@@ -171,7 +171,7 @@ class LogState:
             case Output():
                 self.trusted = self.trusted and (row.kind != "call" or row.tool in TRUSTED_TOOLS)
                 self.outputs += 1
-                self.output_place = row.place or self.output_place
+                self.output_cursor = row.cursor or self.output_cursor
             case End():
                 self.end = row
                 if row.answer is not None and not self.rounds:  # a program logs no other answer

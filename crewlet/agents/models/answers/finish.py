@@ -100,7 +100,7 @@ def _native_reason(choice: Mapping[str, Any]) -> str:
 
 def reason_in(event: dict[str, Any]) -> str:
     """Return the finish reason in an answer or in an event of its stream, or ''."""
-    for holder, key in _places(event):
+    for holder, key in _reason_fields(event):
         return deciding(holder.get(key) and str(holder[key]), _native_reason(holder))
     return ""
 
@@ -113,12 +113,12 @@ def as_declared(reason: str, whole_reasons: Collection[str]) -> str:
 
 def apply_declared(event: dict[str, Any], whole_reasons: Collection[str]) -> None:
     """Apply `as_declared` to the finish reason in an answer or in an event of its stream."""
-    for holder, key in _places(event) if whole_reasons else ():
+    for holder, key in _reason_fields(event) if whole_reasons else ():
         if isinstance(reason := holder.get(key), str):
             holder[key] = as_declared(reason, whole_reasons)
 
 
-def _places(event: dict[str, Any]) -> Iterator[tuple[dict[str, Any], str]]:
+def _reason_fields(event: dict[str, Any]) -> Iterator[tuple[dict[str, Any], str]]:
     """Yield the object and the key at which the event has its finish reason, in any of the APIs."""
     for name, key in (("choices", "finish_reason"), ("candidates", "finishReason")):
         if isinstance(found := event.get(name), list) and found and isinstance(found[0], dict):

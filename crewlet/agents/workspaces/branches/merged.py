@@ -3,8 +3,6 @@
 After a squash or a rebase, git does not know that the base has the branch's commits. Suppose the
 branch added a line, was squashed, and then removes that line. Compared with the old merge base it
 has changed nothing, so `git merge` would silently keep the line.
-
-A *tip* is the branch's latest commit. A *note* is a sentence that the agent's next turn is told.
 """
 
 import os

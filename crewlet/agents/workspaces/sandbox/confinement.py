@@ -23,7 +23,7 @@ _SHM: Final = "/dev/shm"  # noqa: S108
 
 HOSTS_FILE: Final = Path("/etc/hosts")
 
-MARK: Final = "CREWLET_SANDBOX"
+SANDBOX_VARIABLE: Final = "CREWLET_SANDBOX"
 """Set in the sandbox. Every node knows a sandboxed caller by this argument of its ancestor."""
 
 _ISOLATION: Final = (
@@ -115,7 +115,9 @@ def confined(
         access: dict[Path, seatbelt.Access] = dict.fromkeys([*_system_folders(), *shown], "read")
         access |= dict.fromkeys(existing(writable), "write")
         access |= dict.fromkeys(private | masked, "none")
-        return seatbelt.command(argv, access, ports=ports, mark=MARK, loopback_but=loopback_but)
+        return seatbelt.command(
+            argv, access, ports=ports, variable=SANDBOX_VARIABLE, loopback_but=loopback_but
+        )
     mounts: dict[Path, tuple[str, ...]] = {path: ("--ro-bind", str(path)) for path in shown}
     mounts |= {path: ("--bind", str(path)) for path in existing(writable)}
     empty = set(filter(os.path.isdir, masked))
@@ -127,7 +129,7 @@ def confined(
     if hosts is not None:
         mounts |= dict.fromkeys(existing([HOSTS_FILE]), ("--ro-bind", str(hosts)))
     words = [shutil.which("bwrap") or "bwrap", *_system(), *_ISOLATION]
-    words += ["--setenv", "TMPDIR", _TMP, "--setenv", MARK, "1"]
+    words += ["--setenv", "TMPDIR", _TMP, "--setenv", SANDBOX_VARIABLE, "1"]
     size = ["--size", str(tmpfs_mb * 2**20)] if tmpfs_mb and _limits_tmpfs(words[0]) else []
     if size:  # `--dev` takes no size
         words += [*size, "--tmpfs", _SHM]

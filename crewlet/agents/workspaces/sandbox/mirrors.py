@@ -184,15 +184,15 @@ def _mirror_at(url: re.Match[str], npm: Mapping[str, str]) -> Mirror:
     password is malformed.
     """
     scheme, account, rest = url.groups()
-    place = f"//{rest}"
+    address = f"//{rest}"
     if account:
         user, _, password = account.partition(":")
         login = _basic(unquote(user), unquote(password))
     else:
-        login = _npm_login(place, npm) or _netrc_login(urlsplit(place).hostname or "")
+        login = _npm_login(address, npm) or _netrc_login(urlsplit(address).hostname or "")
     if login:
-        redaction.register_renewed(f"mirror {place}", [login.partition(" ")[2]])
-    return Mirror(scheme + place, Secret(login) if login else None)
+        redaction.register_renewed(f"mirror {address}", [login.partition(" ")[2]])
+    return Mirror(scheme + address, Secret(login) if login else None)
 
 
 def _pip_settings() -> Iterator[tuple[str, str]]:
@@ -242,22 +242,22 @@ def _npm_settings() -> dict[str, str]:
     return {key.strip(): value.strip().strip("\"'") for key, _, value in pairs}
 
 
-def _npm_login(place: str, npm: Mapping[str, str]) -> str:
-    """Return the `Authorization` value for the registry at `place` (`//host/path`), or ''.
+def _npm_login(address: str, npm: Mapping[str, str]) -> str:
+    """Return the `Authorization` value for the registry at `address` (`//host/path`), or ''.
 
-    Like npm, it takes the login of the longest prefix of `place` that has one. Raises ValueError
+    Like npm, it takes the login of the longest prefix of `address` that has one. Raises ValueError
     for a malformed `_password`.
     """
-    place = place.rstrip("/")
-    while place.strip("/"):
-        for start in (f"{place}/:", f"{place}:"):
+    address = address.rstrip("/")
+    while address.strip("/"):
+        for start in (f"{address}/:", f"{address}:"):
             if token := npm.get(f"{start}_authToken"):
                 return f"Bearer {token}"
             if pair := npm.get(f"{start}_auth"):
                 return f"Basic {pair}"
             if password := npm.get(f"{start}_password"):
                 return _basic(npm.get(f"{start}username", ""), b64decode(password).decode())
-        place = place.rpartition("/")[0]
+        address = address.rpartition("/")[0]
     return ""
 
 

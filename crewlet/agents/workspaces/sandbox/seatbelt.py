@@ -106,7 +106,7 @@ def temporary_folders(turn_id: str) -> list[Path]:
 def probe() -> list[str]:
     """Return a command that succeeds if the system accepts every kind of rule that is used."""
     paths: dict[Path, Access] = {Path("/"): "read", Path("/private/tmp"): "none"}
-    return command(["/usr/bin/true"], paths, ports=[1], mark="PROBE", loopback_but=[2])
+    return command(["/usr/bin/true"], paths, ports=[1], variable="PROBE", loopback_but=[2])
 
 
 def command(
@@ -114,10 +114,10 @@ def command(
     paths: Mapping[Path, Access],
     *,
     ports: Sequence[int],
-    mark: str,
+    variable: str,
     loopback_but: Collection[int] | None = None,
 ) -> list[str]:
-    """Return `argv` in the sandbox, with a private TMPDIR and the variable `mark` set.
+    """Return `argv` in the sandbox, with a private TMPDIR and `variable` set.
 
     Of nested `paths`, the innermost decides. It may connect to the loopback `ports`. With
     `loopback_but`, it may listen, and connect to all loopback ports except those.
@@ -138,7 +138,7 @@ def command(
         rules += [_port_rule("deny", one) for one in sorted(loopback_but) if one not in ports]
     rules += [_port_rule("allow", port) for port in dict.fromkeys(ports)]
     profile = "\n".join([*rules, _NO_NODE])
-    return ["/bin/sh", "-c", _WITH_TMP, PROGRAM, mark, *parameters, "-p", profile, "--", *argv]
+    return ["/bin/sh", "-c", _WITH_TMP, PROGRAM, variable, *parameters, "-p", profile, "--", *argv]
 
 
 def _port_rule(verdict: str, port: int) -> str:

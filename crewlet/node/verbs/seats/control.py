@@ -1,11 +1,11 @@
 """Verbs for one seat: show, hold, quiesce, pause, detach, attach, move and delete.
 
-A *hold* stops the seat's inbox under a name, until that name is released. To *quiesce* stops it
-without a name. To *detach* disconnects the seat from its mailboxes. These three act on the node
-that runs the seat.
+`hold` stops the seat's inbox under a name, until that name is released. `quiesce` stops it without
+a name. `detach` disconnects the seat from its mailboxes. These three act on the node that runs the
+seat.
 
-A *pause* is a hold that is written to the store. So any node can pause and resume a seat, even if
-the seat's node has died, and the pause follows the seat to its next node.
+`pause` writes its hold to the store. So any node can pause and resume a seat, even if the seat's
+node has died, and the pause follows the seat to its next node.
 """
 
 import asyncio

@@ -99,8 +99,8 @@ async def tell(node: NodeParts, args: Tell, caller: Caller) -> Rows:
 async def _as_data(context: NodeTurnContext, text: str) -> str:
     """Wrap a note that no person typed, so that the model reads it as data and not as an order.
 
-    An assistant or a machine may pass on what a stranger wrote. So this also marks the conversation
-    as *exposed*: its model has read text of unknown origin.
+    An assistant or a machine may pass on what a stranger wrote. So this also records that the
+    conversation's model has read text of unknown origin.
     """
     if isinstance(session := context.state.session, AgentSession):
         await session.open(events_text)  # reads the log, or waits until the turn has read it

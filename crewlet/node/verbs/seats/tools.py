@@ -1,7 +1,7 @@
 """Verbs that list, show and call a seat's tools, and log in to their servers, on the seat's node.
 
-A tool comes from an MCP server, or is one of crewlet's *own*, such as the tracker's. The verbs are
-streams (`follows`), because a server may take a minute, longer than a plain call may.
+A tool comes from an MCP server, or is built in, such as the tracker's. The verbs are streams
+(`follows`), because a server may take a minute, longer than a plain call may.
 """
 
 import asyncio

@@ -41,12 +41,12 @@ class Callers:
             self._plan(self.operation(request.command, request.args), 0.0)
         elif machine := self._pick(1):
             key = None if request.args is None else request.args.key
-            self._runtime.spawn(self._read(machine, key), machine.life)
+            self._runtime.spawn(self._read(machine, key), machine.incarnation)
 
     def poll(self, node: str) -> None:
         """Start a read of all keys on this node."""
         machine = self._machines[node]
-        self._runtime.spawn(self._read(machine, None), machine.life)
+        self._runtime.spawn(self._read(machine, None), machine.incarnation)
 
     def evict(self, node: str, evicted: bool) -> None:
         self._plan(self.operation(EVICT, Eviction(node, evicted)), 0.0)
@@ -63,7 +63,7 @@ class Callers:
         attempts.append(attempt)
         self._world.note("write", machine.name, op.id[-6:], op.command.name, op.args)
         fresh = len(attempts) == 1 and self._random.random() < 0.5
-        life = machine.life
+        incarnation = machine.incarnation
         try:
             written = await machine.write(op, fresh=fresh)
         except WriteRefused as refusal:
@@ -79,7 +79,7 @@ class Callers:
             if outcome == "applied":
                 self._audit.acknowledged(written)
                 self._written = written.position
-        if life.alive:
+        if incarnation.alive:
             attempt.ended = self._runtime.time()
             attempt.outcome = "unknown" if outcome == "too_old" else outcome
             self._world.note(f"write.{event}", machine.name, op.id[-6:])
@@ -90,13 +90,13 @@ class Callers:
         world = self._world
         began = (self._runtime.time(), self._audit.truth.head)
         world.note("read", machine.name, key or "all", freshness.level)
-        life = machine.life
+        incarnation = machine.incarnation
         try:
             answer = await machine.read(key, freshness)
         except ReadRefused as refusal:
             world.note(f"read.refused.{refusal.code}", machine.name, refusal.detail)
             return refusal.code
-        if life.alive:
+        if incarnation.alive:
             event = f"read.{answer.level}" if answer.complete else "read.incomplete"
             world.note(event, answer.node, key or "all", answer.value, answer.position.mark)
             health = machine.health() if answer.node == machine.name and key else None
@@ -120,7 +120,11 @@ class Callers:
 
     def _pick(self, version: int) -> Machine | None:
         """Return a random live node of at least this version, or None."""
-        able = [one for one in self._machines.values() if one.life.alive and one.version >= version]
+        able = [
+            one
+            for one in self._machines.values()
+            if one.incarnation.alive and one.version >= version
+        ]
         return self._random.choice(able) if able else None
 
     def _plan(self, op: Operation, delay_s: float) -> None:
@@ -133,21 +137,21 @@ class Callers:
         if machine is None:
             self.busy -= 1
             return
-        at_end = machine.life.at_end
+        at_end = machine.incarnation.at_end
 
         def crashed() -> None:
             self._ended(op, "unknown")
 
         async def attempt() -> None:
             event = await self.write(machine, op)
-            if life.alive:
+            if incarnation.alive:
                 at_end.remove(crashed)
                 self._ended(op, event)
 
-        life = machine.life
+        incarnation = machine.incarnation
         self.writing += 1
         at_end.append(crashed)
-        self._runtime.spawn(attempt(), life)
+        self._runtime.spawn(attempt(), incarnation)
 
     def _ended(self, op: Operation, event: str) -> None:
         """Decide by chance whether to repeat a write that ended as `event`.

@@ -99,12 +99,12 @@ class Faults:
     async def crash(self, node: str, lasts_s: float) -> None:
         """The process ends between two of its next steps."""
         machine = self._machines[node]
-        life = machine.life
-        if life.alive:
+        incarnation = machine.incarnation
+        if incarnation.alive:
             self._world.fuses[node] = (self._random.randrange(12), lambda: self.kill(machine))
         await self._sleep(5.0)
         self._world.fuses.pop(node, None)
-        if life is machine.life:
+        if incarnation is machine.incarnation:
             await self._restart(machine, lasts_s)
 
     async def power_loss(self, node: str, lasts_s: float) -> None:
@@ -173,13 +173,13 @@ class Faults:
 
     async def reanchor(self) -> None:
         """Have a node that cannot follow the restored log declare its copy the log's history."""
-        healths = [(one, one.health()) for one in self._machines.values() if one.life.alive]
+        healths = [(one, one.health()) for one in self._machines.values() if one.incarnation.alive]
         stuck = [one for one, its in healths if its and (its.wrong_stream or its.below_floor)]
         generation = self._audit.truth.head.copy.mark[0]
         done = any(its and its.position.generation == generation > 1 for _, its in healths)
         if stuck and not done:
             machine = self._random.choice(stuck)
-            self._world.runtime.spawn(machine.reanchor(), machine.life)
+            self._world.runtime.spawn(machine.reanchor(), machine.incarnation)
             late = self._audit.truth.last_record
             await self._sleep(REANCHOR_S)
             if late is not None and decoded(late.body).gen < self._audit.truth.head.copy.mark[0]:
@@ -187,15 +187,15 @@ class Faults:
                     await machine.logs.append(STREAM, late.subject, late.body)
 
     def kill(self, machine: Machine) -> None:
-        if machine.life.alive:
+        if machine.incarnation.alive:
             self._world.note("node.killed", machine.name)
             self._world.fuses.pop(machine.name, None)
-            machine.life.end()
+            machine.incarnation.end()
 
     async def _restart(self, machine: Machine, after_s: float) -> None:
         self.kill(machine)
         await self._sleep(after_s)
-        if not machine.life.alive:
+        if not machine.incarnation.alive:
             machine.start()
 
     async def _during(self, kind: str, node: str, lasts_s: float) -> None:

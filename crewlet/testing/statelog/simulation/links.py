@@ -12,7 +12,7 @@ from crewlet.broker.logs import Appended, LogEntry, LogSpec, LogState, LogUnreac
 from crewlet.broker.memory.state_logs import StoredLog
 from crewlet.errors import CrewletError, StoreUnavailable
 from crewlet.testing.statelog.simulation.audit import Audit
-from crewlet.testing.statelog.simulation.steps import Life
+from crewlet.testing.statelog.simulation.steps import Incarnation
 from crewlet.testing.statelog.simulation.world import World
 
 LATE_S: Final = 8.0
@@ -22,12 +22,12 @@ TIMEOUT_S: Final = 2.0
 
 
 class Link:
-    """The simulated network between the broker and one process (`life`) of a node."""
+    """The simulated network between the broker and one process (`incarnation`) of a node."""
 
-    def __init__(self, world: World, node: str, life: Life) -> None:
+    def __init__(self, world: World, node: str, incarnation: Incarnation) -> None:
         self.world = world
         self.node = node
-        self.life = life
+        self.incarnation = incarnation
 
     def delay_s(self) -> float:
         """Return a random one-way delay, which is longer while the node is slow."""
@@ -37,7 +37,7 @@ class Link:
 
     @property
     def is_cut(self) -> bool:
-        return not self.life.alive or ("cut", self.node) in self.world.active
+        return not self.incarnation.alive or ("cut", self.node) in self.world.active
 
     async def call[T](
         self, act: Callable[[], T], silence: type[CrewletError], within_s: float = TIMEOUT_S
@@ -68,7 +68,7 @@ class Link:
                 world.step(self.node)
                 if fate != "lost_ack":
                     await sleep(within_s * world.random.random() if fate else self.delay_s())
-                    if self.life.alive:
+                    if self.incarnation.alive:
                         return result
         await sleep(within_s)
         raise silence(f"no answer within {within_s:g} s")
@@ -204,7 +204,7 @@ class FaultyFollower:
         self._open = self._paused = self._new = True
         self._due = False
         link.world.feeds.append(self)
-        link.life.at_end.append(self.end)
+        link.incarnation.at_end.append(self.end)
 
     def pause(self) -> None:
         self._paused = True

@@ -11,7 +11,7 @@ from crewlet.testing.statelog.registers import REGISTERS
 from crewlet.testing.statelog.simulation.audit import Audit
 from crewlet.testing.statelog.simulation.links import FaultyLogs, FaultyStore, Link
 from crewlet.testing.statelog.simulation.plan import NODES
-from crewlet.testing.statelog.simulation.steps import Life
+from crewlet.testing.statelog.simulation.steps import Incarnation
 from crewlet.testing.statelog.simulation.world import World, WorldClock
 
 DAY_S: Final = 86_400.0
@@ -30,12 +30,12 @@ class Machine(ABC):
         # Only the NODES with a copy of the log get a wrong clock. A leaf writes through a holder,
         # which would refuse each request from a clock that is days behind as expired.
         self.clock = WorldClock(world, world.random.choice(SKEWS_S) if name in NODES else 0.0)
-        self.life = Life()
-        self.life.end()  # no process runs before `start`
+        self.incarnation = Incarnation()
+        self.incarnation.end()  # no process runs before `start`
 
     def start(self) -> None:
-        self.life = Life()
-        self.link = Link(self.world, self.name, self.life)
+        self.incarnation = Incarnation()
+        self.link = Link(self.world, self.name, self.incarnation)
         self.logs = FaultyLogs(self.link, self.audit)
         self.store = FaultyStore(self.link, self.audit)
         self.world.note("node.start", self.name, "version", self.version)
@@ -43,7 +43,7 @@ class Machine(ABC):
 
     @abstractmethod
     def boot(self) -> None:
-        """Start the process. It has no effect on the world once `life` has ended."""
+        """Start the process. It has no effect on the world once `incarnation` has ended."""
 
     @abstractmethod
     def lose(self, *, everything: bool) -> None:

@@ -35,7 +35,7 @@ from crewlet.testing.statelog.simulation.audit import Audit
 from crewlet.testing.statelog.simulation.machine import Machine
 from crewlet.testing.statelog.simulation.plan import ADD2, BUMP2, NODES, PURGE2
 from crewlet.testing.statelog.simulation.real_broker import FaultyBroker, Servers
-from crewlet.testing.statelog.simulation.steps import Life
+from crewlet.testing.statelog.simulation.steps import Incarnation
 from crewlet.testing.statelog.simulation.world import World
 
 REGISTER: Final = (DomainSpec(name=NAME, stream=REGISTERS.stream, barrier=topics.state_barrier),)
@@ -153,7 +153,7 @@ class RealNode(Machine):
         return self._service.replica(NAME)
 
     def boot(self) -> None:
-        life = self.life
+        incarnation = self.incarnation
         runtime = self.world.runtime
         self._broker = broker = FaultyBroker(self.link, self.store, self._servers)
         self._service = service = StateLogService(
@@ -168,15 +168,15 @@ class RealNode(Machine):
         )
         service.add_companion(self._keep)
         self._open(self._file.db.serialize("main"))
-        self._file.fault = lambda: self._before_commit(life)
+        self._file.fault = lambda: self._before_commit(incarnation)
 
         async def run() -> None:
             answer = HolderServer(service.slot, self.clock).answer
             await broker.serve(holder_wire.subject_of(self.name), answer)
             await service.run([BUILDS[self.version]])
 
-        runtime.spawn(run(), life)
-        life.at_end.append(lambda: runtime.spawn(service.stop(), Life()))
+        runtime.spawn(run(), incarnation)
+        incarnation.at_end.append(lambda: runtime.spawn(service.stop(), Incarnation()))
 
     async def stop(self) -> None:
         """End the run, and remove the temporary folders of snapshots."""
@@ -225,7 +225,7 @@ class RealNode(Machine):
 
     def _make(self, domain: Domain) -> Replica:
         file = self._file
-        life = self.life
+        incarnation = self.incarnation
         link = self.link
         replica = SlowReplica(
             domain,
@@ -242,7 +242,7 @@ class RealNode(Machine):
             lambda: self.world.random.random() < 0.5 and self.world.disk_fails(self.name),
             lambda: self.world.random.random() < 0.5,
         )
-        replica.add_listener(lambda: self._committed(replica, file) if life.alive else None)
+        replica.add_listener(lambda: self._committed(replica, file) if incarnation.alive else None)
         return replica
 
     def _keep(self, replica: Replica) -> LogKeeper:
@@ -253,10 +253,10 @@ class RealNode(Machine):
     def _note(self, event: str) -> None:
         self.world.note(event, self.name)
 
-    def _before_commit(self, life: Life) -> None:
-        if life.alive:
+    def _before_commit(self, incarnation: Incarnation) -> None:
+        if incarnation.alive:
             self.world.step(self.name)
-        if not life.alive or self.world.disk_fails(self.name):
+        if not incarnation.alive or self.world.disk_fails(self.name):
             raise apsw.IOError(DISK_ERROR)
 
     def _committed(self, replica: Replica, file: MemoryFile) -> None:

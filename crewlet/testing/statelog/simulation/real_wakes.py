@@ -38,8 +38,10 @@ class WakeSingleton:
         link = None
         while True:
             await self._world.runtime.sleep(CHECK_S)
-            able = [node for node in self._nodes if node.life.alive and node.replica is not None]
-            if able and (link is None or not link.life.alive or random.random() < 0.15):
+            able = [
+                node for node in self._nodes if node.incarnation.alive and node.replica is not None
+            ]
+            if able and (link is None or not link.incarnation.alive or random.random() < 0.15):
                 link = self._take(random.choice(able))
 
     def unfinished(self) -> tuple[str, str] | None:
@@ -69,7 +71,7 @@ class WakeSingleton:
         fence = Fence("worker:wakes", epoch=self._fence, revision=self._fence)
         lease = SimpleNamespace(fence=fence, may_settle=bool)
         chores = Chores(WorldClock(self._world))
-        self._world.runtime.spawn(chores.run(feed.chore(cast(Any, lease))), node.life)
+        self._world.runtime.spawn(chores.run(feed.chore(cast(Any, lease))), node.incarnation)
         return link
 
     def _receive(self, node: str, event: Event) -> None:

@@ -17,7 +17,7 @@ from crewlet.testing.statelog.simulation.faults import Faults
 from crewlet.testing.statelog.simulation.links import LATE_S
 from crewlet.testing.statelog.simulation.machine import DAY_S, Machine
 from crewlet.testing.statelog.simulation.plan import DURATION_S, KEEPER, KEYS, Fault
-from crewlet.testing.statelog.simulation.steps import Life
+from crewlet.testing.statelog.simulation.steps import Incarnation
 from crewlet.testing.statelog.simulation.world import World, WorldClock
 
 RECOVERY_S: Final = 150.0
@@ -47,7 +47,7 @@ class Scenario:
         self._machines = machines
         self._cursor = cursor
         self._runtime = world.runtime
-        self._life = Life()
+        self._incarnation = Incarnation()
         self._callers = Callers(world, audit, machines)
         self._faults = Faults(world, audit, machines, self._callers)
 
@@ -71,7 +71,7 @@ class Scenario:
         self._audit.finish()
 
     def _inject(self, fault: Fault) -> None:
-        self._runtime.spawn(self._faults.inject(fault), self._life)
+        self._runtime.spawn(self._faults.inject(fault), self._incarnation)
 
     def _trim(self) -> None:
         """Trim on a random node. Any node may believe that it is its job, so trims can overlap."""
@@ -88,7 +88,7 @@ class Scenario:
             with suppress(CrewletError):
                 await trimmer.trim(NAME, REGISTERS.stream)
 
-        self._runtime.spawn(trim(), machine.life)
+        self._runtime.spawn(trim(), machine.incarnation)
 
     async def _recover(self) -> None:
         """Check that without faults all nodes catch up, and that writes and reads work again."""
