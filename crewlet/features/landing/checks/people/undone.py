@@ -58,12 +58,17 @@ async def after_merge(host: Host, landing: Landing) -> None:
 
 
 async def _restore(host: Host, key: str, commit: str, merges: Sequence[str] = ()) -> None:
-    """End the mark `undone` of the item, and of each goal above it. `merges` are back as well."""
+    """End the mark `undone` of the item, and of each goal above it. `merges` are back as well.
+
+    A goal whose own work was undone keeps its mark, because a part's merge does not return that.
+    """
+    is_goal = False
     while key and (item := await read_item(host.state_logs, key, stale=True)):
-        if item.undone and commit not in item.undone.merges:
+        undone = item.undone
+        if undone and commit not in undone.merges and not (is_goal and undone.merges):
             await LandingStore(host.store).remove_undone(item.id)
             await _note(host, _BY_NODE, key, "restored", " ".join(merges), commit)
-        key, merges = item.parent.key if item.parent else "", ()
+        key, merges, is_goal = item.parent.key if item.parent else "", (), True
 
 
 async def _note(host: Host, by: Author, key: str, step: UndoStep, old: str, new: str) -> None:
