@@ -106,6 +106,9 @@ async def applied(repository: Repository, start: str, spans: Iterable[Span]) -> 
     tree = await tree_of(repository, start)
     conflicts: list[str] = []
     for span in spans:
+        if tree == await tree_of(repository, span.before):  # as in the undo of the last merge
+            tree = await tree_of(repository, span.after)
+            continue
         sides = [
             await _commit(repository, files, [span.before], message, {})
             for files, message in ((tree, "Now"), (f"{span.after}^{{tree}}", "Change"))
