@@ -2,6 +2,7 @@
 
 # ruff: noqa: F401, F811 - a fixture of another file
 from functools import partial
+from itertools import pairwise
 
 import httpx2
 import pytest
@@ -87,8 +88,10 @@ def test_a_yes_to_the_agents_question_merges_nothing(shop):
     ada_says(shop, key, "yes")
     shop.wait(lambda: "I will." in str(shop.comments(key)) or shop.has("dev", "a.txt"))
     assert not shop.has("dev", "a.txt")
-    replies = [one for one in shop.comments(key) if BREAKS in one or "I will." in one]
-    assert [one.endswith(BY_COMMENT) for one in replies] == [True, True]
+    shop.after(key, 3)
+    pairs = pairwise(shop.comments(key))
+    below = [after for one, after in pairs if BREAKS in one or "I will." in one]
+    assert [one.endswith(BY_COMMENT) for one in below] == [True, True]
     assert BY_COMMENT in shop.requests[key][-1]
 
     ada_says(shop, key, "`crewlet approve`")

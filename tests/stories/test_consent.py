@@ -30,7 +30,7 @@ def test_yes_please_to_an_offer_goes_to_the_agent(shop):
     ada_says(shop, key, "Yes please")
     shop.wait(lambda: "I will." in str(shop.comments(key)) or shop.has("dev", "a.txt"))
     assert not shop.has("dev", "a.txt")
-    assert BY_COMMENT in str(shop.comments(key))
+    shop.wait(lambda: BY_COMMENT in str(shop.comments(key)))
 
 
 @pytest.mark.certifies(1501)

@@ -182,7 +182,7 @@ def test_closed_items_are_listed_latest_first():
 def test_a_merged_part_is_not_called_unmerged():
     hint = "This is not merged yet: it needs an approval. Comment `crewlet approve` to merge."
     comments = [
-        CommentView(number=1, by="dev", at="", text=f"Fixed.\n\n{hint}", turn="t"),
+        CommentView(number=1, by="dev", at="", text="Fixed.", turn="t"),
         CommentView(number=2, by="crewlet", at="", text=hint, turn=f"{TAG_PREFIX}0"),
         CommentView(number=3, by="crewlet", at="", text="Merged."),
     ]

@@ -94,7 +94,7 @@ async def setup(host: Host) -> Parts:
     checks = Checks(host)
     host.runs.on_verdict.append(checks.take_answer)
     host.use(WakeSingleton).listen_to(TRACKER, checks.hear_person)
-    host.use(ItemComments).ending = checks.end_of_reply
+    host.use(ItemComments).after_answer = checks.after_answer
     host.use(ItemComments).has_other_claim = checks.has_other_claim
     own = TurnHooks(
         answers=(checks.take_mail,), wrap=(checks.wrap,), enter=(checks.enter, checks.start)
@@ -185,13 +185,11 @@ class Checks:
 
             await goals.answer(self._host, delivery)
 
-    async def end_of_reply(self, handle: str, item: Detail) -> str:
-        """Return the text that the node appends to the seat's reply on an item, or ''."""
-        if handle not in self._host.company().workspaces:
-            return ""
-        from crewlet.features.landing.checks.consent import hints
+    async def after_answer(self, handle: str, item: Detail, op_id: str) -> None:
+        if handle in self._host.company().workspaces:
+            from crewlet.features.landing.checks.consent import hints
 
-        return await hints.end_of_reply(self._host, handle, item)
+            await hints.tell_after_reply(self._host, handle, item, op_id)
 
     async def has_other_claim(self, handle: str, item: Detail) -> bool:
         """Whether another seat has called the item finished, with work that is not yet merged."""

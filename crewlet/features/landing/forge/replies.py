@@ -4,9 +4,7 @@ from collections.abc import Collection, Sequence
 from typing import Final
 
 import structlog
-from msgspec.structs import replace
 
-from crewlet.features.landing.checks.machine.hint import without_hint
 from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.landing.forge.description import verdict_of
@@ -120,7 +118,7 @@ async def _post(
         return not number or await _posted(forge, failures, number, text, item)
     if change.by != item.assignee:
         return True
-    comment = replace(item.comments[-1], text=without_hint(item.comments[-1].text))
+    comment = item.comments[-1]
     landings = await LandingStore(forges.host.store).of_item(item.id)
     verdict, words = _verdict_and_words(comment, landings)
     # Until a person writes on the forge, only answers with a check's result are posted there.

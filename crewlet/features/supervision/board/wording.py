@@ -7,11 +7,9 @@ reads it as data and not as an instruction. No I/O.
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from msgspec.structs import replace
-
 from crewlet.agents.prompt import fenced
 from crewlet.common.wording import with_work
-from crewlet.features.landing.checks.machine.hint import TAG_PREFIX, without_hint
+from crewlet.features.landing.checks.machine.hint import TAG_PREFIX
 from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.supervision.board.rules import Rules, sentence_of
 from crewlet.features.work.tracker.items import OPEN_STATES
@@ -118,7 +116,7 @@ def result_of(part: Detail, landings: Sequence[Landing] = ()) -> str:
     # The node posts an agent's notices under its name, without a turn.
     comments = [one for one in last if one.turn or one.by != part.assignee or not first]
     # Drop the node's hints on how to merge the part. They are out of date now that it is closed.
-    comments = [replace(one, text=without_hint(one.text)) for one in comments if not _is_hint(one)]
+    comments = [one for one in comments if not _is_hint(one)]
     unposted = []
     if unposted_landing is not None and unposted_landing.check is not None:
         comments = [one for one in comments if not _is_about_older_commit(one, unposted_landing)]

@@ -34,8 +34,8 @@ class ItemComments:
     def __init__(self, service: StateLogService, company: Callable[[], Company]) -> None:
         self._service = service
         self._company = company
-        self.ending: Callable[[str, Detail], Awaitable[str]] | None = None
-        """A hook that returns the node's sentence below a seat's answer on an item, or ''."""
+        self.after_answer: Callable[[str, Detail, str], Awaitable[None]] | None = None
+        """A hook that may add the node's comment below a seat's answer, with the given id."""
         self.has_other_claim: Callable[[str, Detail], Awaitable[bool]] | None = None
         """A hook that says whether another seat's finished work waits on the item."""
 
@@ -58,8 +58,7 @@ class ItemComments:
 
         with _as_post_failure():
             shown = await self._service.read(questions.SHOW, queries.Show(key=key), surface="seat")
-            ending = await self.ending(handle, shown.value) if self.ending else ""
-        parts = _parts(f"{text}\n\n{ending}" if ending else text)
+        parts = _parts(text)
         comments = shown.value.comments
         already_written = _written_in(turns, since, comments)
         open_questions = [
@@ -87,6 +86,9 @@ class ItemComments:
                     answers=answers if index == len(parts) - 1 else None,
                     mentions=colleagues.mentioned(self._company(), (part,)),
                 )
+        if self.after_answer and (is_posted or not is_said):
+            with _as_post_failure():
+                await self.after_answer(handle, shown.value, self._op_id(since, marker, "after"))
         if lacks_choice and is_agent_or_program(self._company(), handle):
             again = _asking_again(open_questions[-1])
             if all(one.text != again for one in comments):

@@ -175,7 +175,6 @@ BOTH = ", and also approve in a review without a text, to merge."
 def test_the_named_step_is_one_that_ends_the_hold(row, lines, approvers, step):
     (told,) = hints(row, thread(lines), approvers)
     assert told.way.endswith(step)
-    assert hint.without_hint(f"Reply\n\n{told.text}") == "Reply"
 
 
 @pytest.mark.certifies(1535)

@@ -37,7 +37,7 @@ from crewlet.storage.statelog.operation_id import derived_op_id
 from crewlet.turns.runs.state_machine import Run
 
 REPLY_WITHIN: Final = timedelta(minutes=10)
-"""How long a hint waits for the agent's reply, so that it can be appended to that."""
+"""How long a hint waits for the agent's reply, so that it can follow that."""
 
 
 async def hints_on(
@@ -91,14 +91,20 @@ def _is_for(landing: Landing, run: Run) -> bool:
     return run.run_id == landing.request or (asked is not None and asked.landing == landing.id)
 
 
-async def end_of_reply(host: Host, handle: str, item: Detail) -> str:
-    """Return the hint for the seat's answer, if a person has last written on the item itself."""
+async def tell_after_reply(host: Host, handle: str, item: Detail, op_id: str) -> None:
+    """Post the hint below the seat's answer, if a person has last written on the item itself."""
     for landing in await LandingStore(host.store).of_item(item.id):
         if landing.seat == handle and is_waiting(landing):
             found, _ = await hints_on(host, landing, item.key)
-            hint = for_reply(found)
-            return hint.text if hint and not hint.post.thread else ""
-    return ""
+            if (hint := for_reply(found)) and not hint.post.thread:
+                await _post(host, landing, item.key, hint, op_id)
+            return
+
+
+async def _post(host: Host, landing: Landing, key: str, hint: Hint, op_id: str) -> None:
+    is_outsiders = not landing.source.is_trusted
+    writer = ItemWriter(host.state_logs, landing.seat, hint.tag, outsider=is_outsiders)
+    await writer.comment(op_id, key=key, text=hint.text)
 
 
 async def tell_on_items(host: Host, landing: Landing) -> None:
@@ -106,20 +112,18 @@ async def tell_on_items(host: Host, landing: Landing) -> None:
     for key in landing.keys if is_waiting(landing) else ():
         found, record = await hints_on(host, landing, key)
         for hint in (one for one in found if not one.post.thread):
-            if _is_told(landing, hint, record) or await awaits_reply(host, landing, hint, record):
+            if _is_told(hint, record) or await awaits_reply(host, landing, hint, record):
                 continue
             op_id = derived_op_id(
                 max(hint.since, hint.post.at), landing.id, key, hint.way, step="hint"
             )
-            is_outsiders = not landing.source.is_trusted
-            writer = ItemWriter(host.state_logs, landing.seat, hint.tag, outsider=is_outsiders)
-            await writer.comment(op_id, key=key, text=hint.text)
+            await _post(host, landing, key, hint, op_id)
 
 
-def _is_told(landing: Landing, hint: Hint, record: ItemRecord) -> bool:
-    """Whether an agent or the node has already given this advice on the item."""
+def _is_told(hint: Hint, record: ItemRecord) -> bool:
+    """Whether the node has already given this advice on the item."""
     return any(
-        one.turn == hint.tag or (one.by == landing.seat and one.text.endswith(hint.way))
+        one.turn == hint.tag
         for one in record.item.comments
         if datetime.fromisoformat(one.at) >= hint.since
     )

@@ -34,8 +34,6 @@ TAG_PREFIX: Final = "hint-"
 
 NOT_YET: Final = "This is not merged yet:"
 _TO_MERGE: Final = "to merge."
-"""A hint below an agent's reply is part of that comment, and no field says where it begins. So each
-hint on an item has this fixed frame: it begins with NOT_YET, and ends with _TO_MERGE."""
 
 BY_COMMENT: Final = f"Comment `{APPROVE}` {_TO_MERGE}"
 BY_REVIEW: Final = f"Approve the pull request in a review without a text {_TO_MERGE}"
@@ -135,7 +133,7 @@ def _posts(landing: Landing, situation: Situation) -> tuple[Act, ...]:
 
 
 def for_reply(found: Sequence[Hint]) -> Hint | None:
-    """Return the one of these hints that ends the agent's reply, if any.
+    """Return the one of these hints that follows the agent's reply, if any.
 
     The comment to which the agent replies will replace the request to merge with a new one, so the
     present request's id would merge nothing. A hint with that id is left out, and the node posts
@@ -143,15 +141,6 @@ def for_reply(found: Sequence[Hint]) -> Hint | None:
     if not found or (found[-1].follows_words and found[-1].names_request):
         return None
     return found[-1]
-
-
-def without_hint(reply: str) -> str:
-    """Return an item's reply without the hint at its end, for a copy on a forge.
-
-    The item's hint names people by handle. The forge gets its own, with their logins.
-    """
-    words, _, last = reply.rpartition("\n\n")
-    return words if words and last.startswith(NOT_YET) and last.endswith(_TO_MERGE) else reply
 
 
 def _latest_by_thread(posts: Sequence[Act]) -> list[Act]:
