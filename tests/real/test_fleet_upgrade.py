@@ -25,6 +25,11 @@ from tests.web.dashboard.site import Site
 pytestmark = [pytest.mark.certifies(3253), pytest.mark.timeout(2400)]
 
 WITHIN_S = 300
+EXPECTED = re.compile(
+    r"\b(migration_(started|step|progress|finished)|waiting_for_migration"
+    r"|broker_waits_for_its_cluster)\b"
+)
+"""The progress of the migration, and the wait of members that all start together."""
 NODE = """
 node: {{id: {name}}}
 lease: {{ttl_s: 60, renew_s: 5}}
@@ -122,8 +127,7 @@ class Fleet(Team):
     def warnings(self):
         logs = "".join(log.read_text() for log in sorted(self.folder.glob("*-new.log")))
         lines = re.findall(r"(?im)^.*\b(?:warning|error|critical|traceback)\b(?!=).*", logs)
-        expected = r"migration|broker_waits_for_its_cluster"  # all members start together
-        return [line for line in lines if not re.search(expected, line)]
+        return [line for line in lines if not EXPECTED.search(line)]
 
 
 @pytest.fixture
