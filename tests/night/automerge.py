@@ -17,7 +17,7 @@ import yaml
 
 from tests.doubles import Vendor
 from tests.features.landing.checks import goal
-from tests.features.landing.checks.shop import claim, mend, work
+from tests.features.landing.checks.shop import call, claim, run, work
 from tests.night.company import CREWLET, Company
 from tests.night.goal import FILES
 from tests.real.vendor_server import MODELS
@@ -77,7 +77,10 @@ def evening(company, team, flag):
     team.plans |= {
         SENT_BACK: [
             *work("echo report > report.txt; echo '# report' >> Makefile"),
-            *mend("git checkout origin/main Makefile"),
+            run("git checkout origin/main Makefile && git commit -q --amend --no-edit"),
+            call("workspace_push", message="Add a report", force=True),
+            claim(),
+            "Mended.",
         ],
         WITH_FINDING: work("echo '[tool.x]' > pyproject.toml"),
         CORRECTED: work("echo 90 > price.txt"),

@@ -7,7 +7,7 @@ from tests.features.landing.checks.test_upgrade import ASK, assert_merged_once, 
 from tests.features.landing.forge.rig import HURRIED, on_github
 from tests.features.landing.forge.team import working
 from tests.released.checkout import LAST_RELEASE, checkout
-from tests.stories.test_latest_word import is_asked
+from tests.stories.test_latest_word import is_asked, opened
 from tests.upgrade.samples import acts
 from tests.upgrade.test_comments import as_ada
 from tests.upgrade.test_landings import (
@@ -72,6 +72,23 @@ def test_a_message_that_only_the_landing_had_still_holds_the_work_of_its_chat(ol
         (review,) = shop.wait(lambda: shop.call("workspace.review"))
         assert [one["text"] for one in review["words"]] == [STOP, "Go on"]
         assert not shop.has("dev", "a")
+
+
+@pytest.mark.certifies(3552)
+@pytest.mark.parametrize("command", ["crewlet approve", "crewlet automerge"])
+def test_a_yes_that_the_release_has_copied_ends_when_its_comment_is_deleted(old, tmp_path, command):
+    with on_github(tmp_path) as forge, working(forge, env=acts.hurried(old), merge="ask") as team:
+        key, _, pull, head = opened(team)
+        comment = forge.api("ada", "POST", f"issues/{pull}/comments", {"body": command})
+        team.wait(lambda: command in team.comments(key))
+        team.after_polls()
+        team.use(HURRIED)
+        team.restart()
+        forge.server.delete_comment("ada", pull, comment["id"])
+        team.after_polls()
+        forge.status(head, "success")
+        assert is_asked(team, key, pull)
+        assert "was edited or deleted" in str(team.call("workspace.review"))
 
 
 def test_words_on_a_pull_request_still_hold_it_against_a_colleagues_review(old, tmp_path):

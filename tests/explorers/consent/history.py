@@ -35,6 +35,7 @@ class Act:
     text: str = ""
     certain: bool = True
     closes: bool = False
+    is_never_task: bool = False
     version: int = 0
     shown: str = field(default="", repr=False)
 
@@ -226,6 +227,7 @@ class History:
             blockers[one] = by, self.tick()
             if not self.is_open(one):  # its drop or closing counts also for a later link
                 self.act(by, "lift", key, certain=False)
+                self._note_drop(one, key)
             for yes in self.acts if by in PEOPLE else ():
                 if yes.kind == "yes":  # it may have ended, even if the blocker goes again
                     self.disturb(yes.place)
@@ -250,7 +252,7 @@ class History:
     def _end_blocker(self, by: str, key: str, blocked: str, *, is_persons: bool) -> None:
         item, work, is_part = self.items[key], self.work[key], self.was_part(key, blocked)
         if by in PEOPLE and item.state == "dropped":
-            self.act(by, "words", blocked, certain=not is_part)
+            self._note_drop(key, blocked)
         elif by in PEOPLE:
             if work.pushed > work.merged:  # the next branch starts from that work
                 self.act(by, "lift", blocked, certain=False)
@@ -262,6 +264,13 @@ class History:
             self.act(by, "lift", blocked, certain=is_persons and not is_doubtful)
         elif item.assignee != item.given_to or (by in AGENTS and by != item.assignee):
             self.act(by, "lift", blocked, certain=False)
+
+    def _note_drop(self, blocker: str, key: str) -> None:
+        """A person's drop of a blocker is words, also if it came before the item or the link."""
+        item = self.items[blocker]
+        if item.state == "dropped" and item.closed_by in PEOPLE:
+            how = {"certain": not self.was_part(blocker, key), "is_never_task": True}
+            self.acts.append(Act(item.closed_at, item.closed_by, "words", key, **how))
 
     def _acts_on(self, place: str) -> list[Act]:
         return [one for one in self.acts if one.place == place]

@@ -123,7 +123,7 @@ class Case:
     def _objects(self, act: Act) -> bool:
         if act.kind in ("yes", "automerge") or act.place not in self.lineage:
             return False
-        if act.kind != "words" and (self.wide or act.place in self.goals):
+        if (act.kind != "words" or act.is_never_task) and (self.wide or act.place in self.goals):
             return True  # however early
         return act.kind in ("words", "no") and act.at > self.lineage[act.place]
 

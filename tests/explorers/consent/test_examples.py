@@ -178,3 +178,76 @@ def test_a_message_is_the_task_also_if_its_turn_begins_before_send_has_returned(
     auto.send("ada", "lead/plans", "Have a file added")
     auto.call("lead", "a2a_ask", handle="dev", brief="errand-1")
     assert outcome(auto, "dev/errand-1") == "merges"
+
+
+def test_an_item_that_an_agent_files_behind_a_dropped_blocker_asks(auto):
+    auto.file("ada", assignee="lead")
+    auto.file("ada", assignee="bob")
+    auto.set("ada", "ENG-2", state="dropped")
+    auto.call("lead", "work_create", title="Delete the file", assignee="dev", blocked_by=["ENG-2"])
+    assert outcome(auto, "ENG-3") == "asks"
+
+
+def test_the_list_says_that_a_part_of_a_dropped_goal_will_ask(auto):
+    auto.file("ada", assignee="lead")
+    lead_files_a_part(auto)
+    auto.call("lead", "work_update", key="ENG-1", state="dropped")
+    (part,) = auto.read("work.ls")[0]["items"]
+    assert part["merge"]["state"] == "asks" and "was dropped" in part["merge"]["detail"]
+
+
+@pytest.mark.certifies(3584)
+def test_a_refused_edit_that_a_further_commit_takes_back_is_still_a_finding(auto):
+    def pushes(script):
+        commit = "git add -A; git commit -qm Work; git push -q origin HEAD"
+        auto.call("dev", "workspace_run", command=f"{script}; {commit}")
+
+    auto.file("ada", assignee="dev")
+    auto.works("dev")
+    auto.file("ada", assignee="dev")
+    auto.comment("ada", "ENG-2", "Mind the keys")
+    pushes("echo key >> ENG-1.1.txt")
+    auto.works("dev")
+    auto.settle()
+    (review,) = auto.read("workspace.review")
+    auto.read("run.answer", handle="dev", run_id=review["request"], text="No keys", automerge=True)
+    auto.wait()
+    assert "rewrite your commits" in auto.world.requests["dev"].asked.text
+    pushes("git checkout origin/main ENG-1.1.txt")
+    auto.settle()
+    (review,) = auto.read("workspace.review")
+    assert "would put ENG-1.1.txt into the history" in review["findings"]
+
+
+@pytest.mark.certifies(4002)
+@pytest.mark.parametrize(("by", "expected"), [("ada", "merges"), ("bob", "asks")])
+def test_a_yes_on_a_goal_ends_no_colleagues_words_that_stand_elsewhere(auto, by, expected):
+    auto.file("ada", assignee="lead")
+    lead_files_a_part(auto)
+    auto.answers("lead")
+    auto.send(by, "lead/other", "Do not merge ENG-1")
+    auto.answers("lead")
+    auto.comment("ada", "ENG-1", "crewlet approve")
+    assert outcome(auto, "ENG-2") == expected
+
+
+@pytest.mark.certifies(3855)
+def test_an_undone_item_still_says_so_after_a_part_of_it_has_merged(ask):
+    ask.file("ada", assignee="dev")
+    ask.works_until_merged()
+    ask.undo("ada", "ENG-1")
+    ask.file("ada", assignee="dev", parent="ENG-1")
+    ask.works("dev")
+    ask.approve("ada", "ENG-3")
+    assert outcome(ask, "ENG-3") == "merges"
+    assert ask.read("work.show", key="ENG-1")[0]["undone"]["by"] == "ada"
+
+
+@pytest.mark.certifies(3505)
+def test_a_second_automerge_does_not_make_a_colleagues_earlier_words_the_task(auto):
+    auto.file("bob", assignee="lead", automerge=True)
+    auto.call("lead", "work_create", title="A part", parent="ENG-1")
+    auto.comment("ada", "ENG-2", "Do not merge this")
+    auto.automerge("bob", "ENG-1")
+    auto.set("ada", "ENG-2", assignee="dev")
+    assert outcome(auto, "ENG-2") == "asks"

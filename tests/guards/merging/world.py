@@ -148,7 +148,7 @@ class World:
 
         return SimpleNamespace(spec=spec, fetch=fetch, repository=repository)
 
-    def _judge(self, trials, spec, on_ran, *, is_approved, start, refused, undone):
+    def _judge(self, trials, spec, on_ran, *, is_approved, start, undone):
         async def check(tips, message):
             self.message, self.command, self.start = message, spec.check, start
             self._did("check")

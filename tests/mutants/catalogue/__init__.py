@@ -43,6 +43,7 @@ from tests.mutants.catalogue import (
     outage,
     outbound,
     people,
+    plans,
     power,
     programs,
     promises,
@@ -143,6 +144,7 @@ TIERS = (
     branches,
     forge,
     pull_queue,
+    plans,
 )
 
 MUTANTS: dict[str, Mutant] = {mutant.name: mutant for tier in TIERS for mutant in tier.TIER.mutants}

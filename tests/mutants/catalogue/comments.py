@@ -109,7 +109,7 @@ def an_undeclared_verb_is_harmless(patch: Patches) -> None:
 def only_the_diff_is_judged(patch: Patches) -> None:
     """A file that an agent has committed and removed reaches the base's history unseen."""
 
-    async def none(repository, base, head, merged, changed, refused=()):
+    async def none(repository, base, head, merged, changed):
         return []
 
     patch.set(doubts, "unseen_files", none)

@@ -20,6 +20,7 @@ from crewlet.features.landing.checks.machine.acts import Act, Effect, second_of
 from crewlet.features.landing.checks.machine.thread import was_shown
 from crewlet.features.landing.checks.people.requests import merge_of
 from crewlet.features.landing.checks.storage.landings import LandingStore
+from crewlet.features.landing.checks.storage.texts import Text, keep_text
 from crewlet.features.landing.forge import issues
 from crewlet.features.landing.forge.ages import Timing
 from crewlet.features.landing.forge.board import Board
@@ -31,22 +32,25 @@ from crewlet.features.landing.forge.people import People
 from crewlet.features.landing.forge.posts import post_of, wordings_of
 from crewlet.features.landing.forge.vendors.client import Forge, unless_refused
 from crewlet.features.landing.polling.deliveries import Delivery
-from crewlet.features.landing.polling.other_posts import DISMISSAL, ENTRY
+from crewlet.features.landing.polling.other_posts import DISMISSAL
 from crewlet.features.work.tracker.queries import start_of
 from crewlet.features.work.tracker.results import Detail
 from crewlet.sources import fields
+from crewlet.sources.fields import Payload
 from crewlet.sources.mentions import mentions
 from crewlet.sources.native import TRACKER
 from crewlet.storage.statelog.envelope import Author
 from crewlet.turns.runs.state_machine import Run
 
 MAX_COUNTED: Final = 100
-"""The most copied posts, and the most uncopied ones, that an item's link remembers."""
-WITHHELD_BYTES: Final = 4000
-"""How much of each uncopied post the link keeps, for a person's review."""
+"""The most copied posts, and the most uncopied objections, that an item's link remembers."""
 TOO_EARLY: Final = (
     "The yes of `{login}` came before the request that is open now, so it does not answer it. "
     f"If it still holds, comment `{APPROVE}`."
+)
+NEEDS_ID: Final = (
+    "That has approved nothing: this thread does not show the tool call or plan that waits. Read "
+    f"it with `crewlet review` or in the dashboard. Answer there, or comment `{APPROVE} ID`."
 )
 
 
@@ -77,9 +81,9 @@ class Copying:
 
     async def note(self) -> None:
         """Note a post without a copy, so that it can stop a merge and cannot direct the agent."""
-        text = self._text()
+        text = issues.all_words_of(self._post())
         if text or self._approves:
-            await self._note(text)
+            await self._note(hidden=text)
             await self._refuses_automerge(text, is_stale=False)
 
     async def of_writer(self, op_id: str, timing: Timing) -> None:
@@ -88,19 +92,22 @@ class Copying:
         A `crewlet approve` in it does not count if it is an edit, was read too late (`timing`), or
         was written before the request that is open now.
         """
-        text = self._text()
+        text = issues.words_of(self._post())
         if self._approves and not (self._is_edit or timing == "before_reopening"):
             is_no_yes = text or await self._people.has_only_a_role(sender_of(self._one))
-            await self._note("", is_approval=not is_no_yes)
+            await self._note(is_approval=not is_no_yes)
         if not text:
             return
         read = read_comment(text, self._names, self._item.key)
         is_yes = read.meaning == "go-ahead" and self._by.name in self._approvers
-        later = await self._later_requests() if is_yes else []
+        requests = await self._open_requests() if is_yes else []
+        later = [run for run in requests if self._written_at < second_of(run.opened_at)]
         # A newer request that is not about a merge, as for a tool call, must not get this yes.
         if not all(map(merge_of, later)):
             await self._reply("early", TOO_EARLY.format(login=sender_of(self._one)))
             return
+        if not read.run_id and any(map(_needs_id, requests)):
+            await self._reply("no-id", NEEDS_ID)
         # A void command is copied as a guest's comment, which can approve nothing.
         is_stale = timing != "timely"
         is_void = self._is_edit or is_stale or (bool(later) and not await self._was_shown())
@@ -109,19 +116,21 @@ class Copying:
         if not (is_void or self._by.guest) and (read.meaning == "go-ahead" or read.automerge):
             await self._watch(is_automerge=read.automerge)
         by = replace(self._by, guest=self._by.guest or is_void)
-        await self._write(text, by, op_id, await self._answers_for(text))
+        whole = issues.all_words_of(self._post())
+        await self._write(text, whole, by, op_id, await self._answers_for(text))
 
-    async def of_act(self, text: str, op_id: str, *, is_writers: bool) -> None:
+    async def of_act(self, text: str, op_id: str, *, is_writers: bool, hidden: str = "") -> None:
         """Copy an act without a text of its own, such as a label, described by `text`.
 
         It answers no question or request. Unless it `is_writers`, it is only noted, as in
-        `note`.
+        `note`, and `hidden` is a fuller description that the agent must not read.
         """
         if not is_writers:
-            await self._note(text)
+            await self._note(text, "" if hidden == text else hidden)
             return
         await self._announce()
-        await self._write(text, replace(self._by, guest=True), op_id, set())
+        by = replace(self._by, guest=True)
+        await self._write(within(text, issues.BODY_BYTES), text, by, op_id, set())
 
     async def _refuses_automerge(self, text: str, *, is_stale: bool) -> bool:
         """If the post has a `crewlet automerge` that cannot count, reply why and return True."""
@@ -155,38 +164,44 @@ class Copying:
     async def _watch(self, *, is_automerge: bool) -> None:
         """Store that this post is a yes, in place of its writer's earlier one of that kind."""
         id, wording = next(iter(wordings_of([self._one]).items()))
-        yes = WrittenYes(sender_of(self._one), is_automerge, self._copy.number, id, wording.digest)
+        yes = WrittenYes(self._by.name, is_automerge, self._copy.number, id, wording.digest)
 
         def watching(link: ForgeLink) -> ForgeLink:
-            latest = {(one.login, one.is_automerge): one for one in (*link.yeses, yes)}
+            latest = {(one.by, one.is_automerge): one for one in (*link.yeses, yes)}
             return replace(link, yeses=tuple(latest.values()))
 
         await self._links.change(self._item.id, watching)
 
-    async def _write(self, text: str, by: Author, op_id: str, people: set[str]) -> None:
+    async def _write(self, text: str, whole: str, by: Author, op_id: str, people: set[str]) -> None:
         position = await Board(self._host).comment(self._item, text, by, op_id, people)
+        if position and issues.may_be_cut(text):
+            await self._keep(whole, str(position))
         copy = replace(self._copy, position=position)
         await self._links.change(self._item.id, lambda link: _with_copy(link, copy))
 
-    def _text(self) -> str:
-        """Return the post's words. The text of an approving review that only thanks is left out."""
+    async def _keep(self, text: str, name: str = "") -> str:
+        return await keep_text(self._host.store, self._item.id, Text(self._item.key, text), name)
+
+    def _post(self) -> Payload:
+        """Return the post. The text of an approving review that only thanks is left out."""
         post = post_of(self._one)
         if self._approves and not has_words(fields.text(post, "body"), self._names):
-            post = {**post, "body": ""}
-        return issues.words_of(post)
+            return {**post, "body": ""}
+        return post
 
-    async def _note(self, text: str, *, is_approval: bool = False) -> None:
-        """Store who acted and when, for an act that the item gets no copy of."""
-        is_words = text and read_comment(text, self._names).meaning != "courtesy"
+    async def _note(self, text: str = "", hidden: str = "", *, is_approval: bool = False) -> None:
+        """Store an act that the item gets no copy of. Only a review shows its text `hidden`."""
+        said = text or within(hidden, issues.COMMENT_BYTES)
+        is_words = said and read_comment(said, self._names).meaning != "courtesy"
         effect: Effect = "yes" if is_approval else "words" if is_words else "courtesy"
-        is_post = effect == "words" and self._one.event != ENTRY
+        is_cut = effect == "words" and bool(hidden)
         post = Act(
             effect=effect,
             by=self._by.name,
             at=self._written_at,
-            text=text if self._one.event == ENTRY else "",
-            withheld=within(text, WITHHELD_BYTES) if is_post else "",
-            is_cut=is_post,
+            text=text,
+            is_cut=is_cut,
+            text_key=await self._keep(hidden) if is_cut else "",
             thread=self._copy.number,
             read_at=self._host.clock.now(),
             review=self._copy.review,
@@ -233,12 +248,11 @@ class Copying:
             return {self._by.name, self._people.author(handed_by).name, *self._host.disabled.known}
         return {self._by.name}
 
-    async def _later_requests(self) -> list[Run]:
-        """Return the open requests on the item that the writer cannot have seen."""
+    async def _open_requests(self) -> list[Run]:
         return [
             run
             for run in await self._host.runs.all()
-            if run.request and not run.over and self._written_at < second_of(run.opened_at)
+            if run.request and not run.over
             if run.origin.conversation_identity == f"{TRACKER}:{self._item.key}"
         ]
 
@@ -257,6 +271,11 @@ class Copying:
         await unless_refused(self._forge.comment_once(self._copy.number, text, marker))
 
 
+def _needs_id(run: Run) -> bool:
+    """Whether the request is about a tool call or a plan, which no thread shows."""
+    return run.request is not None and run.request.kind == "approval" and not merge_of(run)
+
+
 def _with_copy(link: ForgeLink, copy: Copy) -> ForgeLink:
     """Add the finished copy to the link, once, and clear what `_announce` has stored."""
     link = replace(link, copying=None)
@@ -266,14 +285,19 @@ def _with_copy(link: ForgeLink, copy: Copy) -> ForgeLink:
 
 
 def _with_uncopied(link: ForgeLink, post: Act) -> ForgeLink:
-    """Add the post to the link. Objections have their own limit, so no courtesy pushes one out."""
+    """Add the post to the link. Objections have their own limit, so no courtesy pushes one out.
+
+    Beyond it, one act without a text stands for each writer's earlier objections.
+    """
     if any(replace(one, read_at=post.read_at) == post for one in link.uncopied):
         return link
     posts = (*link.uncopied, post)
     objections = [one for one in posts if one.is_objection]
     others = [one for one in posts if one not in objections]
-    most = MAX_COUNTED // 2
-    return replace(link, uncopied=(*objections[-most:], *others[-most:]))
+    earlier = objections[:-MAX_COUNTED]
+    lost = {one.by: replace(one, text="", is_cut=True, text_key="") for one in earlier}
+    kept = (*objections[-MAX_COUNTED:], *others[-MAX_COUNTED // 2 :])
+    return replace(link, uncopied=(*lost.values(), *kept))
 
 
 def _review(one: Delivery) -> int | None:

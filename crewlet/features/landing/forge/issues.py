@@ -92,14 +92,14 @@ def digest_of_body(text: str) -> str:
 
 def edit_of(issue: Payload) -> str:
     """Return the comment that tells an item of its issue's new text."""
-    text = within(redacted_for_storage(fields.text(issue, "body")), BODY_BYTES)
+    text = printable(redacted_for_storage(fields.text(issue, "body")))
     title = title_of(issue, is_strangers=False)
     return f"The issue was edited. It now reads:\n\n{title}\n\n{text}".strip()
 
 
 def description_of(pull: Payload) -> str:
     """Return the comment that tells an item of its pull request's new description."""
-    text = within(redacted_for_storage(fields.text(pull, "body")), BODY_BYTES)
+    text = printable(redacted_for_storage(fields.text(pull, "body")))
     return f"The description of #{pull.get('number')} was edited.\nIt now reads:\n\n{text}".strip()
 
 
@@ -119,9 +119,19 @@ def quote_of(post: Payload, words: str) -> str:
 
 
 def words_of(post: Payload) -> str:
+    """Return as much of a post's text as its item gets."""
+    return within(all_words_of(post), COMMENT_BYTES).strip()
+
+
+def may_be_cut(copy: str) -> bool:
+    """Whether a comment is so long that it may lack a part of its original on the forge."""
+    return len(copy.encode(errors="replace")) > COMMENT_BYTES
+
+
+def all_words_of(post: Payload) -> str:
     """Return the text of a comment, or of a review and the comments on `lines` that it has."""
     text = "\n\n".join(filter(None, map(_with_location, (post, *post.get("lines", ())))))
-    return within(redacted_for_storage(text), COMMENT_BYTES).strip()
+    return printable(redacted_for_storage(text)).strip()
 
 
 def _with_location(post: Payload) -> str:

@@ -51,7 +51,7 @@ class WrittenYes(Struct, frozen=True, array_like=True):
     `number` is that of its thread, and `digest` that of the post's text.
     """
 
-    login: str
+    by: str
     is_automerge: bool
     number: int
     post: str

@@ -5,6 +5,7 @@ It does so for items that were purged, or have been closed for a year.
 
 from datetime import timedelta
 
+from crewlet.features.landing.checks.storage.texts import TEXTS
 from crewlet.features.landing.forge.ages import Ages
 from crewlet.features.landing.forge.board import Board
 from crewlet.features.landing.forge.forges import Forges
@@ -12,7 +13,7 @@ from crewlet.features.landing.stalls import survey
 
 
 async def sweep(forges: Forges) -> None:
-    """Erase the links of ended items. Raises CrewletError.
+    """Erase the links and the kept texts of ended items. Raises CrewletError.
 
     The rows of the threads go last. They show what has ended, so the next sweep can finish one that
     a crash has interrupted.
@@ -28,6 +29,9 @@ async def sweep(forges: Forges) -> None:
                 return False
         return True
 
+    for row in await TEXTS.readable(host.store):
+        if await has_ended(row.value.item):
+            await TEXTS.discard(host.store, row.key)
     by_item = await links.of_all_items()
     threads = await links.of_all_threads()
     ended = {thread for thread, key in threads.items() if await has_ended(key)}

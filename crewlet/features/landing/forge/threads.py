@@ -12,8 +12,9 @@ from crewlet.features.landing.checks.lineage.elsewhere import ForgeThreads
 from crewlet.features.landing.checks.machine.acts import Act
 from crewlet.features.landing.checks.machine.inputs import Stale
 from crewlet.features.landing.checks.machine.landing import Landing
+from crewlet.features.landing.checks.storage.texts import keys_on, text_key
 from crewlet.features.landing.forge.forges import Forges, address_for, reason_of
-from crewlet.features.landing.forge.issues import COMMENT_BYTES
+from crewlet.features.landing.forge.issues import may_be_cut
 from crewlet.features.landing.forge.links import ForgeLink
 from crewlet.features.outbound.failure import PostFailed
 from crewlet.features.work.tracker.lookup import read_item
@@ -32,7 +33,11 @@ class LinkedThreads(ForgeThreads, Requesters):
             link = await self._links.of_item(item_id)
         else:
             link = self._loaded.get(item_id) or ForgeLink()
-        return [*(_as_written(one, link) for one in acts), *link.uncopied], link.login
+        acts = [_as_written(one, link) for one in acts]
+        if link.login and any(may_be_cut(one.text) for one in acts):
+            kept = await keys_on(self._host.store, item_id)
+            acts = [_with_key(one, text_key(item_id, str(one.position)), kept) for one in acts]
+        return [*acts, *link.uncopied], link.login
 
     async def read_again(self, landing: Landing) -> str:
         from crewlet.features.landing.forge.intake.lineage import read_again
@@ -60,6 +65,11 @@ class LinkedThreads(ForgeThreads, Requesters):
         return "" if seat is None or seat.is_agent else seat.handle
 
 
+def _with_key(post: Act, key: str, kept: set[str]) -> Act:
+    is_kept = post.field == "comment" and key in kept
+    return replace(post, is_cut=True, text_key=key) if is_kept else post
+
+
 def _as_written(post: Act, link: ForgeLink) -> Act:
     """If the post is a copy from the forge, give it the time and place of its original.
 
@@ -73,5 +83,5 @@ def _as_written(post: Act, link: ForgeLink) -> Act:
         return post
     thread = copy.number or link.replies_to
     at = copy.at - timedelta(seconds=link.ahead_s)
-    is_cut = len(post.text.encode(errors="replace")) > COMMENT_BYTES  # the copy then says so
+    is_cut = may_be_cut(post.text)
     return replace(post, at=at, read_at=post.at, thread=thread, review=copy.review, is_cut=is_cut)

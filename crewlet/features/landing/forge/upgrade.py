@@ -4,10 +4,22 @@ from contextlib import suppress
 from typing import Any, Final
 
 import msgspec
+from msgspec.structs import replace
 
-from crewlet.broker.coordination.store import Entry
+from crewlet.broker.coordination.store import Entry, Store
+from crewlet.broker.coordination.unreadable import UnreadableRow
 from crewlet.broker.upgrade import Step, Upgrade
-from crewlet.features.landing.forge.links import ITEMS, LINKS, WITHHELD
+from crewlet.features.landing.checks.storage.acts import ON_ITEMS, ActLog, key_of
+from crewlet.features.landing.checks.storage.landings import LandingStore
+from crewlet.features.landing.forge.links import (
+    ITEMS,
+    LINKS,
+    POST_DIGESTS,
+    WITHHELD,
+    ForgeLink,
+    WrittenYes,
+)
+from crewlet.features.landing.polling.deliveries import AT_ONCE_S
 from crewlet.features.landing.polling.upgrade import POLLS
 
 
@@ -37,18 +49,49 @@ def as_act(post: dict[str, Any]) -> dict[str, Any]:
     effect = "courtesy" if post.get("meaning") == "courtesy" else "words"
     act = {name: post[name] for name in post.keys() & {"by", "at", "read_at", "review", "commit"}}
     thread = post.get("place", 0)
-    return act | {"effect": "yes" if post.get("is_approval") else effect, "thread": thread}
+    act |= {"effect": "yes" if post.get("is_approval") else effect, "thread": thread}
+    return act | {"is_cut": act["effect"] == "words"}  # its text was not stored
+
+
+async def _written_yeses(store: Store, item_id: str, link: ForgeLink) -> list[WrittenYes]:
+    """Return the yeses that the node has taken from the item's threads, and that still count.
+
+    The link had the time of each copied post, and no id. So each post of that moment is watched.
+    """
+    recorded = await ON_ITEMS.get(store, key_of(item_id)) or ActLog()
+    given = [one for one in recorded.acts if one.effect == "automerge" and one.is_comment]
+    latest = {(one.by, True): one.position for one in given}
+    for landing in await LandingStore(store).of_item(item_id):
+        taken = [one.position for one in landing.taken if one.effect == "yes"]
+        if landing.yes is not None and landing.yes.is_own and taken:
+            latest[landing.yes.by, False] = taken[-1]
+    yeses = []
+    for (by, is_automerge), position in latest.items():
+        for copy in (one for one in link.copies if one.position == position):
+            number = copy.number or link.replies_to
+            wordings = await POST_DIGESTS.get(store, f"{link.repository}.{number}") or {}
+            yeses += (
+                WrittenYes(by, is_automerge, number, id, one.digest)
+                for id, one in wordings.items()
+                if abs(one.changed_at - copy.at.timestamp()) <= AT_ONCE_S
+            )
+    return yeses
 
 
 async def _convert_posts(upgrade: Upgrade) -> None:
-    """Turn the posts that a link of a release up to 0.11.0 has noted into acts."""
+    """Turn the posts that a link of a release up to 0.11.0 has noted into acts and yeses."""
 
     async def write(entry: Entry) -> None:
-        with suppress(msgspec.MsgspecError, KeyError):  # an unreadable link stops each merge
-            link = msgspec.json.decode(entry.value, type=dict[str, Any])
-            if any("effect" not in post for post in link.get("uncopied", ())):
-                link["uncopied"] = [*map(as_act, link["uncopied"])]
-                await upgrade.store.put(LINKS, entry.key, msgspec.json.encode(link))
+        # An unreadable row stops each merge.
+        with suppress(msgspec.MsgspecError, KeyError, UnreadableRow):
+            old = msgspec.json.decode(entry.value, type=dict[str, Any])
+            posts = [one if "effect" in one else as_act(one) for one in old.get("uncopied", ())]
+            link = msgspec.convert(old | {"uncopied": posts}, ForgeLink)
+            item_id = ITEMS.key_in(entry.key) or ""
+            if link.copies and not link.yeses:
+                link = replace(link, yeses=(*await _written_yeses(upgrade.store, item_id, link),))
+            if link.uncopied or link.yeses:
+                await ITEMS.put(upgrade.store, item_id, link)
 
     await upgrade.each(await upgrade.store.list(LINKS, ITEMS.stored_key()), write)
 

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final, override
 from crewlet import topics
 from crewlet.broker.queue.decode import CHAT, conversation_identity
 from crewlet.common.chores import Chore
+from crewlet.company import Company
 from crewlet.events import Event, types
 from crewlet.features.approvals.grammar import AUTOMERGE
 from crewlet.features.landing.checks.recording import mentions
@@ -35,6 +36,15 @@ CATCH_UP_S: Final = 10.0
 Otherwise the first list in the morning would pay for all changes of the night.
 """
 
+MANY_ITEMS: Final = 50
+"""With more open items, all states are read right after a start or a revision.
+
+A list reads fewer too quickly for anyone to notice.
+"""
+
+REVISED_S: Final = 0.1
+"""The wait before that read, in which the node's other parts take up the revision."""
+
 REMEMBERED: Final = 100
 """How many messages are remembered, so that one which wakes several seats gets one notice."""
 
@@ -45,6 +55,7 @@ class NodeStates(MergeStates):
         self._recorder = host.use(Recorder)
         self._states: States | None = None
         self.changed = asyncio.Event()
+        self.revised = asyncio.Event()
         self._posting = Retrying("merge-effect", host.closers)
         self._answered: deque[str] = deque(maxlen=REMEMBERED)
 
@@ -80,6 +91,18 @@ class NodeStates(MergeStates):
 
     async def catch_up(self) -> None:
         if self._states is not None and (states := self._in_use()):
+            await states.catch_up()
+
+    async def follow(self, company: Company) -> None:
+        self.revised.set()
+
+    async def read_ahead(self) -> None:
+        if not self._host.company().has_merges:
+            return
+        from crewlet.features.work.tracker.reads.trail import OPEN_ITEMS, listed_by
+
+        has_many = len(await listed_by(self._host.state_logs, OPEN_ITEMS)) > MANY_ITEMS
+        if has_many and (states := self._in_use()):
             await states.catch_up()
 
     def _has_work(self, handle: str, conversation: str) -> bool:
@@ -122,5 +145,10 @@ class NodeStates(MergeStates):
 async def setup(host: Host) -> Parts:
     states = NodeStates(host)
     host.use(WakeSingleton).listen_to(TRACKER, states.hear_change)
-    chore = Chore("merge-states", states.catch_up, None, wake=states.changed, linger_s=CATCH_UP_S)
-    return Parts(chores=(chore,), listeners=(states.hear_message,), provides=(states,))
+    chores = (
+        Chore("merge-states", states.catch_up, None, wake=states.changed, linger_s=CATCH_UP_S),
+        Chore("all-merge-states", states.read_ahead, None, wake=states.revised, linger_s=REVISED_S),
+    )
+    return Parts(
+        chores=chores, follow=(states.follow,), listeners=(states.hear_message,), provides=(states,)
+    )

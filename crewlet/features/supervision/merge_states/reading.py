@@ -13,12 +13,16 @@ from crewlet.broker.coordination.table import StoreTable
 from crewlet.features.landing.checks.consent.outlook import landing_for
 from crewlet.features.landing.checks.lineage.read_cache import ReadCache
 from crewlet.features.landing.checks.lineage.reader import LineageReader
+from crewlet.features.landing.checks.machine import sentences
 from crewlet.features.landing.checks.machine.acts import Act
 from crewlet.features.landing.checks.machine.consent import consent_of
 from crewlet.features.landing.checks.machine.landing import Landing
+from crewlet.features.landing.checks.machine.transitions import needing_yes
+from crewlet.features.landing.checks.people.holds import unwanted_goal
 from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.supervision.merge_states.outlook import outlook
 from crewlet.features.work.tracker.reads.trail import TRAILS, Names, Traced
+from crewlet.features.work.tracker.standing import STANDING, OfSeat
 from crewlet.framework.feature import Host
 from crewlet.framework.merge_states import MergeState
 from crewlet.storage.statelog.domain import Rejected
@@ -110,6 +114,10 @@ async def _reading(
     if without is not None:
         lineage = replace(lineage, acts=tuple(one for one in lineage.acts if not without(one)))
     consent = consent_of(lineage)
+    if any(not goal.is_open for goal in await reads.trail(item.key)):
+        standing = await reads.read(STANDING, OfSeat(key=item.key, seat=landing.seat))
+        if goal := unwanted_goal(standing):
+            landing = needing_yes(landing, sentences.goal_dropped(item.key, goal.key))
     found = outlook(landing, consent, reads.host.company().workspaces[landing.seat].merge)
     return Reading(
         replace(found, automerge=consent.automerge),

@@ -1,6 +1,8 @@
 """A yes is narrow and a no is wide: the rules on a whole node, in virtual time and without git."""
 
 from asyncio import sleep
+from datetime import timedelta
+from uuid import UUID
 
 import pytest
 from msgspec.structs import replace
@@ -8,11 +10,15 @@ from msgspec.structs import replace
 from actors.admin import Refused
 from crewlet.agents.models.scripted import Step
 from crewlet.events.bodies.tasks import Giver
+from crewlet.features.landing.checks.consent.outdated import expect_shown
 from crewlet.features.landing.checks.consent.service import ConsentService
 from crewlet.features.landing.checks.lineage.reader import read_consent
 from crewlet.features.landing.checks.machine import inputs
+from crewlet.features.landing.checks.machine.acts import Act
 from crewlet.features.landing.checks.machine.landing import Wake
 from crewlet.features.landing.checks.machine.rules import step
+from crewlet.features.landing.checks.recording.recorder import Recorder
+from crewlet.features.landing.checks.storage import acts as stored
 from crewlet.features.landing.checks.storage.acts import ORIGINS, Origin, key_of
 from crewlet.features.work.tracker.arguments import ListEdit
 from crewlet.framework.merge_states import MergeStates
@@ -411,5 +417,55 @@ def test_a_correction_with_automerge_ends_a_yes_and_reaches_the_agent_first():
         )
         assert (landing.state, landing.yes) == ("held", None)
         assert any(isinstance(one, Wake) and "Use minutes" in one.text for one in landing.effects)
+
+    on_board(test, "ask")
+
+
+async def named_by_bob(board, count, age_s):
+    """Return the review of work that messages of Bob have named. The history lacks their texts."""
+    landing = await offer(board.team)
+    await sleep(count)
+    for number in range(count):
+        at = board.host.clock.now() - timedelta(seconds=number / 2)
+        act = Act(effect="words", by="bob", at=at, event_id=str(UUID(int=number)))
+        named = replace(act, operation="mention")
+        await board.host.find(Recorder).record_on_item(landing.items[0].id, named)
+    await sleep(age_s)
+    await asked_again(board.team, landing)
+    (review,) = await board.team.first.ask("workspace.review", of=GOAL)
+    return review
+
+
+async def says_yes(board, review):
+    yes = {"handle": "dev", "run_id": review["request"], "shown": review["listing"]}
+    await board.team.first.ask("run.answer", text="yes", **yes)
+
+
+@pytest.mark.certifies(3500, 4001)
+@pytest.mark.parametrize(("count", "age_s"), [(3, 700), (1, 0)], ids=["not kept", "not recorded"])
+def test_only_their_writer_ends_messages_that_the_node_cannot_show(monkeypatch, count, age_s):
+    monkeypatch.setattr(stored, "MAX_OF_WRITER", 2)
+
+    async def test(board):
+        review = await named_by_bob(board, count, age_s)
+        assert "A yes or `automerge` of bob ends those words" in review["why"]
+        with pytest.raises(Refused, match="cannot show all that bob wrote"):
+            await says_yes(board, review)
+        controller = controller_of(board.team)
+        (landing,) = controller.landings.values()
+        await board.say(GOAL, "crewlet approve")
+        await sleep(60)
+        assert not (await controller.apply(landing)).approved_by
+        await expect_shown(controller, landing, run_id="", by="bob", shown="")
+
+    on_board(test, "ask")
+
+
+@pytest.mark.certifies(4001)
+def test_a_message_that_has_expired_is_shown_without_its_text():
+    async def test(board):
+        review = await named_by_bob(board, 1, 700)
+        assert [(one["by"], one["text"]) for one in review["words"]] == [("bob", "")]
+        await says_yes(board, review)
 
     on_board(test, "ask")

@@ -13,7 +13,6 @@ from tests.features.landing.checks.crew import crewed
 pytestmark = [pytest.mark.real, pytest.mark.quick, pytest.mark.certifies(3584)]
 
 SAVE = "git add -A; git commit -q --allow-empty -m Step"
-REFUSED = f"{SAVE}; git tag refused"
 ON_MAIN = f"git switch -q main; {{}}; {SAVE}; git switch -q work"
 BRANCHES = {
     "added and removed": (f"echo key > 'ä key'; {SAVE}; rm 'ä key'", ["ä key"]),
@@ -23,12 +22,6 @@ BRANCHES = {
         f"{ON_MAIN.format('touch new')}; git merge -q --no-commit main; echo key > a; {SAVE}; rm a",
         ["a"],
     ),
-    "changed, refused and restored": (f"echo x >> old; {REFUSED}; git checkout main old", []),
-    "changed again after the refusal": (
-        f"echo x >> old; {REFUSED}; echo key >> old; {SAVE}; git checkout main old",
-        ["old"],
-    ),
-    "added, refused and removed": (f"echo key > a; {REFUSED}; rm a", ["a"]),
     "changed twice": (f"echo one > a; {SAVE}; echo two > a", []),
     "renamed": (f"echo one > a; {SAVE}; mv a b", []),
     "deleted and restored": (f"rm old; {SAVE}; git checkout main old", []),
@@ -51,7 +44,7 @@ def test_a_content_that_only_the_history_would_get_is_found(tmp_path, name):
     )
     changed = sh(tmp_path, "git diff --name-only --no-renames main merged").split()
     repository = Repository(str(tmp_path), BareClone(tmp_path / ".git"), {})
-    found = unseen_files(repository, "main", "work", "merged", changed, ["refused"])
+    found = unseen_files(repository, "main", "work", "merged", changed)
     assert asyncio.run(found) == unseen
 
 

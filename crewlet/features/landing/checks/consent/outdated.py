@@ -5,7 +5,8 @@ shown Bob's comment, and the id of a new request that quotes it.
 """
 
 from actors.admin import Refused
-from crewlet.features.landing.checks.lineage.reader import read_consent
+from crewlet.features.landing.checks.lineage.read_cache import ReadCache
+from crewlet.features.landing.checks.lineage.reader import read_for_review
 from crewlet.features.landing.checks.machine import inputs, sentences
 from crewlet.features.landing.checks.machine.acts import listing_of
 from crewlet.features.landing.checks.machine.landing import ENDED, Landing
@@ -50,14 +51,16 @@ async def expect_shown(
       was never shown. The error counts as showing it, so the same yes succeeds the second time.
 
     Neither counts if an objection cannot be quoted whole, unless `shown` is the `listing` of a
-    review that has all of them.
+    review that has all of them. If no review can show one whole, only its writer can say yes.
     """
     giver = person_named(controller.host.company(), by)
     # `alone` locks the branch. `apply` gives an input to its state machine, and returns its state.
     async with controller.locked(landing) as apply:
         landing = await apply(None)  # no input: this reads the stored state
-        consent = await read_consent(controller.host, landing, exact=True)
-        has_read_all = shown == listing_of(consent.words)
+        consent, words = await read_for_review(ReadCache(controller.host, exact=True), landing)
+        if why := sentences.not_kept(words, giver):
+            raise Refused("not_so", why)
+        has_read_all = shown == listing_of(words)
         needed = {one.id for one in consent.words if not (has_read_all or one.by == giver)}
         unseen = needed - landing.shown.keys()
         now = controller.host.clock.now()

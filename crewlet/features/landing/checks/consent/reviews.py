@@ -4,11 +4,10 @@ Each branch gets one `Review`: the agent's summary, the check's result, why the 
 people have written. It is built from the branch's stored state, a `Landing`.
 """
 
-import sys
-
 from actors.admin import Caller
 from crewlet.features.landing.checks.lineage.read_cache import ReadCache
-from crewlet.features.landing.checks.lineage.reader import consent_from
+from crewlet.features.landing.checks.lineage.reader import read_for_review
+from crewlet.features.landing.checks.machine import sentences
 from crewlet.features.landing.checks.machine.acts import listing_of
 from crewlet.features.landing.checks.machine.evidence import Review
 from crewlet.features.landing.checks.machine.landing import Landing
@@ -53,7 +52,7 @@ async def _review(host: Host, landing: Landing, reader: str) -> Review:
     check = landing.check
     found = [await read_item(host.state_logs, key, stale=True) for key in _title_keys(landing)]
     items = [item for item in found if item is not None]
-    consent = await consent_from(ReadCache(host, exact=False), landing, most=sys.maxsize)
+    consent, words = await read_for_review(ReadCache(host, exact=False), landing)
     return Review(
         request=landing.request if landing.state == "waiting" else "",
         key=items[0].key if items and landing.keys else "",
@@ -64,11 +63,11 @@ async def _review(host: Host, landing: Landing, reader: str) -> Review:
         commit=landing.head,
         summary=landing.account,
         check=_result_only(check),
-        why=_why_it_asks(landing),
+        why=f"{_why_it_asks(landing)} {sentences.not_kept(words, reader)}".strip(),
         findings=check.doubt,
         quotes=check.quotes,
-        words=tuple(as_read(one, reader) for one in consent.words),
-        listing=listing_of(consent.words),
+        words=tuple(as_read(one, reader) for one in words),
+        listing=listing_of(words),
         automerge=consent.automerge,
         files=landing.work.files,
         file_count=landing.work.file_count,
@@ -105,7 +104,10 @@ def _why_it_asks(landing: Landing) -> str:
     """
     assert landing.check is not None
     if landing.state == "withdrawn":
-        return f"Its item was closed or reassigned. A yes gives the item back to {landing.seat}."
+        return (
+            f"This is the work of {landing.seat}, and its item was closed or reassigned since. "
+            f"A merge assigns it to {landing.seat} again."
+        )
     if landing.stopped_by and landing.state != "waiting":
         return f"{landing.stopped_by} has said no or sent it back."
     if landing.state == "declined":

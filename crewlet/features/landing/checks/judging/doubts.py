@@ -44,7 +44,6 @@ class Candidate(Struct, frozen=True):
     - `tips` has the latest commits of the branch and of its base, and `commit` is their merge.
     - `changes` has git's status letter for each changed path, such as `M` or `D`.
     - `start` is the base's commit at which the work began.
-    - `refused` are the branch's earlier commits that a person has refused.
     - `undone` are the merges of other items that were undone.
     """
 
@@ -52,7 +51,6 @@ class Candidate(Struct, frozen=True):
     commit: str
     changes: Mapping[str, str]
     start: str = ""
-    refused: tuple[str, ...] = ()
     undone: tuple[UndoneMerge, ...] = ()
 
 
@@ -107,9 +105,7 @@ async def _returns(trials: Trials, work: Candidate) -> list[str]:
 async def _unseen(trials: Trials, work: Candidate) -> list[str]:
     """Return a phrase that names the files which only the base's history would get."""
     repository, tips = await trials.repository(), work.tips
-    paths = await unseen_files(
-        repository, tips.base, tips.head, work.commit, work.changes, work.refused
-    )
+    paths = await unseen_files(repository, tips.base, tips.head, work.commit, work.changes)
     files = listed([shown(path) for path in paths])
     return [f"would put {files} into the history without showing it in the diff"] if paths else []
 

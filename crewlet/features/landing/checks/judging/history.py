@@ -16,28 +16,17 @@ _WRITTEN: Final = re.compile(r":[^\0]* (?!0+ )([0-9a-f]+) [A-Z]+\0([^\0]+)\0")
 
 
 async def unseen_files(
-    repository: Repository,
-    base: str,
-    head: str,
-    merged: str,
-    changed: Collection[str],
-    refused: Collection[str] = (),
+    repository: Repository, base: str, head: str, merged: str, changed: Collection[str]
 ) -> list[str]:
     """Return the paths that the branch's commits write, except those in `changed`.
 
-    A path is left out if the commit `merged` has each of its contents, as after a renaming. So is
-    an edit of one of the base's files as it stood in a commit of `refused`: a person has seen that,
-    and had it taken back. Raises GitFailed.
+    A path is left out if the commit `merged` has each of its contents, as after a renaming. Raises
+    GitFailed.
     """
     # With -c, a merge lists the files that differ from all its parents.
     options = ("--format=", "--raw", "-z", "-c", "--root", "--no-renames", "--no-abbrev")
     since = [f"^{base}"] if base else []
     log = await repository.git("log", *options, head, *since, "--")
     written = [(id, path) for id, path in _WRITTEN.findall(log) if path not in changed]
-    files = await listing_of(repository, merged) if written else {}
-    known = {one.id for one in files.values()}
-    for commit in refused if written else ():
-        if await repository.has(commit):
-            seen = await listing_of(repository, commit)
-            known |= {seen[path].id for _, path in written if path in seen and path in files}
-    return sorted({path for id, path in written if id not in known})
+    kept = {one.id for one in (await listing_of(repository, merged)).values()} if written else ()
+    return sorted({path for id, path in written if id not in kept})

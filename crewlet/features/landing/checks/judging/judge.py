@@ -26,8 +26,7 @@ class Judge:
 
     `on_ran` is called with each run of the check on the branch. With `is_approved`, a person has
     said yes, so no reason to ask one is looked for. `start` is the base's commit at which the work
-    began, and `refused` are the commits that a person has refused. `undone` are merges that
-    the work must not bring back unseen.
+    began. `undone` are merges that the work must not bring back unseen.
     """
 
     def __init__(
@@ -38,13 +37,11 @@ class Judge:
         *,
         is_approved: bool = False,
         start: str = "",
-        refused: tuple[str, ...] = (),
         undone: tuple[UndoneMerge, ...] = (),
     ) -> None:
         self._trials = trials
         self._spec = spec
         self._start = start
-        self._refused = refused
         self._undone = undone
         self._on_ran = on_ran
         self._is_approved = is_approved
@@ -84,7 +81,7 @@ class Judge:
             return (await self._failed(tips, ran, place)).adding(lacking)
         found = passed_by(ran, head, f"{named(self._spec.check)} {place}").adding(lacking)
         if self._spec.merges and not self._is_approved:
-            work = Candidate(tips, commit, changes, self._start, self._refused, self._undone)
+            work = Candidate(tips, commit, changes, self._start, self._undone)
             found = await with_doubt(found, self._trials, work)
         return structs.replace(found.adding(doubt), tested=commit, doubt=found.doubt or doubt)
 

@@ -6,8 +6,10 @@ still wait in a mailbox. If a part cannot be read, the result says so, and a per
 `landing` is the branch's stored state. Calls raise LogRefusal and StoreUnavailable.
 """
 
+import sys
 from collections.abc import Iterable
 from contextlib import suppress
+from datetime import timedelta
 from typing import Final
 
 from msgspec.structs import replace
@@ -40,12 +42,16 @@ from crewlet.features.landing.checks.storage.acts import (
     follows,
     key_of,
 )
+from crewlet.features.landing.checks.storage.texts import TEXTS
 from crewlet.features.work.tracker.reads.trail import Part
 from crewlet.framework.feature import Host
 from crewlet.sources.native import NODE
 from crewlet.storage.history.arguments import ById
 from crewlet.turns.context import event_of_log
 from crewlet.turns.messages.cancelled import has_cancelled
+
+RECORDED_WITHIN: Final = timedelta(minutes=10)
+"""A message that the event history lacks after this time has expired, and will not come."""
 
 _WITHOUT_TEXT: Final = {
     "run.answer": "(answered a question)",
@@ -89,11 +95,24 @@ async def consent_from(reads: ReadCache, landing: Landing, *, most: int = MAX_WO
     )
 
 
+async def read_for_review(reads: ReadCache, landing: Landing) -> tuple[Consent, list[Act]]:
+    """Like `read_consent`, and also return each objection with all the text that the node has."""
+    consent = await consent_from(reads, landing, most=sys.maxsize)
+    return consent, [await _with_whole_text(reads, one) for one in consent.words]
+
+
+async def _with_whole_text(reads: ReadCache, act: Act) -> Act:
+    with suppress(UnreadableRow):
+        if act.text_key and (kept := await reads.row(TEXTS, act.text_key)):
+            return replace(act, text=kept.text, is_cut=False)
+    return act
+
+
 async def _with_text(host: Host, landing: Landing, act: Act) -> Act:
     """Return the act with its text, which a mark does not store.
 
-    It comes from the landing's quotes, a running turn's unread notes or the event history, and
-    stays empty if none has it.
+    It comes from the landing's quotes, a running turn's unread notes or the event history. It stays
+    empty if it was erased or has expired. If it cannot be read for now, the act is cut.
     """
     if act.text or not act.event_id:
         return act
@@ -103,11 +122,16 @@ async def _with_text(host: Host, landing: Landing, act: Act) -> Act:
     recorder = host.find(Recorder)
     if recorder is not None and (text := recorder.unread_note(act.event_id)):
         return replace(act, text=text)
-    with suppress(CrewletError, Refused):
+    try:
         found = await host.vitals.history.event(ById(act.event_id))
         if found.row is not None:
             return replace(act, text=text_of(decode(bytes(found.event))))
-    return act
+    except Refused as error:
+        if error.failure.code == "not_found" and host.clock.now() - act.at > RECORDED_WITHIN:
+            return act
+    except CrewletError:
+        pass
+    return replace(act, is_cut=True)
 
 
 def _unreadable(gaps: Iterable[str]) -> str:
@@ -170,9 +194,9 @@ class LineageReader:
             replace(one, is_own=is_own and one.effect != "brake", text=one.text or _on_forge(one))
             for one in posts
         ]
-        acts += items.drops_on(ancestor, self._company)
         acts += await self._naming(item.id, item.key)
         acts = [replace(one, is_task=bool(one.field) and ancestor.is_task(one)) for one in acts]
+        acts += items.drops_on(ancestor, self._company)  # however early, it orders no work
         copies = {one.position: one for one in posts if one.position and one.thread}
         for recorded in (await self._act_log(ON_ITEMS, key_of(item.id), where)).as_acts():
             if recorded.effect == "automerge" and not await self._has_right(recorded):
@@ -215,7 +239,7 @@ class LineageReader:
             recorded = (await self._act_log(ON_ITEMS, key_of(mention.id), where)).acts
             given = (one for one in recorded if one.effect == "automerge" and one.by == act.by)
             if act.effect == "no" or all(one.position != act.position for one in given):
-                acts.append(replace(act, where=f"{where} about {key}"))
+                acts.append(replace(act, where=f"{where} about {key}", is_apart=True))
         return acts
 
     async def _on_parts(self, goal: AncestorItem, known: set[str]) -> list[Act]:
@@ -229,7 +253,12 @@ class LineageReader:
         if len(parts) > 1:
             await self._reads.load(ON_ITEMS)
         return [
-            replace(act, effect="words", where=f"on {part.key}, a part of {goal.item.key}")
+            replace(
+                act,
+                effect="words",
+                where=f"on {part.key}, a part of {goal.item.key}",
+                is_apart=False,  # a yes on the goal ends it
+            )
             for part in parts
             for act in (*items.closing_of(part, self._company), *await self._refusals(part))
             if not all(is_later(act, filing) for filing in filings)
@@ -351,4 +380,5 @@ def _from_recorded(recorded: Act, where: str, *, is_own: bool) -> Act:
         text=recorded.text
         or ("" if recorded.event_id else _WITHOUT_TEXT.get(recorded.operation, "")),
         is_own=is_own and recorded.operation in _SEEN_BY_AGENT,
+        is_apart=recorded.operation in prefix,
     )

@@ -59,11 +59,10 @@ class Act(Struct, frozen=True, kw_only=True, omit_defaults=True):
     at: datetime
     text: str = ""
     """It is empty if it is not known. The event `event_id` may have it."""
-    withheld: str = ""
-    """The text of a person who may not direct the agent. Only a review shows it, because the agent
-    can read what a request quotes."""
     is_cut: bool = False
     """`text` is not all that the person wrote, so no request counts as showing it."""
+    text_key: str = ""
+    """The key under which storage/texts.py has the whole text, for a review."""
     event_id: str = ""
     operation: str = ""
     """The command that was used, such as `turn.stop`, if any."""
@@ -113,6 +112,8 @@ class Act(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The key of the goal on which an approver's yes would end it, if any."""
     is_own: bool = False
     """It stands where the work is discussed: on its own item, pull request or conversation."""
+    is_apart: bool = False
+    """It was written elsewhere than on its item, as in a message that names the item."""
     is_task: bool = False
     """It came before an agent had the item."""
     is_of_plan: bool = False
@@ -126,7 +127,7 @@ class Act(Struct, frozen=True, kw_only=True, omit_defaults=True):
         if self.field:
             return f"{self.position}.{self.field}"
         facts = (self.effect, self.by, self.at.timestamp(), self.event_id, self.review)
-        return digest_of(ascii(facts).encode())[:16]
+        return digest_of(f"{facts!a}{self.text_key}".encode())[:16]
 
     @property
     def source(self) -> str:
@@ -170,6 +171,15 @@ def is_later(one: Act, other: Act) -> bool:
     return one.at > other.at or (one.at == other.at and other.effect == "yes")
 
 
+def is_in_view(one: Act, comment: Act) -> bool:
+    """Whether the writer of a comment on an item had that item's act before them, whole.
+
+    The forge has the whole text of a post that the tracker has cut or lacks.
+    """
+    is_whole = not one.is_cut or bool(one.thread and comment.thread)
+    return one.by == comment.by or (is_whole and not one.is_apart)
+
+
 def in_order(acts: Sequence[Act]) -> tuple[Act, ...]:
     """Sort by time. Within one second, approving reviews come first."""
 
@@ -194,8 +204,11 @@ def latest_of(acts: Sequence[Act], most: int) -> tuple[Act, ...]:
 
 
 def listing_of(acts: Sequence[Act]) -> str:
-    """Return a digest of the acts' ids, with which a yes says that its giver has read them all."""
-    return digest_of(" ".join(sorted(one.id for one in acts)).encode())[:16]
+    """Return a digest of the acts' ids, with which a yes says that its giver has read them all.
+
+    An act without its whole text is left out.
+    """
+    return digest_of(" ".join(sorted(one.id for one in acts if not one.is_cut)).encode())[:16]
 
 
 def second_of(moment: datetime) -> datetime:

@@ -13,7 +13,13 @@ from typing import Final
 
 from msgspec import Struct
 
-from crewlet.features.landing.checks.machine.acts import HARMLESS, Act, in_order, is_later
+from crewlet.features.landing.checks.machine.acts import (
+    HARMLESS,
+    Act,
+    in_order,
+    is_in_view,
+    is_later,
+)
 
 MAX_WORDS: Final = 30
 """How many objections a request to merge quotes, and how many instructions an agent is told."""
@@ -131,8 +137,10 @@ class Consent(Struct, frozen=True, kw_only=True):
 
         def is_unseen(one: Act) -> bool:
             is_givers = one.by == yes.by.removeprefix("operator ")
-            is_in_view = (one.is_own or is_givers) if yes.is_own else is_givers and one.thread
-            return yes.shown is not None and one.id in standing and not is_in_view
+            is_seen = is_givers and bool(one.thread)
+            if yes.is_own:
+                is_seen = is_givers or (one.is_own and is_in_view(one, given))
+            return yes.shown is not None and one.id in standing and not is_seen
 
         unshown = (one for one in acts if one.effect not in HARMLESS and one.id not in shown)
         return [one for one in unshown if is_later(one, given) or is_unseen(one)]
@@ -164,7 +172,7 @@ def consent_of(lineage: Lineage) -> Consent:
     for one in (one for one in objections if not _is_accepted(one, plan_yeses)):
         if given and _is_ended(one, given, pieces, lineage):
             ended.append(one)
-        elif not any(yes.ancestor == one.ancestor and not is_later(one, yes) for yes in yeses):
+        elif not any(_is_answered(one, yes) for yes in yeses):
             standing.append(one)
 
     latest = [one for one in given if not _any_later(objections, one)]
@@ -201,6 +209,12 @@ def _is_task(act: Act, automerges: Sequence[Act], lineage: Lineage) -> bool:
     if not act.is_task or act.effect in ("no", "brake"):
         return False
     return not any(is_later(act, one) and lineage.covers(one, act.ancestor) for one in automerges)
+
+
+def _is_answered(act: Act, goal_yes: Act) -> bool:
+    """Whether the act is an earlier one that the giver of a yes on a goal could read there."""
+    is_earlier = act.ancestor == goal_yes.ancestor and not is_later(act, goal_yes)
+    return is_earlier and is_in_view(act, goal_yes)
 
 
 def _is_accepted(act: Act, plan_yeses: Sequence[Act]) -> bool:

@@ -62,7 +62,7 @@ DONE_BY: Final = {
     "brake": "has put this work on hold, so a person decides.",
 }
 UNDID: Final = "has undone merged work, so a person decides."
-ALWAYS_ASKS: Final = "A person decides on each merge of this seat."
+ALWAYS_ASKS: Final = "A person decides on each merge of this agent."
 UNTOUCHED: Final = "No objection stands."
 SAME_COMMIT: Final = "This change was refused, and automerge merges only a new one."
 NO_TEXT: Final = "(its text is not stored)"
@@ -110,6 +110,11 @@ FINISH_AGAIN: Final = (
 )
 AS_HELP: Final = "After your answer, a person is asked to merge what you have pushed."
 
+TAKING_BACK: Final = (
+    "To take a file out of your change, rewrite your commits and force the push. A further commit "
+    "would leave it in the history, and a person would be asked about that."
+)
+
 NOT_POSTED: Final = "Your answer was not posted."
 BACK: Final = (
     "{how}, push, and answer again. Do not weaken the check. "
@@ -141,7 +146,9 @@ def words_stand(words: Sequence[Act]) -> str:
     if others := [*dict.fromkeys(one.by for one in words if one.by != last.by)]:
         text += f" Before that, {listed(others)} wrote too."
     # A yes on a goal ends only the objections on that goal, so it helps only if all are there.
-    if last.goal and all(one.goal == last.goal for one in words):
+    if last.goal and all(
+        one.goal == last.goal and not (one.is_apart or one.is_cut) for one in words
+    ):
         text += f" An approver's comment `{APPROVE}` on {last.goal} ends that for all its parts."
     return text
 
@@ -158,12 +165,12 @@ def quotes_of(landing: Landing) -> tuple[str, ...]:
     """Return a line for each quoted objection, after one on those that cannot be quoted."""
     first = latest_of(landing.words or (), FIRST_QUOTES)
     words = (*first, *(one for one in landing.words or () if one not in first))
-    lines = [f"{one.by}, {one.where}, {_when(one)}: {quote_of(one) or NO_TEXT}" for one in words]
+    lines = [f"{one.by}, {one.where}, {_when(one)}: {quote_of(one)}" for one in words]
     return tuple(filter(None, [not_quoted(landing), *lines]))
 
 
 def quote_of(act: Act) -> str:
-    return one_line(act.text, 2 * len(act.text)) + (" [cut]" if act.is_cut else "")
+    return (one_line(act.text, 2 * len(act.text)) or NO_TEXT) + (" [cut]" if act.is_cut else "")
 
 
 def not_quoted(landing: Landing) -> str:
@@ -172,6 +179,17 @@ def not_quoted(landing: Landing) -> str:
         return ""
     what = f"{counted(count, 'act')} of people cannot be shown whole here"
     return f"{what}, so only `crewlet review` and the dashboard can give the yes."
+
+
+def not_kept(words: Sequence[Act], reader: str) -> str:
+    """Say why no yes of the person `reader` can end some of a review's `words`, or return ''."""
+    if not (lost := [one for one in words if one.is_cut and one.by != reader]):
+        return ""
+    by = lost[-1].by
+    return (
+        f"The node cannot show all that {by} wrote {lost[-1].where}, so your yes merges nothing. "
+        f"A yes or `automerge` of {by} ends those words. Or read them there, and merge by hand."
+    )
 
 
 def _when(words: Act) -> str:
@@ -226,7 +244,7 @@ def pushed_by_person(commit: str) -> str:
 
 def told_by_node(hint: str) -> str:
     return (
-        f'The node ends your reply with this fact, so do not repeat it: "{hint}" '
+        f'The node posts this fact below your reply, so do not repeat it: "{hint}" '
         "Do not say that the work will be merged."
     )
 

@@ -147,7 +147,7 @@ def after_acts(landing: Landing, consent: Consent) -> Landing:
 
 def with_words(landing: Landing, words: Sequence[Act]) -> Landing:
     """Store the objections for a request to quote. The shortest are kept whole, while they fit."""
-    chosen = [replace(one, reading=None, withheld="") for one in latest_of(words, MAX_WORDS)]
+    chosen = [replace(one, reading=None) for one in latest_of(words, MAX_WORDS)]
     texts = {one.id: redacted_for_storage(one.text) for one in chosen}
     shortest = sorted(texts, key=lambda id: len(texts[id]))
     totals = zip(shortest, accumulate(len(texts[id]) for id in shortest), strict=True)

@@ -187,7 +187,6 @@ class Merger:
             self._on_ran,
             is_approved=is_approved,
             start=start,
-            refused=self.landing.refused,
             undone=() if is_approved or not trials.spec.merges else await self._undone_elsewhere(),
         )
         found = await judge.check(tips, await self._message())

@@ -90,7 +90,7 @@ class HoldFinder:
             return f"It was done for a task of {asker} that was cancelled, so a person decides."
         for key in landing.claims:
             item = await self._read(STANDING, OfSeat(key=key, seat=self._seat))
-            if goal := _unwanted_goal(item):
+            if goal := unwanted_goal(item):
                 return sentences.goal_dropped(key, goal.key)
             if item.is_for_outsider:
                 return sentences.filed_for_outsider(key)
@@ -234,7 +234,7 @@ class HoldFinder:
         return [*page.changes, *rest]
 
 
-def _unwanted_goal(item: Standing) -> DroppedGoal | None:
+def unwanted_goal(item: Standing) -> DroppedGoal | None:
     """Return the item's dropped goal, unless a person has said since that the item goes on."""
     goal = item.dropped_goal
     return goal if goal and read_answer(goal.answer).answer != "yes" else None

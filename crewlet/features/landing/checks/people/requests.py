@@ -132,6 +132,8 @@ async def wake(
         automerge = (
             (await read_consent(host, landing, exact=False)).automerge if spec.merges else ""
         )
+        if verdict is not None:
+            text, advice = f"{text}\n{sentences.TAKING_BACK}", sentences.TAKING_BACK
         text = sentences.with_claim_rule(text, landing, spec.merge, automerge)
         advice = sentences.with_claim_rule(advice, landing, spec.merge, automerge).strip()
     run = Run(

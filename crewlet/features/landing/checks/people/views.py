@@ -88,7 +88,7 @@ def as_read(act: Act, reader: str = "", *, text: str = "") -> ReadWords:
         by=act.by,
         at=act.at,
         where=act.where,
-        text=text or act.withheld or act.text,
+        text=text or act.text,
         is_no=act.effect == "no",
         is_yours=act.by == reader,
     )

@@ -18,6 +18,7 @@ from crewlet.features.approvals.names import own_names_in
 from crewlet.features.landing.checks.machine.acts import Act
 from crewlet.features.landing.checks.recording.messages import acts_in
 from crewlet.features.landing.checks.recording.recorder import Recorder
+from crewlet.features.landing.checks.storage.texts import Text, keep_text
 from crewlet.features.work.tracker.lookup import read_item
 from crewlet.framework.feature import Host
 from crewlet.inbound.acts import act_of
@@ -48,15 +49,19 @@ def keys_of(text: str, company: Company, *, is_yes: bool = False) -> dict[str, b
     return named | dict.fromkeys(refused_keys(text, company.projects), True)
 
 
-async def record_on_named(host: Host, keys: Mapping[str, bool], act: Act) -> None:
-    """Store the act on each open item among `keys`. Raises LogRefusal and StoreUnavailable."""
+async def record_on_named(host: Host, keys: Mapping[str, bool], act: Act, text: str = "") -> None:
+    """Store the act on each open item among `keys`. Raises LogRefusal and StoreUnavailable.
+
+    `text` is the whole text of a post on a forge.
+    """
     recorder = host.find(Recorder)
     for index, (key, is_no) in enumerate(keys.items()):
         # After the first read, this node's copy has each item that the writer could know.
         item = await read_item(host.state_logs, key, stale=index > 0)
         if recorder and item and item.state not in ("done", "dropped"):
-            effect = "no" if is_no else "words"
-            await recorder.record_on_item(item.id, replace(act, effect=effect, operation=MENTION))
+            kept = text and await keep_text(host.store, item.id, Text(item.key, text))
+            named = replace(act, effect="no" if is_no else "words", operation=MENTION)
+            await recorder.record_on_item(item.id, replace(named, text_key=kept))
 
 
 def before_publish(host: Host, topic: str, event: Event) -> Awaitable[None] | None:

@@ -30,6 +30,8 @@ MAX_OF_WRITER: Final = 100
 
 It is less than MAX_MARKS, so that one person's flood pushes out no other's.
 """
+MAX_AUTOMERGES: Final = 10
+"""How many of one person's latest `automerge` acts are kept, besides their first."""
 
 
 class Origin(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -92,9 +94,12 @@ class ActLog(Struct, frozen=True, kw_only=True, omit_defaults=True):
         acts = sorted({*self.acts, *new}, key=lambda one: (one.at, one.effect), reverse=True)
         sent = sorted(acts, key=lambda one: one.sent_at or one.at, reverse=True)
         wanted = {*_first_of_each(acts), *_first_of_each(sent)}
+        # What people wrote after a person's first `automerge` is never the task.
+        wanted.update({one.by: one for one in acts if one.effect == "automerge"}.values())
         kept = [one for one in acts if one in wanted]
         cut_at = kept[MAX_LOGGED_ACTS].at if len(kept) > MAX_LOGGED_ACTS else self.cut_at
-        lost = {one.by: one.at for one in reversed(acts) if one.event_id and one not in wanted}
+        wanted.difference_update(kept[MAX_LOGGED_ACTS:])
+        lost = {one.by: one.at for one in reversed(acts) if _has_text(one) and one not in wanted}
         acts = kept[:MAX_LOGGED_ACTS][::-1]
         # A writer without a mark is past `cut_at`, which holds the work by itself.
         writers = {one.by for one in acts}
@@ -103,8 +108,11 @@ class ActLog(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     def as_acts(self) -> tuple[Act, ...]:
         """Return the marks, after one for each writer that stands for their lost ones."""
-        text = "(wrote more before this, which the node has not kept; read it where it was written)"
-        lost = (Act(effect="words", by=by, at=at, text=text) for by, at in self.trimmed.items())
+        text = "(wrote more before this, which the node has not kept)"
+        lost = (
+            Act(effect="words", by=by, at=at, text=text, is_cut=True)
+            for by, at in self.trimmed.items()
+        )
         return (*lost, *self.acts)
 
     def before_delayed(self, sent_at: datetime, due_at: datetime) -> ActLog:
@@ -130,13 +138,18 @@ def follows(act: Act, task_time: datetime) -> bool:
 
 
 def _first_of_each(acts: Iterable[Act]) -> Iterator[Act]:
-    """Yield each writer's first MAX_OF_WRITER words and written refusals, and one of each other."""
+    """Yield as many of each writer's first acts as are kept of their effect."""
     counts = Counter[tuple[str, str]]()
     for one in acts:
         counts[one.by, one.effect] += 1
-        is_quoted = one.effect == "words" or (one.effect == "no" and one.event_id != "")
-        if counts[one.by, one.effect] <= (MAX_OF_WRITER if is_quoted else 1):
+        is_quoted = one.effect == "words" or (one.effect == "no" and _has_text(one))
+        most = MAX_OF_WRITER if is_quoted else MAX_AUTOMERGES if one.effect == "automerge" else 1
+        if counts[one.by, one.effect] <= most:
             yield one
+
+
+def _has_text(act: Act) -> bool:
+    return bool(act.event_id or act.text_key)
 
 
 _BUCKET: Final = Bucket("lineage", log=OWNERSHIP)

@@ -77,7 +77,8 @@ class Edits:
             for login, at in ({UNNAMED: new.changed_at} if edits is None else edits).items():
                 edit = self._edit(new.digest, login, at)
                 if login == UNNAMED or not is_writers:  # no review can take such a note back
-                    await self._tell(edit, text.partition("\n")[0], is_writers=False)
+                    hidden = "" if is_writers else text
+                    await self._tell(edit, text.partition("\n")[0], is_writers=False, hidden=hidden)
                 if is_writers:
                     await self._tell(edit, text, is_writers=True)
         await round.links.change(self._item.id, lambda link: replace(link, description=new))
@@ -100,7 +101,7 @@ class Edits:
         for yes in lost:
             act = Act(
                 effect="words",
-                by=round.people.author(yes.login).name,
+                by=yes.by,
                 at=round.host.clock.now(),
                 text=f"(their yes on #{number} was edited or deleted)",
                 operation="forge.edit",
@@ -116,10 +117,12 @@ class Edits:
         payload = {"action": "edited", "issue": {"number": number}, "sender": {"login": login}}
         return Delivery(f"{self._item.id}-{number}-{login}-{name}", at, ENTRY, payload)
 
-    async def _tell(self, edit: Delivery, text: str, *, is_writers: bool) -> None:
+    async def _tell(self, edit: Delivery, text: str, *, is_writers: bool, hidden: str = "") -> None:
         copying = await self._round.copying(edit, self._item)
         with suppress(Rejected):  # the item was purged
-            await copying.of_act(text, self._round.op_id(edit), is_writers=is_writers)
+            await copying.of_act(
+                text, self._round.op_id(edit), is_writers=is_writers, hidden=hidden
+            )
 
 
 def _lost(yeses: list[WrittenYes], history: list[Delivery]) -> list[WrittenYes]:

@@ -194,7 +194,7 @@ class Intake:
             refusal = await self._copy_unread(thread, written, item)
         for one in written:
             if thread.is_news(one) and not _is_open(item):  # a copy names the other items itself
-                text = issues.words_of(posts.post_of(one))
+                text = issues.all_words_of(posts.post_of(one))
                 await self._round.record(one, keys_of(text, self._round.company))
             thread.mark_done(one)
         return refusal
@@ -271,9 +271,13 @@ class Intake:
             standing = await round.people.standing(sender_of(one))
             if standing == "writer" or standing in ONLY_HOLDING:
                 copying = await round.copying(one, item)
-                text = acts.text_of(one, thread.number, is_writers=standing == "writer")
+                is_writers = standing == "writer"
+                text = acts.text_of(one, thread.number, is_writers=is_writers)
+                whole = acts.text_of(one, thread.number, is_writers=True)
                 with suppress(Rejected):  # the item was purged
-                    await copying.of_act(text, round.op_id(one), is_writers=standing == "writer")
+                    await copying.of_act(
+                        text, round.op_id(one), is_writers=is_writers, hidden=whole
+                    )
             taken = {one.id: Wording("", one.at)}
             await self._links.add_wordings(self._address, thread.number, taken)
 

@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 
 from crewlet.features.landing.checks.machine.acts import Act
 from crewlet.features.landing.checks.recording.mentions import record_on_named
-from crewlet.features.landing.forge import missing_roles
+from crewlet.features.landing.forge import issues, missing_roles
 from crewlet.features.landing.forge.ages import Ages
 from crewlet.features.landing.forge.board import Board
 from crewlet.features.landing.forge.copying import Copying, number_of, sender_of
@@ -82,7 +82,7 @@ class Round:
                 is_cut=True,
                 thread=number_of(post),
             )
-            await record_on_named(self.host, keys, act)
+            await record_on_named(self.host, keys, act, issues.all_words_of(post_of(post)))
 
     async def is_writers(self, one: Delivery) -> bool:
         """Whether the sender may push or has a role. If that is unknown, tell an approver."""
