@@ -186,11 +186,18 @@ def requests(node, key):
     ]
 
 
+def file(node, *steps, **fields):
+    """Like `Shop.file`, which cannot count the items that an agent or an undo has filed."""
+    filed = read(node, "work.ls", order="changed", limit=500)["items"]
+    node._numbers = itertools.count(len(filed) + 1)
+    return node.file("dev", *steps, **fields)
+
+
 def asking(page, *steps, then=None):
     """An item whose agent waits for a yes. `then` is the answer, if it has got one."""
 
     def start(node):
-        key = node.file("dev", *steps)
+        key = file(node, *steps)
         (row,) = node.wait(partial(requests, node, key))
         if then:
             node.say(key, then)
@@ -200,8 +207,30 @@ def asking(page, *steps, then=None):
     return start
 
 
+def proposed_plan(node):
+    """An item whose plan of one part waits for a yes."""
+
+    def file_part(key):
+        return shop.call("work_create", title="A part", parent=key, assignee="dev")
+
+    key = file(node, file_part, "One part is enough.", plan=True)
+    node.wait(partial(requests, node, key))
+    return f"/work/{key}?item={key}"
+
+
+def part_of(node, route):
+    return node.item(last(route))["children"][0]["key"]
+
+
+def merged_item(node):
+    key = file(node, *shop.work(f"echo new > {word()}.txt"))
+    node.say(key, "yes")
+    node.reaches(key, "done")
+    return f"/work/{key}"
+
+
 REFUND = shop.call("billing__refund", customer="kim", usd=480)
-CHANGE = shop.work("echo new > new.txt")
+CHANGE = shop.work("date +%N >> new.txt")
 APPLY = ("Review", "Apply")
 
 # fmt: off
@@ -317,13 +346,22 @@ FORMS = {
         "Reason for the agent (optional)", ("Refuse",), comments, once=True, company=code),
     "refusal in approvals": Form(
         "approvals.js Answers", asking("/approvals?run={run}&", REFUND), ("Refuse",),
-        "Reason for the seat (optional)", ("Refuse",), comments, once=True, company=code),
+        "Reason for the agent (optional)", ("Refuse",), comments, once=True, company=code),
     "no merge": Form(
-        "requests.js Answers", asking("/work/{key}?", *CHANGE), ("Send back",),
+        "merging.js SendBackForm", asking("/work/{key}?", *CHANGE), ("Send back",),
         "What must change?", ("Send back",), comments, once=True, company=code),
     "no merge after a no": Form(
-        "review.js MergeButtons", asking("/work/{key}?", *CHANGE, then="no"), ("Send back",),
-        "What must change?", ("Send back",), comments, once=True, company=code),
+        "merging.js SendBackForm", asking("/work/{key}?", *CHANGE, then="no"), ("Send back",),
+        "What must change?", ("Send back",), comments, once=True, again=True, company=code),
+    "no plan": Form(
+        "requests.js Answers", proposed_plan, ("Send back",), "What must change?", ("Send back",),
+        comments, once=True, company=code),
+    "part of a plan": Form(
+        "plan.js EditPart", proposed_plan, ("Edit ENG",), "Description", ("Save",),
+        lambda node, route: node.item(part_of(node, route))["body"], edit=True, company=code),
+    "undo": Form(
+        "undo.js UndoForm", merged_item, ("Undo ENG",), "Why (optional)", ("Undo",),
+        lambda node, route: node.item(last(route)).get("undone"), once=True, company=code),
     "move": Form(
         "seat.js Move", at("/seats/dev"), ("Move",), "To node", ("Move",),
         lambda node, route: node.call("seat.show", handle="dev")[0]["owner"], chooses=True,
@@ -335,12 +373,13 @@ WITHOUT_FIELDS = [
     *["approvals.js Answers"] * 3, "artifact.js Actions", "company-forms.js Removal",
     "dead-letters.js Drop", "dead-letters.js Replay", "delayed.js Task", "fleet.js Drain",
     "lessons.js Acts", "page.js RestoreButton", "people.js Ending", "people.js Revoke",
-    "remedies.js Remedy", *["requests.js Answers"] * 2, "requests.js Retry", "team.js RevertForm",
+    "remedies.js Remedy", *["requests.js Answers"] * 2, "requests.js Retry",
+    "item-plan.js Aside", "plan.js DropPart", "review.js Accept", "team.js RevertForm",
     "page-acts.js PurgeForm", "table-forms.js DropForm", "erase.js EraseForm",
     "page-acts.js MoveForm",  # its field is a picker: see test_parity.py
 ]
 BUILDING_BLOCKS = [
-    "acts.js ActButton", "acts.js Confirm", "company.js ChangeDialog", "editor.js Editor",
+    "acts.js ActButton", "acts.js FormDialog", "company.js Change", "editor.js Editor",
     "thread.js Composer",
 ]
 # fmt: on

@@ -1,6 +1,6 @@
 // The client of the read API: the session and reads.
 
-import { store, useEffect, useState } from "./lib.js";
+import { store, useEffect, useMemo, useState } from "./lib.js";
 import { queryString } from "./router.js";
 
 const TIMEOUT_MS = 30_000;
@@ -77,10 +77,12 @@ export function useGet(path, query, { every = 0 } = {}) {
 /** Like `useGet`, for any `load(key)`. A new `variant` loads again and keeps the data meanwhile.
  *  With `unseen`, a hidden tab goes on reading. What is `final` is not read again after an act. */
 export function useLoad(key, load, { every = 0, variant = null, unseen = false, final = false } = {}) {
-  /** @type {State<{ key?: string, data?: Json, error?: ApiError }>} */
+  /** @type {State<{ visit?: object, data?: Json, error?: ApiError }>} */
   const [state, setState] = useState({});
   const [reloads, setReloads] = useState(0);
   const current = epoch.use();
+  // A key that comes back is read anew: its earlier data may be from before the person's own write.
+  const visit = useMemo(() => ({}), [key]);
   useEffect(() => {
     if (!key) return undefined;
     let timer;
@@ -94,7 +96,7 @@ export function useLoad(key, load, { every = 0, variant = null, unseen = false, 
         (error) => ({ error }),
       );
       if (!wanted) return;
-      setState((old) => ({ data: old.key === key ? old.data : undefined, key, ...result }));
+      setState((old) => ({ data: old.visit === visit ? old.data : undefined, visit, ...result }));
       if (every) later(every * 1000);
       else if (result.error?.status === 0) later(RETRY_MS);
     }
@@ -103,9 +105,9 @@ export function useLoad(key, load, { every = 0, variant = null, unseen = false, 
       wanted = false;
       clearTimeout(timer);
     };
-  }, [key, every, variant, reloads, final || current]);
-  const { data, error } = state.key === key ? state : {};
-  const loading = Boolean(key) && state.key !== key;
+  }, [visit, every, variant, reloads, final || current]);
+  const { data, error } = state.visit === visit ? state : {};
+  const loading = Boolean(key) && state.visit !== visit;
   return { data, error, loading, reload: () => setReloads((count) => count + 1) };
 }
 

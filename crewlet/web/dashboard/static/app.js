@@ -11,6 +11,7 @@ import { Overlays, fileItem, openSearch, useMayFile } from "./frame/overlays.js"
 import { useRosterOfNode } from "./roster.js";
 import { href, match, navigate, route } from "./router.js";
 import { ROUTES } from "./routes.js";
+import "./steady.js";
 import { scrollBack } from "./visits.js";
 
 function LoggedOut({ state, why, signIn }) {
@@ -145,6 +146,7 @@ function Frame() {
         : html`<${Page} title="No such page">
             <${Empty} icon="search"><a href="#/">Go to the inbox</a><//>
           <//>`}
+      <div id="dialogs" />
     </main>
     <${PhoneTabs} page=${found} />
     <${Overlays} />

@@ -7,6 +7,7 @@ export * from "./components/fields.js";
 export * from "./components/filters.js";
 export * from "./components/form.js";
 export * from "./components/icons.js";
+export * from "./components/kept.js";
 export * from "./components/layout.js";
 export * from "./components/notices.js";
 export * from "./components/picker.js";

@@ -1,6 +1,7 @@
 // Reads of the state logs' domains: the level, and the positions that this tab has seen.
 
 import { get, refresh, useGet, useLoad } from "./api.js";
+import { hasDraftHere } from "./drafts.js";
 import { store, useEffect } from "./lib.js";
 
 const REFRESH_S = 3;
@@ -113,7 +114,8 @@ export function useReading(domain, subject, load, { variant = null, every = REFR
   }
   const options = { every, variant: JSON.stringify(variant) };
   const result = useLoad(JSON.stringify([domain, subject]), loadWithAnswers, options);
-  const gone = [400, 404].includes(result.error?.status);
+  // A page whose subject was deleted stays below the error while the person has text on it.
+  const gone = [400, 404].includes(result.error?.status) && !hasDraftHere();
   return { ...result, data: undefined, answers: [], ...(gone ? {} : result.data) };
 }
 

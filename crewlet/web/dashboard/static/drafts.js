@@ -70,6 +70,9 @@ export function draftsOf(name = null) {
 /** Whether the form would open with a draft. */
 export const hasDraft = (name) => draftsOf(name).some((draft) => isOwn(draft) || !draft.tab);
 
+/** Whether this tab has a draft that was begun on the current page. */
+export const hasDraftHere = () => draftsOf().some((draft) => isOwn(draft) && draft.place === location.hash);
+
 export function newDraft(name, title, base) {
   const place = location.hash;
   return { key: PREFIX + newOpId(), user: user(), name, title, place, tab: TAB, base, typed: {} };

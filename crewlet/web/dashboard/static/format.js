@@ -26,11 +26,12 @@ export function duration(seconds) {
   return `${Math.round(seconds / 86400)} days`;
 }
 
-export function money(usd) {
+/** `isGuess` says that the sum includes a model whose price is a guess. */
+export function money(usd, isGuess = false) {
   if (usd == null) return UNKNOWN;
   const digits = usd > 0 && usd < 0.01 ? 4 : 2;
   const options = { minimumFractionDigits: 2, maximumFractionDigits: digits };
-  return `$${Number(usd).toLocaleString("en-US", options)}`;
+  return `$${Number(usd).toLocaleString("en-US", options)}${isGuess ? " (a guess)" : ""}`;
 }
 
 export function bytes(count) {

@@ -71,6 +71,7 @@ export const INBOX_KINDS = {
  *  joins the form of a new item, and `newArgs(values)` makes arguments of that form's inputs.
  *  @type {string[]} */
 export const ITEM_PARTS = [
+  "item-plan",
   "item-budget",
   "item-artifacts",
 ];

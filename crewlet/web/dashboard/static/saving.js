@@ -6,6 +6,18 @@ import { merge, same } from "./merge.js";
 import { isOutdated, isUnsettled, newOpId, writerOf } from "./writes.js";
 
 const MERGES = 5;
+const LAG_MS = 30_000;
+
+/** The last edit that was saved, as `{name, values, version, until}`. `version` is the one before. */
+let saved = null;
+
+/** An editor that is opened again at once is given the page's old reading, without that edit. */
+function baseOf(name, values, version) {
+  const lacksEdit = saved?.name === name && version <= saved.version && Date.now() < saved.until;
+  if (!lacksEdit) return { values, version };
+  const edited = Object.entries(saved.values).filter(([field]) => field in values);
+  return { values: { ...values, ...Object.fromEntries(edited) }, version };
+}
 
 /** Store the draft with these values. A draft in which nothing differs from its base is removed. */
 function revise(draft, changes) {
@@ -42,7 +54,7 @@ function useDraft({ draft: name, title, initial = {}, version = null, stays }) {
   // A form keeps the values that it opened with, so that no text changes under the cursor.
   const blank = useRef(null);
   if (stays || blank.current?.name !== name) {
-    blank.current = newDraft(name, title, { values: initial, version });
+    blank.current = newDraft(name, title, baseOf(name, initial, version));
   }
   const [restored, setRestored] = useState(null);
   drafts.use();
@@ -76,15 +88,16 @@ export function useSaving(props) {
   /** Returns false if the form stays open with what was typed during the write. */
   function confirm(sent) {
     const now = drafts.get().get(sent.key);
+    const values = { ...sent.base.values, ...sent.typed };
+    if (reread && !preview && sent.base.version) {
+      saved = { name: sent.name, values, version: sent.base.version, until: Date.now() + LAG_MS };
+    }
     if (!now || same(now.typed, sent.typed)) {
       remove(sent);
       return true;
     }
     if (stays) revise(now, { typed: rest(now.typed, sent.typed), sent: null });
-    else {
-      const saved = { ...sent.base.values, ...sent.typed };
-      rebase({ ...sent.base, values: saved }, { ...now.base.values, ...now.typed });
-    }
+    else rebase({ ...sent.base, values }, { ...now.base.values, ...now.typed });
     return false;
   }
 
@@ -110,12 +123,21 @@ export function useSaving(props) {
     return {};
   }
 
+  /** Make the preview again. The write goes on only if the person has seen what it would do now. */
+  async function review(entered, shown, left) {
+    await send(entered, false);
+    if (current().preview?.listing === shown.listing) return attempt(entered, false, left - 1);
+    return { note: "Nothing more was written, because others have made changes. This is how it is now." };
+  }
+
   async function attempt(entered, merged = false, left = MERGES) {
+    const shown = current().preview;
     try {
       return await send(entered, merged);
     } catch (error) {
-      if (!reread || !isOutdated(error) || !left) throw error;
+      if (!(reread || shown) || !isOutdated(error) || !left) throw error;
     }
+    if (!reread) return review(entered, shown, left);
     const began = current();
     const { by, warning, ...theirs } = await reread(began.base.values, began.typed);
     const { typed, base } = current();
@@ -149,6 +171,8 @@ export function useSaving(props) {
     const now = current();
     const choices = isChoice ? [...new Set(now.choices).add(field)] : now.choices;
     revise(now, { typed: { ...now.typed, [field]: value }, choices, preview: null });
+    // The error was about the earlier text. That of an unconfirmed write is still true.
+    if (!now.sent) setState((old) => (old.error ? {} : old));
     return undefined;
   }
   function back() {

@@ -1,7 +1,7 @@
 // Every write of the dashboard. It has an operation id, so that a repeat takes effect once.
 
 import { ApiError, refresh, request } from "./api.js";
-import { notify, notifyEffect } from "./components/notices.js";
+import { noteSuccess, notify, notifyEffect } from "./components/notices.js";
 import { noteWrite } from "./domains.js";
 
 const PREFIX = "crewlet.click ";
@@ -53,6 +53,7 @@ async function send(op, method, path, body, version) {
     if (answer.outcome === "pending") throw unconfirmed("This node has not applied it yet.");
     if (answer.outcome === "unknown") throw unconfirmed("The broker did not confirm it.");
     forgetClicks((click) => click.about === subjectOf(path, body) && click.op !== op);
+    noteSuccess();
     if (path.startsWith("/work") && answer.note) notify(answer.note, "bad");
     const effect = answer.merge_effect ?? answer.rows?.[0]?.merge_effect;
     if (effect) notifyEffect(effect);

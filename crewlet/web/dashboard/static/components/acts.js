@@ -4,7 +4,8 @@ import { useOperator } from "../api.js";
 import { html, useLayoutEffect, useRef, useState } from "../lib.js";
 import { act } from "../writes.js";
 import { Form } from "./form.js";
-import { notify, notifyFailure } from "./notices.js";
+import { kept } from "./kept.js";
+import { notify } from "./notices.js";
 
 /** A modal dialog, open while it is rendered. The browser traps the focus and handles Escape.
  *  A click beside a `light` one closes it. `class="wide"` makes room for a diff. */
@@ -36,8 +37,7 @@ export function Dialog({ title, light = false, class: extra = "", onClose, child
   </dialog>`;
 }
 
-/** A dialog with a `Form`, which gets the other properties. Its title names its draft by default. */
-export function Confirm({ class: look, onDone, ...form }) {
+function FormDialog({ class: look, onDone, ...form }) {
   function done(result, merged) {
     form.onClose();
     onDone?.(result, merged);
@@ -45,6 +45,27 @@ export function Confirm({ class: look, onDone, ...form }) {
   return html`<${Dialog} title=${form.title} class=${look} onClose=${form.onClose}>
     <${Form} draft=${form.title} ...${form} onDone=${done} />
   <//>`;
+}
+
+/** A dialog with a `Form`, which gets the other properties. Its title names its draft by default. */
+export const Confirm = kept(FormDialog);
+
+/** A button that calls `run()` at once. `act` says what it does to which version of its subject:
+ *  with another `act` it is another button, which has neither the focus nor the earlier failure. */
+export function RunButton({ act: what, run, children, ...attributes }) {
+  const [busy, setBusy] = useState(false);
+  /** @type {Ref<HTMLElement>} */
+  const button = useRef();
+  async function clicked() {
+    if (busy) return;
+    const element = button.current;
+    setBusy(true);
+    const failed = ({ message }) => notify(message, "bad", () => element.isConnected);
+    await Promise.resolve().then(run).catch(failed);
+    setBusy(false);
+  }
+  return html`<button key=${what} ref=${button} type="button" data-act=${what} aria-busy=${busy}
+    onClick=${clicked} ...${attributes}>${children}</button>`;
 }
 
 /** A button that runs `verb`; viewers do not see it. With `confirm` (a title) it first shows its
@@ -55,23 +76,21 @@ export function Confirm({ class: look, onDone, ...form }) {
  *  so that a Pause after a Resume is no repeat of an unconfirmed one. */
 export function ActButton(props) {
   const { verb, args, label, name, confirm, danger, primary, done, form, children } = props;
-  const [open, setOpen] = useState(false);
-  const [busy, setBusy] = useState(false);
+  const [opened, setOpened] = useState(null);
   if (!useOperator()) return null;
   const argsOf = (values, version) => (typeof args === "function" ? args(values, version) : args);
+  const what = `${verb} ${JSON.stringify(argsOf({}))}`;
   const report = (rows) => notify(done?.(rows) ?? `${name ?? label}: ${rows[0]?.note || "done"}`);
-  const run = (values, sent) => (props.undoable ? act : sent.act)(verb, argsOf(values, sent.version));
-  async function clicked() {
-    if (confirm) return setOpen(true);
-    if (busy) return;
-    setBusy(true);
-    await Promise.resolve().then(() => act(verb, argsOf({}))).then(report, notifyFailure);
-    setBusy(false);
+  const look = { class: primary ? "primary" : "", "aria-label": name, "data-key": props.hotkey };
+  if (!confirm) {
+    return html`<${RunButton} act=${what} run=${() => act(verb, argsOf({})).then(report)} ...${look}>
+      ${label}
+    <//>`;
   }
-  return html`<button type="button" class=${primary ? "primary" : ""} aria-label=${name}
-      aria-busy=${busy} data-key=${props.hotkey} onClick=${clicked}>${label}</button>
-    ${open &&
-    html`<${Confirm} title=${confirm} draft="${verb} ${JSON.stringify(argsOf({}))}" label=${label}
-      danger=${danger} run=${run} onDone=${report} onClose=${() => setOpen(false)}
-      ...${form}>${children}<//>`}`;
+  const run = (values, sent) => (props.undoable ? act : sent.act)(verb, argsOf(values, sent.version));
+  // If the button gets another subject, its dialog stays with the one that it was opened for.
+  return html`<button type="button" ...${look} onClick=${() => setOpened(what)}>${label}</button>
+    ${opened === what &&
+    html`<${Confirm} title=${confirm} draft=${what} label=${label} danger=${danger} run=${run}
+      onDone=${report} onClose=${() => setOpened(null)} ...${form}>${children}<//>`}`;
 }

@@ -1,14 +1,18 @@
 // The form of the dashboard. Each one has a draft, sends it once, and merges a later change.
 
 import { discard, discardedOf, draftsOf, isOwn } from "../drafts.js";
-import { html, isComposing, useEffect, useRef } from "../lib.js";
+import { html, isComposing, useContext, useEffect, useRef, useState } from "../lib.js";
 import { nameOf } from "../roster.js";
 import { restore, useSaving } from "../saving.js";
+import { SEEN_MS } from "../steady.js";
 import { capital } from "../words.js";
 import { FormContext } from "./fields.js";
+import { IsOrphan } from "./kept.js";
 import { Failure } from "./layout.js";
 import { excessOf } from "./limit.js";
 import { Time } from "./text.js";
+
+const UNSEEN = "Not sent yet: this has just changed. Read what is new, and send it again.";
 
 function Clash({ clash: { id, mine, theirs, divisible }, label, by }) {
   const side = (value, text, lines) => html`<label class="side-choice">
@@ -76,6 +80,24 @@ function chosenIn(element) {
   return Object.fromEntries(lists.map(({ name, value }) => [name, value]));
 }
 
+const ORPHANED = {
+  id: "orphaned",
+  view: "What this is about has been changed or settled since you opened it. Your text is kept.",
+};
+
+/** Returns what to show of a change, and whether it has only just appeared. */
+function useChange(changed, { busy = false, draft }) {
+  const isOrphan = useContext(IsOrphan);
+  // The person's own write also changes the subject.
+  const shown = busy || draft.sent ? null : changed || (isOrphan && ORPHANED) || null;
+  const [seen, setSeen] = useState(null);
+  useEffect(() => {
+    const timer = shown && setTimeout(() => setSeen(shown.id), SEEN_MS);
+    return () => clearTimeout(timer);
+  }, [shown?.id]);
+  return { view: shown?.view, isNew: Boolean(shown) && shown.id !== seen };
+}
+
 /** The children are fields (fields.js), or a function of the form's state that returns them.
  *
  *  - `draft` names the form and what it is about, and `title` says that in words.
@@ -85,6 +107,8 @@ function chosenIn(element) {
  *    functions, and must make the same ones for the same arguments. Then `onDone(result, merged)`.
  *  - With `preview(values, {was, version, isRepeat})`, the first submit only shows its result in `Preview`.
  *    A form without fields shows that at once.
+ *    If the write is outdated, a preview with another `listing` is shown again first.
+ *  - `changed` is `{id, view}` while the subject differs from what the form was opened for.
  *  - A form that `stays` sends one message after another. With `enterSends`, Enter is enough.
  *  - `label` is the text of the button, and `tools` stand beside it. */
 export function Form(props) {
@@ -93,6 +117,7 @@ export function Form(props) {
   /** @type {Ref<HTMLFormElement>} */
   const element = useRef();
   const { draft, asks, error, note, busy } = form;
+  const change = useChange(props.changed, form);
   useEffect(() => void (Preview && !children && !draft.preview && form.submit({})), []);
   // In a long dialog, the answer to Enter in its first field would be out of sight.
   useEffect(() => {
@@ -100,8 +125,7 @@ export function Form(props) {
   }, [error, note, asks]);
   function submitted(event) {
     event.preventDefault();
-    event.stopPropagation(); // a dialog may stand within another form
-    const mistake = mistakeIn(element.current);
+    const mistake = change.isNew ? new Error(UNSEEN) : mistakeIn(element.current);
     if (mistake) form.fail(mistake);
     else form.submit(Object.fromEntries(new FormData(element.current)), chosenIn(element.current));
   }
@@ -133,6 +157,7 @@ export function Form(props) {
       <div class="fields" hidden=${hides}>
         ${typeof children === "function" ? children(form) : children}
       </div>
+      ${change.view && html`<div class="banner warn changed" role="status">${change.view}</div>`}
       ${asks && html`<${Clashes} asks=${asks} labelOf=${labelOf} />`}
       ${!asks && draft.preview && html`<${Preview} ...${draft.preview} />`}
       ${note && html`<p class="banner warn" role="alert">${note}</p>`}
@@ -143,7 +168,8 @@ export function Form(props) {
         ${hides && children && button(asks ? "Back to my text" : "Back", form.back)}
         ${!hides && draft.at && !busy && button("Discard", discarded, "ghost")}
         ${onClose && !(hides && children) && button(draft.at ? "Close" : "Cancel", onClose)}
-        <button class=${danger ? "danger" : "primary"} disabled=${disabled} aria-busy=${busy}>
+        <button class=${danger ? "danger" : "primary"} disabled=${disabled} aria-busy=${busy}
+          aria-disabled=${change.isNew || null}>
           ${typeof label === "function" ? label(form) : label}
         </button>
       </div>

@@ -5,17 +5,28 @@ import { Icon, IconButton } from "./icons.js";
 import { Prose } from "./text.js";
 
 const NOTICE_MS = 8000;
-
 const EFFECT_MS = 15_000;
+const RECHECK_MS = 3000;
 
 const notice = store(null);
 const effect = store(null);
 
-/** A failure stays until it is dismissed. */
-export function notify(text, tone = "good") {
-  const shown = { text, tone };
+let writes = 0;
+
+/** Tell the notices that a write has succeeded. */
+export const noteSuccess = () => writes++;
+
+/** A failure stays for as long as `holds()` says that it is true, or else until a later write succeeds. */
+export function notify(text, tone = "good", holds = null) {
+  const [shown, before] = [{ text, tone }, writes];
+  async function recheck() {
+    if (notice.get() !== shown) return;
+    const isTrue = tone === "bad" && (holds ? await holds() : writes === before);
+    if (isTrue) setTimeout(recheck, RECHECK_MS);
+    else if (notice.get() === shown) notice.set(null);
+  }
   notice.set(shown);
-  if (tone !== "bad") setTimeout(() => notice.get() === shown && notice.set(null), NOTICE_MS);
+  setTimeout(recheck, NOTICE_MS);
 }
 
 /** Which merges the last write has held or freed. It stands beside that write's own notice. */

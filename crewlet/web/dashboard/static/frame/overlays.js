@@ -2,6 +2,7 @@
 
 import { useOperator } from "../api.js";
 import { domains } from "../domains.js";
+import { isCommand } from "../keys.js";
 import { html, store, useEffect } from "../lib.js";
 import { NewItem } from "../pages/work/new-item.js";
 import { Keys } from "../pages/inbox/row-keys.js";
@@ -21,9 +22,9 @@ export function Overlays() {
   const [shown, mayFile] = [overlay.use(), useMayFile()];
   useEffect(() => {
     function pressed(event) {
-      const { key, ctrlKey, metaKey, altKey, target } = event;
+      const { key, ctrlKey, metaKey, altKey } = event;
       if (altKey || document.querySelector("dialog[open]")) return;
-      const isBare = !ctrlKey && !metaKey && !target.closest?.("input, textarea, select");
+      const isBare = isCommand(event);
       if (isBare ? key === "/" : (ctrlKey || metaKey) && key === "k") openSearch();
       else if (isBare && mayFile && key.toLowerCase() === "c") fileItem();
       else if (isBare && key === "?") overlay.set({ keys: true });

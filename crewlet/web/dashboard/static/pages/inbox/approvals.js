@@ -7,9 +7,13 @@ import { Markdown } from "../../components/markdown.js";
 import { counted } from "../../format.js";
 import { html } from "../../lib.js";
 import { coverage } from "../../live.js";
+import { nameOf } from "../../roster.js";
 import { href } from "../../router.js";
 import { AutomergeField, automergeOf } from "../work/automerge.js";
-import { Chips, ConversationLink, IdLink } from "../parts/bits.js";
+import { toolName } from "../../words.js";
+import { Chips } from "../parts/bits.js";
+import { Subject } from "../parts/subject.js";
+import { withNames } from "../work/sentence.js";
 import { MERGE, actionOf, publicationOf } from "../work/code.js";
 import { Plan, planAction, planOf } from "./plan.js";
 import { Publication, Words, indented } from "./requests.js";
@@ -39,31 +43,33 @@ function Answers({ run }) {
       verb="run.answer"
       args=${(values) => ({ ...about, text: text(values.words?.trim()), ...automergeOf(values) })}
       label=${label}
-      done=${([row]) => `${run.handle}: ${row.note}`}
+      done=${([row]) => `${nameOf(run.handle)}: ${row.note}`}
       ...${props}
       >${children}<//
     >`;
   const request = html`<${Request} run=${run} />`;
   const yes = () => "yes";
   const no = (words) => (words ? `no: ${words}` : "no");
-  const why = html`<${Words} label="Reason for the seat (optional)" />
+  const why = html`<${Words} label="Reason for the agent (optional)" />
     ${run.tool === MERGE && html`<${AutomergeField} ...${place} />`}`;
   const answer = html`${request}<${Words} label="Your answer" required />
     <${AutomergeField} ...${place} />`;
   const held = counted(run.held_messages, "held message");
   let buttons = [
-    button("Answer", (words) => words, { primary: true, confirm: `Answer ${run.handle}` }, answer),
+    button("Answer", (words) => words, { primary: true, confirm: `Answer ${nameOf(run.handle)}` }, answer),
   ];
   if (run.kind === "approval") {
     const plan = planOf(run);
     const [action, refusal] = plan
       ? [planAction(plan), "Refuse the plan? A reason sends it back."]
-      : [`call ${run.tool} once`, `Refuse the call of ${run.tool}?`];
-    const approve = { primary: true, confirm: `Let ${run.handle} ${action}?` };
+      : run.tool === MERGE
+        ? ["merge its work", "Refuse the merge? A reason sends the work back."]
+        : [`call ${toolName(run.tool)} once`, `Refuse the call of ${toolName(run.tool)}?`];
+    const approve = { primary: true, confirm: `Let ${nameOf(run.handle)} ${action}?` };
     const refuse = { danger: true, confirm: refusal };
     buttons = [button("Approve", yes, approve, request), button("Refuse", no, refuse, why)];
   } else if (run.kind === "loop") {
-    const back = { primary: true, confirm: `Return ${held} to ${run.handle}?` };
+    const back = { primary: true, confirm: `Return ${held} to ${nameOf(run.handle)}?` };
     const drop = { danger: true, confirm: `Drop ${held} for good?` };
     buttons = [button("Continue", yes, back, request), button("Drop", no, drop, request)];
   }
@@ -71,10 +77,11 @@ function Answers({ run }) {
 }
 
 function titleOf(run) {
-  const plan = planOf(run);
-  if (plan) return `${run.handle} wants to ${planAction(plan)}`;
-  if (run.kind === "approval") return `${run.handle} wants to call ${run.tool}`;
-  return run.kind === "loop" ? `${run.handle} may be in a loop` : `${run.handle} has a question`;
+  const [name, plan] = [nameOf(run.handle), planOf(run)];
+  if (plan) return `${name} wants to ${planAction(plan)}`;
+  if (run.tool === MERGE) return `${name} wants to merge its work`;
+  if (run.kind === "approval") return `${name} wants to call ${toolName(run.tool)}`;
+  return run.kind === "loop" ? `${name} may be in a loop` : `${name} has a question`;
 }
 
 function Waiting({ row }) {
@@ -82,16 +89,15 @@ function Waiting({ row }) {
   const shown = useGet(path);
   const run = shown.data?.rows[0];
   const facts = run && [
-    ["Seat", html`<${SeatLink} handle=${run.handle} />`],
-    ["Waits for", run.waits_for || "any sender"],
+    ["Agent", html`<${SeatLink} handle=${run.handle} />`],
+    ["Waits for", withNames(run.waits_for || "anyone")],
     ["Asked", html`<${Time} at=${row.since} ago />`],
     run.expires_at && ["Expires", html`<${Time} at=${run.expires_at} ago />`],
-    run.conversation && ["Conversation", html`<${ConversationLink} id=${run.conversation} />`],
-    run.turn_id && ["Turn", html`<${IdLink} to="turns" id=${run.turn_id} short />`],
+    run.conversation && ["About", html`<${Subject} conversation=${run.conversation} seat=${run.handle} />`],
+    run.turn_id && ["Turn", html`<a href=${href("turns", run.turn_id)}>Open</a>`],
     run.not_notified && ["Not notified", html`<${Prose} text=${run.not_notified} />`],
   ];
-  const id = html`<span class="mono muted">${row.run_id}</span>`;
-  return html`<${Card} class="waiting" title=${titleOf(run ?? row)} actions=${id}>
+  return html`<${Card} class="waiting" title=${titleOf(run ?? row)}>
     <${Loaded} of=${shown}>
       ${() => html`<${Request} run=${run} /><${Facts} items=${facts} /><${Answers} run=${run} />`}
     <//>
@@ -106,7 +112,7 @@ const TONES = new Map([
 
 const COLUMNS = [
   { title: "Since", class: "time", minor: true, cell: (row) => html`<${Time} at=${row.since} />` },
-  { title: "Seat", width: "8rem", cell: (row) => html`<${SeatLink} handle=${row.handle} />` },
+  { title: "Agent", width: "8rem", cell: (row) => html`<${SeatLink} handle=${row.handle} />` },
   {
     title: "State",
     width: "7rem",
@@ -115,7 +121,7 @@ const COLUMNS = [
         ? html`<a href=${href("approvals", { run: row.run_id })}>answer</a>`
         : html`<${Badge} tone=${TONES.get(row.state) ?? "info"}>${row.state}<//>`,
   },
-  { title: "Text", cell: (row) => html`<span title=${row.text}>${row.text}</span>` },
+  { title: "Text", cell: (row) => html`<span title=${row.text}>${withNames(row.text)}</span>` },
   { title: "Run", width: "12rem", minor: true, class: "mono muted", cell: (row) => row.run_id },
 ];
 
@@ -133,7 +139,7 @@ function Runs({ rows }) {
   return html`${!waiting.length &&
     html`<${Card}>
       <${Empty} title="Nothing waits for a person">
-        Tool calls that need an approval and the questions of seats appear here.
+        Tool calls that need an approval and the questions of agents appear here.
       <//>
     <//>`}
     ${waiting.slice(0, AT_ONCE).map(card)} ${table("Also waiting", waiting.slice(AT_ONCE))}

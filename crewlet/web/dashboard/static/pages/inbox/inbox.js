@@ -5,7 +5,7 @@ import { Avatar, Empty, Failure, Icon, Loaded, Name, Page, Prose } from "../../c
 import { Rows, Section, Time, notify } from "../../components.js";
 import { Markdown } from "../../components/markdown.js";
 import { inbox, isMine } from "../../inbox.js";
-import { createContext, html, useContext, useEffect, useState } from "../../lib.js";
+import { createContext, html, useContext, useEffect, useRef, useState } from "../../lib.js";
 import { canNotify, notifying, toggleNotifications } from "../../frame/notifications.js";
 import { href } from "../../router.js";
 import { Hold, causeOf } from "../../states.js";
@@ -14,16 +14,18 @@ import { Alarm } from "./alarms.js";
 import { Answer } from "../work/answer.js";
 import { MERGE } from "../work/code.js";
 import { PullRequest, useBranches } from "../work/item-work.js";
-import { MergeRow, MergeSelected, idOf } from "./merge-row.js";
+import { MergeRow, MergeSelected, showsAll } from "./merge-row.js";
 import { Missing, Report } from "./report.js";
-import { Answers, Request, WaitsForOthers } from "./requests.js";
-import { MergeButtons, MergeChased, ReviewButtons } from "../work/review.js";
-import { focusRow, useKeptFocus, useRowKeys } from "./row-keys.js";
+import { MergeButtons, subjectOf } from "../work/merging.js";
+import { Request, WaitsForOthers, subjectOfRow } from "./requests.js";
+import { MergeChased, ReviewButtons, WorkButtons } from "../work/review.js";
+import { focusRow, useRowKeys } from "./row-keys.js";
 import { useSeats } from "../work/status.js";
 import { UnfinishedRow } from "./unfinished.js";
 import { StateMark, itemPath } from "../work/work.js";
 
 const SHOWN = 10;
+const REFRESH_S = 10;
 const MARKS = { unchanged: "no change", failed: "check failed" };
 
 /** The result of `useReviews`. */
@@ -31,9 +33,19 @@ const Reviews = createContext(null);
 
 const failed = (error) => notify(error.message, "bad");
 
-function Group({ title, icon, rows, Row, keyOf = (row) => row.id }) {
-  const [shown, setShown] = useRemembered(title, SHOWN);
-  useKeptFocus();
+/** Keeps the rows in the order in which they first appeared, so a replaced request keeps its place. */
+function useFirstOrder(rows, keyOf) {
+  const [places] = useState(() => new Map());
+  for (const key of rows.map(keyOf)) if (!places.has(key)) places.set(key, places.size);
+  return rows.toSorted((a, b) => places.get(keyOf(a)) - places.get(keyOf(b)));
+}
+
+/** A group that `isHistory` has the newest row first. One that `hasMerges` opens for Select all. */
+function Group({ title, icon, rows: latest, Row, keyOf = (row) => row.id, hasMerges, isHistory }) {
+  const [wanted, setShown] = useRemembered(title, SHOWN);
+  const settled = useFirstOrder(latest, keyOf);
+  const rows = isHistory ? latest : settled;
+  const shown = showsAll.use() && hasMerges ? rows.length : wanted;
   const more = html`<button type="button" class="link show-more" aria-label="Show more: ${title}"
     onClick=${() => setShown(shown + 3 * SHOWN)}>Show more</button>`;
   return html`<${Section} title=${title} icon=${icon} count=${rows.length}
@@ -50,9 +62,11 @@ function AlarmRow({ row }) {
 function RequestRow({ row }) {
   const { data, loading, error } = useContext(Reviews);
   if (row.need) return html`<${AskedRow} row=${row} />`;
-  const review = data?.rows.find(({ request }) => request === row.id);
+  // The review may be older or newer than the row. The buttons answer the one that is shown.
+  const review = row.tool === MERGE && data?.rows.find((one) => subjectOf(one) === subjectOfRow(row));
   if (review) {
-    const actions = html`<div class="actions"><${Answers} row=${row} /></div>`;
+    const offer = { ...review, conversation: row.conversation };
+    const actions = html`<div class="actions"><${MergeButtons} offer=${offer} /></div>`;
     return html`<${MergeRow} row=${row} review=${review} mayAct=${isMine(row)}>
       ${isMine(row) ? actions : html`<${WaitsForOthers} row=${row} />`}
     <//>`;
@@ -60,7 +74,8 @@ function RequestRow({ row }) {
   if (row.tool === MERGE && !error && (loading || data?.ids.includes(row.id) === false)) {
     return html`<li class="row loading" data-id=${row.id}>Loading…</li>`;
   }
-  return html`<li class="row tall" data-id=${row.id}>
+  return html`<li class="row tall" data-id=${row.id} data-subject=${subjectOfRow(row)}
+    data-version=${row.id}>
     <${Avatar} name=${row.handle} /><${Request} row=${row} withSubject />
   </li>`;
 }
@@ -82,7 +97,7 @@ function HeldRow({ row: { handle, code: state } }) {
 }
 
 function ItemRow({ row: item, children = null }) {
-  return html`<li class="row" data-id=${item.key}>
+  return html`<li class="row" data-id=${item.key} data-subject=${item.key} data-version=${item.version}>
     <${StateMark} state=${item.state} />
     <a class="grow subject" href=${href("work", item.key)}>
       <span class="key">${item.key}</span> <bdi>${item.title}</bdi>
@@ -95,22 +110,28 @@ function ItemRow({ row: item, children = null }) {
 }
 
 function ReviewRow({ row: item }) {
-  const branches = useBranches(item.key).data?.rows ?? [];
+  const read = useBranches(item.key, REFRESH_S, {}, item.version);
+  const branches = read.data?.rows ?? [];
   const mark = MARKS[branches[0]?.check?.verdict] ?? (branches[0]?.unpushed && "not pushed");
   const ready = branches.find((work) => work.mergeable);
-  const result = useLoad(ready?.head, () => get("/reviews", { of: item.key }));
+  const options = { every: REFRESH_S, variant: `${item.version} ${ready?.head}` };
+  const result = useLoad(ready?.branch, () => get("/reviews", { of: item.key }), options);
   const [review] = result.data?.rows ?? [];
-  const work = branches.find(({ head, mergeable }) => mergeable && head === review?.commit);
+  const work = branches.find(({ branch, mergeable }) => mergeable && branch === review?.branch);
   if (work) {
-    return html`<${MergeRow} key=${idOf(review)} row=${item.need} review=${review} mayAct>
-      <div class="actions"><${MergeButtons} item=${item} work=${work} /></div>
+    return html`<${MergeRow} row=${item.need} review=${review} mayAct>
+      <div class="actions"><${WorkButtons} item=${item} work=${work} review=${review} /></div>
     <//>`;
   }
-  if (result.loading) return html`<li class="row loading" data-id=${item.key}>Loading…</li>`;
+  if (read.loading || result.loading) {
+    return html`<li class="row loading" data-id=${item.key}>Loading…</li>`;
+  }
   return html`<${ItemRow} row=${item}>
     ${branches[0] && html`<${PullRequest} work=${branches[0]} />`}
     ${mark && html`<span class="status warn">${mark}</span>`}
-    <${ReviewButtons} item=${item} branches=${branches} />
+    ${read.error
+      ? html`<${Failure} error=${read.error} retry=${read.reload} />`
+      : html`<${ReviewButtons} item=${item} branches=${branches} />`}
   <//>`;
 }
 
@@ -122,7 +143,8 @@ function AskedRow({ row: item }) {
     get(itemPath(item.key), query).then(({ comments }) => setQuestion(comments[0]), failed);
   }
   const { by } = item.questions.find(({ comment }) => comment === item.need.comment);
-  return html`<li class="row tall" data-id=${item.key}>
+  return html`<li class="row tall" data-id=${item.key} data-subject=${item.key}
+    data-version="${item.need.comment} ${item.need.commit}">
     <${Avatar} name=${by} />
     <div class="request warn">
       <div>
@@ -164,17 +186,17 @@ function groupsOf(data, first) {
   const requests = [...data.rows.filter((row) => row.kind !== "failed"), ...data.asked];
   const mine = (row) => isMine(row.need ?? row);
   const rank = (row) => Number((row.key ?? row.id) !== first);
-  const keyOf = (row) => row.key ?? `${row.handle} ${row.id}`;
-  const group = (title, rows, Row) =>
-    ({ title, rows: rows.toSorted((a, b) => rank(a) - rank(b)), Row, keyOf });
+  const keyOf = (row) => row.key ?? subjectOfRow(row);
+  const group = (title, rows, Row, hasMerges = false) =>
+    ({ title, rows: rows.toSorted((a, b) => rank(a) - rank(b)), Row, keyOf, hasMerges });
   return [
     group("Alarms", data.alarms, AlarmRow),
-    group("Waiting for you", requests.filter(mine), RequestRow),
+    group("Waiting for you", requests.filter(mine), RequestRow, true),
     group("Failed", data.rows.filter((row) => row.kind === "failed"), RequestRow),
     group("Unfinished in the last 24 hours", data.unfinished, UnfinishedRow),
     group("Agents that cannot work", data.held, HeldRow),
     ...data.added.map((one) => ({ ...one, icon: null })),
-    group("In review", data.review, ReviewRow),
+    group("In review", data.review, ReviewRow, true),
     group("Nothing will move these", data.stalled, ItemRow),
     group(session.get().person ? "Assigned to you" : "Assigned to people", data.assigned, ItemRow),
     group("Without an assignee", data.unassigned, ItemRow),
@@ -194,12 +216,18 @@ export default function Inbox({ query }) {
   const result = inbox.use();
   const reviews = useReviews(result.data?.rows);
   useRowKeys();
+  const linked = useRef(null);
   useEffect(() => {
-    if (query.id) focusRow(document.querySelector(`[data-id="${CSS.escape(query.id)}"]`));
+    const row = query.id && document.querySelector(`[data-id="${CSS.escape(query.id)}"]:not(.loading)`);
+    if (!row || linked.current === query.id) return;
+    linked.current = query.id;
+    focusRow(row);
   }, [query.id, Boolean(result.data), reviews.loading]);
+  const mine = new Set(result.data?.rows.filter(isMine).map(subjectOfRow));
+  const requested = reviews.data?.rows.filter((one) => mine.has(subjectOf(one))) ?? [];
   function groups(data) {
     const found = groupsOf(data, query.id);
-    if (found.length) return found.map((one) => html`<${Group} key=${one.title} ...${one} />`);
+    if (found.length) return found.map((one) => html`<${Group} key="${one.title} ${query.id}" ...${one} />`);
     if (Object.keys(data.missing).length) return null;
     const chat = html`<a class="button" href=${href("chat")}>Chat with an agent</a>`;
     return html`<${Empty} icon="inbox" title="Nothing waits for you" actions=${chat}>
@@ -213,12 +241,12 @@ export default function Inbox({ query }) {
       actions=${html`<${NotifyButton} />`}>
       <${Missing} missing=${result.data?.missing} />
       <${Failure} error=${!result.error && reviews.error} retry=${reviews.reload} />
-      <${MergeSelected} />
+      <${MergeSelected} requested=${requested} />
       <${Reviews.Provider} value=${reviews}><${Loaded} of=${result}>${groups}<//><//>
       ${result.data && html`<${Report} now=${result.data} Group=${Group} />`}
       <p class="muted small">
-        In full: <a href=${href("approvals")}>approvals and runs</a>,${" "}
-        <a href=${href("dead-letters")}>failed work</a> and <a href=${href("alarms")}>alarms</a>.
+        See also <a href=${href("approvals")}>all requests</a>,${" "}
+        <a href=${href("dead-letters")}>failed messages</a> and <a href=${href("alarms")}>alarms</a>.
       </p>
     <//>
   </div>`;

@@ -5,6 +5,7 @@ import { Markdown } from "../../components/markdown.js";
 import { visible } from "../../components/visible.js";
 import { counted } from "../../format.js";
 import { html } from "../../lib.js";
+import { Sentence } from "../work/sentence.js";
 import { ReviewWords } from "./words.js";
 
 const TAGS = { "+": "ins", "-": "del" };
@@ -36,7 +37,7 @@ export function MergeFacts({ review }) {
     <p class="said muted">
       <${Prose} text=${check} /> ${url && html`<${Link} url=${url}>Pull request<//>`}
     </p>
-    ${why && html`<p class="said"><${Prose} text=${why} /></p>`}
+    ${why && html`<p class="said"><${Sentence} text=${why} /></p>`}
     ${review.automerge &&
     html`<p class="said muted">Automerge is set by <${Name} handle=${review.automerge} />.</p>`}
     ${findings && html`<p class="banner warn"><span><${Prose} text=${findings} /></span></p>`}

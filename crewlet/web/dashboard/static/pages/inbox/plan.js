@@ -1,12 +1,26 @@
 // A request to accept a plan: the agent's text, and each item that begins with the yes.
 
-import { Name } from "../../components.js";
+import { Confirm, Name, PickField, TextField, notifyFailure } from "../../components.js";
 import { Markdown } from "../../components/markdown.js";
+import { readLatest } from "../../domains.js";
 import { counted, money } from "../../format.js";
-import { html } from "../../lib.js";
+import { html, useState } from "../../lib.js";
+import { roster } from "../../roster.js";
 import { href } from "../../router.js";
+import { itemForm } from "../work/item-edit.js";
+import { itemPath } from "../work/work.js";
 
 const PLAN = "item.plan";
+
+const EDIT = {
+  valuesOf: ({ title, body, assignee }) => ({ title, body, assignee: assignee ?? "" }),
+  fieldsOf: ({ title, body, assignee }) => ({ title, body, assignee: assignee || null }),
+};
+const DROP = {
+  valuesOf: () => ({}),
+  fieldsOf: () => ({ state: "dropped" }),
+  warning: "The part has changed meanwhile. Look at it, or drop it all the same.",
+};
 
 /** Null for another request. */
 export function planOf({ tool, arguments: text }) {
@@ -19,15 +33,51 @@ export function planAction({ key, items }) {
   return `follow its plan for ${key}${parts ? `, with ${counted(parts, "part")}` : ""}`;
 }
 
-function Planned({ item, goal }) {
-  const { key, assignee, parent, blocked_by: blockers, budget_usd: usd, budget_of: payer } = item;
+function EditPart({ item, onClose }) {
+  const seats = [...roster.use().values()].map(({ handle, name }) => [handle, name]);
+  return html`<${Confirm} title="Edit ${item.key}" label="Save" ...${itemForm(item, "part", EDIT)}
+    onClose=${onClose}>
+    <${TextField} label="Title" name="title" required maxlength="200" />
+    <${TextField} label="Description" name="body" rows=${5} />
+    <${PickField} label="Assignee" name="assignee" options=${[["", "Unassigned"], ...seats]} />
+  <//>`;
+}
+
+function DropPart({ item, onClose }) {
+  return html`<${Confirm} title="Drop ${item.key} from the plan?" label="Drop" danger
+    ...${itemForm(item, "drop", DROP)} onClose=${onClose}>
+    <p><bdi>${item.title}</bdi></p>
+    <p class="muted">This part is not done. The rest of the plan still waits for your yes.</p>
+  <//>`;
+}
+
+/** The request has no version of a part, and may have cut its description. So a form reads the item. */
+function PartButtons({ part }) {
+  const [form, setForm] = useState(null);
+  const open = (View) => () =>
+    readLatest(itemPath(part), { comments: 1 }).then((item) => setForm({ View, item }), notifyFailure);
+  return html`<button type="button" class="link" aria-label="Edit ${part}" onClick=${open(EditPart)}>Edit</button>
+    <button type="button" class="link" aria-label="Drop ${part}" onClick=${open(DropPart)}>Drop</button>
+    ${form && html`<${form.View} item=${form.item} onClose=${() => setForm(null)} />`}`;
+}
+
+function budgetOf({ key, budget_usd: usd, budget_of: payer }) {
+  if (usd === null) return "no budget";
+  return payer === key ? `a budget of ${money(usd)}` : `within the ${money(usd)} of ${payer}`;
+}
+
+function Planned({ item, goal, mayAct }) {
+  const { key, assignee, parent, blocked_by: blockers } = item;
   const facts = [
     blockers.length > 0 && `after ${blockers.join(" and ")}`,
-    usd === null ? "no budget" : money(usd) + (payer === key ? "" : ` of ${payer}`),
+    budgetOf(item),
     ![key, parent].includes(goal) && (parent ? `a part of ${parent}` : `not below ${goal}`),
   ];
   return html`<li>
-    <a href=${href("work", key)}><b>${key}</b> <bdi>${item.title}</bdi></a>
+    <p class="entry-head">
+      <span><a href=${href("work", key)}><b>${key}</b> <bdi>${item.title}</bdi></a></span>
+      ${mayAct && key !== goal && html`<${PartButtons} part=${key} />`}
+    </p>
     <p class="muted small">
       ${assignee ? html`<${Name} handle=${assignee} />` : "No assignee"},
       ${" "}${facts.filter(Boolean).join(", ")}
@@ -37,13 +87,15 @@ function Planned({ item, goal }) {
   </li>`;
 }
 
-export function Plan({ handle, plan }) {
+export function Plan({ handle, plan, mayAct = false }) {
+  const planned = (item) =>
+    html`<${Planned} key=${item.key} item=${item} goal=${plan.key} mayAct=${mayAct} />`;
   return html`${plan.text &&
     html`<figure class="agent-words">
       <figcaption class="muted small"><${Name} handle=${handle} /> says</figcaption>
       <blockquote class="said" dir="auto" tabindex="0"><${Markdown} text=${plan.text} /></blockquote>
     </figure>`}
-    <ul class="planned" aria-label="The items that begin">
-      ${plan.items.map((item) => html`<${Planned} key=${item.key} item=${item} goal=${plan.key} />`)}
-    </ul>`;
+    <ul class="planned" aria-label="The items that begin">${plan.items.map(planned)}</ul>
+    ${mayAct &&
+    html`<p class="muted small">Nothing has begun. Accept starts these items, and merges nothing.</p>`}`;
 }

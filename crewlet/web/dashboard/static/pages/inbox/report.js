@@ -3,38 +3,45 @@
 import { useGet } from "../../api.js";
 import { Failure, Prose, Time } from "../../components.js";
 import { Markdown } from "../../components/markdown.js";
+import { hasMerges } from "../../domains.js";
 import { counted, money } from "../../format.js";
 import { html } from "../../lib.js";
+import { nameOf } from "../../roster.js";
 import { href } from "../../router.js";
 import { capital } from "../../words.js";
+import { withNames } from "../work/sentence.js";
+import { UndoButton } from "../work/undo.js";
 
 const EVERY_S = 30;
 const TONES = { stalled: "bad", failed: "bad", held: "warn", merged: "good", passed: "good" };
 
 const keyOf = (row) => row.key || row.commit || row.turn_id;
-const because = (reason) => (reason ? ` (${reason})` : "");
+const because = (reason) => (reason ? ` (${withNames(reason)})` : "");
 
 function Line({ row }) {
   const isUnchecked = row.state === "done" && !row.parts;
   const tone = TONES[row.code ?? row.verdict] ?? (isUnchecked ? "warn" : "");
   const cost = row.cost_usd + row.parts_cost_usd;
-  return html`<li class="row">
+  const isGoal = hasMerges.use() && row.parts > 0 && row.verdict !== "undone";
+  return html`<li class="row" data-subject="report ${row.key}">
     <a class="grow subject" href=${href("work", row.key)}>
       <span class="key">${row.key}</span> <bdi>${row.title}</bdi>
     </a>
-    <span class="status ${tone}">${capital(row.text)}${because(row.reason)}</span>
-    ${cost > 0 && html`<span class="muted number">${money(cost)}</span>`}
+    <span class="status ${tone}">${capital(withNames(row.text))}${because(row.reason)}</span>
+    ${cost > 0 && html`<span class="muted number">${money(cost, row.cost_guessed)}</span>`}
+    ${(row.verdict === "merged" || isGoal) && html`<${UndoButton} item=${row.key} class="ghost" />`}
   </li>`;
 }
 
 function MergeLine({ row: { items: [key], seat, branch, commit, reason, undone } }) {
   return html`<li class="row">
     <a class="grow subject" href=${key ? href("work", key) : href("seats", seat)}>
-      <span class="key">${key ?? seat}</span> <bdi>${branch}</bdi>
+      <span class="key">${key ?? nameOf(seat)}</span> <bdi>${branch}</bdi>
     </a>
     <span class="status ${undone ? "warn" : "good"}">
-      ${undone ? capital(undone) : `Merged ${commit.slice(0, 7)}${because(reason)}`}
+      ${undone ? capital(withNames(undone)) : `Merged ${commit.slice(0, 7)}${because(reason)}`}
     </span>
+    ${key && !undone && html`<${UndoButton} item=${key} class="ghost" />`}
   </li>`;
 }
 
@@ -45,7 +52,7 @@ function AnswerLine({ row: { key, schedule, seat, text, turn_id: turn } }) {
   const said = text.length > ANSWER_CHARS ? `${text.slice(0, half)} […] ${text.slice(-half)}` : text;
   return html`<li class="row">
     <a class="grow subject" href=${key ? href("work", key) : href("turns", turn)}>
-      <span class="key">${key || schedule}</span> ${seat} says:
+      <span class="key">${key || schedule}</span> ${nameOf(seat)} says:
     </a>
     <div class="said"><${Markdown} text=${said} /></div>
   </li>`;
@@ -57,13 +64,13 @@ function Notes({ report }) {
   const backup = "No backup was made in the last 7 days. `crewlet backup DIR` makes one.";
   const notes = [
     cost !== null &&
-      html`The last 24 hours cost ${least}<a href=${href("spend")}>${money(cost)}</a>.
+      html`The last 24 hours cost ${least}<a href=${href("spend")}>${money(cost, report.guessed_requests > 0)}</a>.
         ${budget !== null && ` The budget is ${money(budget)} a day.`}`,
     crashes.length > 0 &&
       html`${counted(crashes.length, "restart")} after a crash or a forced stop, the last${" "}
         <${Time} at=${crashes.at(-1)} ago />.`,
     report.skipped_fires > 0 &&
-      `${counted(report.skipped_fires, "stale task")} of schedules skipped.`,
+      `Schedules skipped ${counted(report.skipped_fires, "message")} that had waited too long.`,
     report.backup_overdue && html`<${Prose} text=${backup} />`,
     coverage.omitted > 0 && `The board has ${counted(coverage.omitted, "more item")}.`,
   ];
@@ -72,9 +79,10 @@ function Notes({ report }) {
 }
 
 function Undone({ revision }) {
-  return html`<p class="banner warn" role="status"><${Prose} text=${
-    `A restart has undone changes of revision ${revision}, which the company file lacks. ` +
-    `\`crewlet revision show ${revision} | crewlet apply -\` brings them back.`} /></p>`;
+  return html`<p class="banner warn" role="status">
+    A restart has undone changes to the team, because the company file lacks them. To bring them
+    back, revert to revision ${revision} in the <a href=${href("team", { tab: "history" })}>team's history</a>.
+  </p>`;
 }
 
 /** `missing` has the reason for each part of the report that could not be read. */
@@ -90,7 +98,7 @@ export function Report({ now, Group }) {
   const report = data?.rows[0];
   const group = (title, rows, Row = Line) =>
     rows?.length > 0 &&
-    html`<${Group} title=${title} rows=${rows} Row=${Row} keyOf=${keyOf} />`;
+    html`<${Group} title=${title} rows=${rows} Row=${Row} keyOf=${keyOf} isHistory />`;
   const ended = report?.done.toReversed() ?? [];
   const closed = ended.filter((row) => row.verdict !== "undone");
   const isUnlisted = ({ commit }) => report.done.every((row) => row.commit !== commit);

@@ -14,7 +14,9 @@ import { toolName } from "../../words.js";
 import { act, write } from "../../writes.js";
 import { AutomergeField, automergeOf } from "../work/automerge.js";
 import { Plan, planAction, planOf } from "./plan.js";
-import { shownOf } from "./words.js";
+import { MergeButtons, WhatMustChange, subjectOf } from "../work/merging.js";
+import { setField } from "../work/item-edit.js";
+import { Sentence } from "../work/sentence.js";
 import { Said } from "../parts/bits.js";
 import { Changes, MERGE, actionOf, publicationOf } from "../work/code.js";
 import { Subject, placeOf } from "../parts/subject.js";
@@ -44,15 +46,24 @@ export function Words({ label, required }) {
   return html`<${TextField} label=${label} name="words" rows=${3} required=${required} />`;
 }
 
-/** The fields of a send-back. `place` has the `conversation` and the `handle` of the work. */
-export function WhatMustChange(place) {
-  return html`<${Words} label="What must change?" required /><${AutomergeField} ...${place} />`;
+/** What a request is about. It stays the same when new words or an edit replace the request. */
+export function subjectOfRow(row) {
+  if (row.tool === MERGE && publicationOf(row)) return subjectOf(offerOf(row));
+  return `${row.handle} ${planOf(row)?.key ?? row.id}`;
+}
+
+function offerOf(row) {
+  const { branch, commit } = publicationOf(row) ?? {};
+  const { handle: seat, id: request, conversation } = row;
+  const key = row.item?.key ?? placeOf(conversation).item ?? "";
+  return { seat, branch, commit, request, conversation, key, title: row.item?.title };
 }
 
 export function Answers({ row }) {
   const plan = planOf(row);
   const merges = hasMerges.use();
-  const subject = plan?.key || (row.tool === MERGE && row.item?.key) || nameOf(row.handle);
+  if (row.tool === MERGE) return html`<${MergeButtons} offer=${offerOf(row)} />`;
+  const subject = plan?.key || nameOf(row.handle);
   const about = { handle: row.handle, run_id: row.id };
   const place = { handle: row.handle, conversation: row.conversation };
   const button = (label, text, props, children = null) =>
@@ -61,21 +72,17 @@ export function Answers({ row }) {
       done=${([{ note }]) => `${subject}: ${note}`} ...${props}>${children}<//>`;
   const yes = () => "yes";
   const no = (words) => (words ? `no: ${words}` : "no");
-  const sendBack = (what) => {
-    const back = { confirm: `Send the ${what} back to ${nameOf(row.handle)}`, hotkey: "s" };
-    return button("Send back", no, back, html`<${WhatMustChange} ...${place} />`);
-  };
-  if (row.tool === MERGE) {
-    const args = () => ({ ...about, text: "yes", ...shownOf(row.handle, publicationOf(row)?.commit) });
-    return [button("Merge", yes, { primary: true, args }), sendBack("work")];
-  }
   if (plan) {
-    const args = () => ({ ...about, text: "yes", automerge: true });
+    const args = { ...about, text: "yes", automerge: true };
+    // The node gives a no to the plan's latest request, so the draft belongs to the plan.
+    const form = { draft: `send back ${subjectOfRow(row)}` };
+    const back = { confirm: `Send the plan for ${plan.key} back to ${nameOf(row.handle)}`, hotkey: "s", form };
+    const rests = html`<p>No work begins. The agent writes a new plan only after you comment on ${plan.key}.</p>`;
     return [
       button("Accept", yes, { primary: true }),
       merges && button("Accept with automerge", yes, { args }),
-      sendBack("plan"),
-      button("Refuse", no, { danger: true, confirm: `Refuse the plan for ${plan.key}?` }),
+      button("Send back", no, back, html`<${WhatMustChange} ...${place} />`),
+      button("Refuse", no, { danger: true, confirm: `Refuse the plan for ${plan.key}?` }, rests),
     ];
   }
   if (row.kind === "approval") {
@@ -122,7 +129,8 @@ function Reassign({ row }) {
       const failing = [row.handle];
       const isInCompany = roster.get().has(row.handle);
       if (isInCompany) await write("PATCH", itemPath(item), { followers: { add: failing } });
-      await write("PATCH", itemPath(item), { assignee: handle, followers: { remove: failing } });
+      const seen = row.item ?? (await get(itemPath(item), { comments: 1 }));
+      await setField(seen, "assignee", handle, { followers: { remove: failing } });
     } else {
       const [{ event }] = (await get(letterPath(row))).rows;
       const { text, sender, outsider, by_machine } = event;
@@ -144,8 +152,8 @@ function Retry({ row }) {
   const done = ([{ replayed, note }]) => (replayed ? `${nameOf(row.handle)} tries again` : note);
   return html`<${ActButton} verb="dlq.replay" args=${args} label="Retry" primary done=${done} />
     <${Reassign} row=${row} />
-    <${ActButton} verb="dlq.drop" args=${args} label="Drop" danger done=${() => "Dropped"}
-      confirm="Drop this message for good?" />`;
+    <${ActButton} verb="dlq.drop" args=${args} label="Dismiss" danger done=${() => "Dismissed"}
+      confirm="Dismiss this message for good?"><p>No agent will handle it.</p><//>`;
 }
 
 function Cause({ row: { handle, conversation, since } }) {
@@ -184,7 +192,7 @@ export function AgentWords({ handle, id, latest = "" }) {
 export function Publication({ handle, id, asked }) {
   const more = asked.more_files ? [`and ${counted(asked.more_files, "more file")}`] : [];
   const files = [...asked.files, ...more].join("\n") || "No file changes.";
-  return html`${asked.check && html`<p class="said"><${Prose} text=${asked.check} /></p>`}
+  return html`${asked.check && html`<p class="said"><${Sentence} text=${asked.check} /></p>`}
     ${asked.words?.map((line) => html`<p class="said" dir="auto">${line}</p>`)}
     <pre class="json files" tabindex="0">${files}</pre>
     ${asked.message && html`<p class="said muted">Its message: <bdi>${asked.message}</bdi></p>`}
@@ -207,11 +215,11 @@ export function headline(row) {
 }
 
 /** The arguments are never cut, because an approval releases exactly them. */
-function Content({ row, withMessage }) {
+function Content({ row, withMessage, mayAct }) {
   const asked = publicationOf(row);
   if (asked) return html`<${Publication} handle=${row.handle} id=${row.id} asked=${asked} />`;
   const plan = planOf(row);
-  if (plan) return html`<${Plan} handle=${row.handle} plan=${plan} />`;
+  if (plan) return html`<${Plan} handle=${row.handle} plan=${plan} mayAct=${mayAct} />`;
   if (row.tool === RAISE_BUDGET) {
     const { item, from_usd: from, to_usd: to } = JSON.parse(row.arguments);
     return html`<p>
@@ -247,7 +255,7 @@ export function Request({ row, withSubject = false }) {
         <${Subject} conversation=${row.conversation} seat=${row.handle} />
       </div>`}
     </div>
-    <${Content} row=${row} withMessage=${withSubject} />
+    <${Content} row=${row} withMessage=${withSubject} mayAct=${mayAct} />
     ${mayAct && html`<div class="actions"><${failed ? Retry : Answers} row=${row} /></div>`}
     ${!mayAct && !failed && html`<${WaitsForOthers} row=${row} />`}
   </div>`;

@@ -1,9 +1,16 @@
 // The keys that move through the rows of the inbox, and the dialog that lists all keys.
+//
+// A row's `data-subject` names what it is about, and `data-version` what it shows of that. The
+// person chooses a subject, so the choice lasts when its row is replaced. But a key acts only on
+// the version that they chose.
 
-import { Dialog, Rows } from "../../components.js";
-import { html, useEffect, useLayoutEffect } from "../../lib.js";
+import { Dialog, Rows, notify } from "../../components.js";
+import { isCommand } from "../../keys.js";
+import { html, useLayoutEffect } from "../../lib.js";
+import { SEEN_MS } from "../../steady.js";
 
 const ROW = ".inbox .rows > .row";
+const ACCEPT = ".actions > :is(button, .button):not(.ghost, .danger, [data-key=s])";
 /** @type {[string, string][]} */
 const KEYS = [
   ["J", "Next row of the inbox"],
@@ -20,41 +27,62 @@ const KEYS = [
   ["?", "Show these keys"],
 ];
 
-/** The rows before and after the one that last had the focus, the nearest first. */
-let around = { before: [], after: [] };
+/** `{subject, version, before, after}`, with the subjects around its row, the nearest first. */
+let chosen = null;
 
-export function focusRow(row) {
-  row?.setAttribute("tabindex", "-1");
-  row?.focus({ preventScroll: true });
-  row?.scrollIntoView({ block: row.offsetHeight > innerHeight / 2 ? "start" : "nearest" });
+/** For each subject: its latest `version`, and the time `until` which that is too new to act on. */
+const versions = new Map();
+
+const allRows = () => /** @type {HTMLElement[]} */ ([...document.querySelectorAll(ROW)]);
+const subjectOf = (row) => row.dataset.subject ?? row;
+const rowOf = (subject) => allRows().find((row) => subjectOf(row) === subject);
+
+function choose(row) {
+  const subjects = allRows().map(subjectOf);
+  const index = subjects.indexOf(subjectOf(row));
+  const [before, after] = [subjects.slice(0, index).reverse(), subjects.slice(index + 1)];
+  chosen = { subject: subjectOf(row), version: row.dataset.version, before, after };
 }
 
-/** When rows above it are settled, Preact may move a row's element. The browser then takes its
- *  focus away, and makes its open dialog an ordinary element. */
-export function useKeptFocus() {
-  const had = /** @type {HTMLElement} */ (document.activeElement);
-  useLayoutEffect(() => {
-    if (!had?.isConnected || document.activeElement !== document.body) return;
-    const dialog = had.closest("dialog");
-    dialog?.removeAttribute("open");
-    dialog?.showModal();
-    had.focus({ preventScroll: true });
-  });
+export function focusRow(row) {
+  if (!row) return;
+  row.tabIndex = -1;
+  row.focus({ preventScroll: true });
+  row.scrollIntoView({ block: row.offsetHeight > innerHeight / 2 ? "start" : "nearest" });
+}
+
+/** Note the new versions, and give the focus back to the chosen row if an update has taken it. */
+function updated() {
+  for (const { dataset: { subject, version } } of allRows()) {
+    const last = versions.get(subject);
+    if (!version || last?.version === version) continue;
+    versions.set(subject, { version, until: last ? performance.now() + SEEN_MS : 0 });
+  }
+  const row = chosen && document.activeElement === document.body && rowOf(chosen.subject);
+  if (!row) return;
+  row.tabIndex = -1;
+  row.focus({ preventScroll: true });
 }
 
 function focused({ target }) {
-  const rows = [...document.querySelectorAll(ROW)];
-  const index = rows.indexOf(target.closest?.(ROW));
-  if (index >= 0) around = { before: rows.slice(0, index).reverse(), after: rows.slice(index + 1) };
+  const row = target.closest?.(ROW);
+  if (row && subjectOf(row) !== chosen?.subject) choose(row);
+}
+
+function pointed({ target }) {
+  const row = target.closest?.(ROW);
+  if (row) choose(row);
+  else if (!target.closest?.("dialog")) chosen = chosen && { ...chosen, subject: null };
 }
 
 /** A settled row takes the focus with it. The next step then goes on from where it stood. */
 function step(row, by) {
-  const rows = [...document.querySelectorAll(ROW)];
-  if (row) return rows[rows.indexOf(row) + by];
-  const isThere = (one) => one.isConnected;
-  const previous = around.before.find(isThere);
-  return by < 0 ? previous : around.after.find(isThere) ?? rows[rows.indexOf(previous) + 1];
+  const rows = allRows();
+  const from = row ?? (chosen && rowOf(chosen.subject));
+  if (from) return rows[rows.indexOf(from) + by];
+  const nearest = (subjects = []) => subjects.map(rowOf).find(Boolean);
+  const previous = nearest(chosen?.before);
+  return by < 0 ? previous : nearest(chosen?.after) ?? rows[rows.indexOf(previous) + 1];
 }
 
 /** After the last row that a group shows come those that it hides. */
@@ -65,31 +93,49 @@ function next(row) {
   return requestAnimationFrame(() => focusRow(step(row, 1)));
 }
 
+/** Whether the row shows what the person chose. If not, they are told, and may then act on it. */
+function isAsChosen(row) {
+  const { subject, version } = row.dataset;
+  const isNew = versions.get(subject)?.until > performance.now();
+  if (version === chosen?.version && !isNew) return true;
+  notify("Nothing was done: this row has changed since you chose it. Read it, and press the key again.", "warn");
+  choose(row);
+  versions.set(subject, { version, until: performance.now() + SEEN_MS });
+  return false;
+}
+
 /** A key acts only on the row that has the focus, so never on one that has just moved up. */
 function pressed(event) {
-  const { key, ctrlKey, metaKey, altKey, repeat, target } = event;
-  if (ctrlKey || metaKey || altKey || document.querySelector("dialog[open]")) return;
-  if (target.closest?.("input:not([type=checkbox]), textarea, select")) return;
+  const { key, repeat, target } = event;
+  if (!isCommand(event)) return;
   const row = target.closest?.(ROW);
   const click = (within, selector) => repeat || within?.querySelector(selector)?.click();
+  const decide = (selector) => row && !repeat && isAsChosen(row) && click(row, selector);
   if (key === "j") next(row);
   else if (key === "k") focusRow(step(row, -1));
   else if (key === "o" || (key === "Enter" && row === target)) click(row, "a");
-  else if (key === "a") click(row, ".actions > :not(.ghost, .danger)");
-  else if (["s", "d", "x"].includes(key)) click(row, `[data-key="${key}"]`);
+  else if (key === "a") decide(ACCEPT);
+  else if (key === "x") decide('[data-key="x"]');
+  else if (["s", "d"].includes(key)) click(row, `[data-key="${key}"]`);
   else if (["m", "*"].includes(key)) click(document, `.selection [data-key="${key}"]`);
   else return;
   event.preventDefault();
 }
 
 export function useRowKeys() {
-  useEffect(() => {
-    addEventListener("keydown", pressed);
-    addEventListener("focusin", focused);
+  useLayoutEffect(() => {
+    const ended = new AbortController();
+    const listeners = { keydown: pressed, focusin: focused, pointerdown: pointed };
+    for (const [type, listener] of Object.entries(listeners)) addEventListener(type, listener, ended);
+    const observer = new MutationObserver(updated);
+    const watched = { subtree: true, childList: true, attributeFilter: ["data-version"] };
+    observer.observe(document.querySelector("main"), watched);
+    updated();
     return () => {
-      removeEventListener("keydown", pressed);
-      removeEventListener("focusin", focused);
-      around = { before: [], after: [] };
+      ended.abort();
+      observer.disconnect();
+      versions.clear();
+      chosen = null;
     };
   }, []);
 }

@@ -2,9 +2,12 @@
 
 import { Name, Time } from "../../components.js";
 import { number } from "../../format.js";
-import { html, useEffect, useState } from "../../lib.js";
+import { html, useLayoutEffect, useState } from "../../lib.js";
+import { Sentence } from "../work/sentence.js";
 
 const PAGE = 20;
+const NO_REASON = "(said no)";
+const REASON_MS = 5000;
 
 /** For each review on the page, by its seat and commit: its `listing`, and how many texts are `left`. */
 const reviews = new Map();
@@ -17,13 +20,22 @@ export function shownOf(seat, commit) {
   return listing ? { shown: listing } : {};
 }
 
+/** The node stores a refusal apart from its reason, which comes right after it. */
+function withReasons(words) {
+  const isReasonOf = (no, next) => no?.is_no && no.text === NO_REASON && next?.by === no.by &&
+    !next.is_no && Date.parse(next.at) - Date.parse(no.at) < REASON_MS;
+  return words
+    .map((one, index) => (isReasonOf(words[index - 1], one) ? { ...one, is_no: true } : one))
+    .filter((_one, index) => !isReasonOf(words[index], words[index + 1]));
+}
+
 /** Each text is shown whole, and as typed. */
 export function WordsSince({ words = [], notQuoted = "" }) {
-  const quotes = words.map(({ by, where, at, text }) => html`<figure class="agent-words words-since">
+  const quotes = withReasons(words).map(({ by, where, at, text, is_no: isNo }) => html`<figure class="agent-words words-since">
     <figcaption class="muted small">
-      <b><${Name} handle=${by} /></b> ${where} · <${Time} at=${at} ago />
+      <b><${Name} handle=${by} /></b> ${isNo && "said no "}<${Sentence} text=${where} /> · <${Time} at=${at} ago />
     </figcaption>
-    ${text && html`<blockquote class="said" dir="auto">${text}</blockquote>`}
+    ${text && text !== NO_REASON && html`<blockquote class="said" dir="auto">${text}</blockquote>`}
   </figure>`);
   return html`${quotes}${notQuoted && html`<p class="banner warn">${notQuoted}</p>`}`;
 }
@@ -31,7 +43,7 @@ export function WordsSince({ words = [], notQuoted = "" }) {
 export function ReviewWords({ review: { seat, commit, words, listing } }) {
   const [count, setCount] = useState(PAGE);
   const left = words.length - count;
-  useEffect(() => {
+  useLayoutEffect(() => {
     reviews.set(`${seat} ${commit}`, { listing, left });
     return () => reviews.delete(`${seat} ${commit}`);
   }, [seat, commit, listing, left]);

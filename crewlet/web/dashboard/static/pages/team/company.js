@@ -1,7 +1,7 @@
 // The company file in the browser: its chart, and the dialog that turns a form into a revision.
 
 import { get, refresh, request, useGet } from "../../api.js";
-import { Dialog, Diff, Form, Icon, Prose, notify, notifyFailure } from "../../components.js";
+import { Dialog, Diff, Form, Icon, Prose, kept, notify, notifyFailure } from "../../components.js";
 import { saveFile } from "../../files.js";
 import { html, useState } from "../../lib.js";
 import { reloadRoster } from "../../roster.js";
@@ -52,12 +52,7 @@ function NotSaved({ note, onClose }) {
   </div>`;
 }
 
-/** A form that ends in a diff and the next revision. The children are its fields.
- *
- *  `valuesOf(chart)` returns the values that a chart has for them. `edit(values, was, chart)` returns
- *  `{changes}` or `{revert_to}`. `done` is the notice after Apply. `fieldOf(key)` names the field
- *  of a key of the file, if they differ. */
-export function ChangeDialog(props) {
+function Change(props) {
   const { chart, valuesOf = () => ({}), edit, done, onDone, onClose, ...rest } = props;
   const { fieldOf = (key) => key, ...form } = rest;
   function besideField(error) {
@@ -103,6 +98,13 @@ export function ChangeDialog(props) {
           ...${form} />`}
   <//>`;
 }
+
+/** A form that ends in a diff and the next revision. The children are its fields.
+ *
+ *  `valuesOf(chart)` returns the values that a chart has for them. `edit(values, was, chart)` returns
+ *  `{changes}` or `{revert_to}`. `done` is the notice after Apply. `fieldOf(key)` names the field
+ *  of a key of the file, if they differ. */
+export const ChangeDialog = kept(Change);
 
 /** A button that opens `form`, which gets the other properties. It needs `chart.editable`. */
 export function FormButton({ form, label, name, icon, class: style = "", ...props }) {

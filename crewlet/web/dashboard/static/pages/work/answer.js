@@ -24,7 +24,10 @@ export function Answer({ item, question, onClose }) {
     </div>`}
     <${TextField} label="Your answer" name="text" rows=${3} required=${!form.values.choice} />
     <${AutomergeField} ...${ofItem(item.key)} />`;
-  return html`<${Confirm} title="Answer ${nameOf(question.by)}" label="Answer" run=${run}
+  const isOpen = item.questions.some(({ comment }) => comment === question.number);
+  const changed = !isOpen && { id: "answered", view: "This question has been answered meanwhile. Your text is kept." };
+  return html`<${Confirm} title="Answer ${nameOf(question.by)} on ${item.key}" label="Answer" run=${run}
+    changed=${changed}
     draft="answer ${item.key} ${question.number}" initial=${{ choice: "" }} onClose=${onClose}
     onDone=${() => notify(`Answered ${nameOf(question.by)}`)}>${fields}<//>`;
 }

@@ -1,9 +1,11 @@
 // A yes in advance: the box in a form, and whether an item's work merges by itself.
 
 import { useGet } from "../../api.js";
-import { ActButton, CheckField, Name, Prose } from "../../components.js";
+import { ActButton, CheckField, Name, useForm } from "../../components.js";
 import { hasMerges } from "../../domains.js";
 import { html } from "../../lib.js";
+import { nameOf } from "../../roster.js";
+import { Sentence, withNames } from "./sentence.js";
 
 const REFRESH_S = 5;
 const MERGE_STATES = {
@@ -18,10 +20,16 @@ const MEANING = "What you have written so far is instruction. Merge the work whe
 export function AutomergeField({ conversation = "", handle = "" }) {
   const isShown = hasMerges.use();
   const path = isShown && conversation ? "/automerge" : null;
-  const giver = useGet(path, { conversation, handle }, { every: REFRESH_S }).data?.rows[0]?.automerge;
+  const found = useGet(path, { conversation, handle }, { every: REFRESH_S }).data?.rows[0];
+  const { automerge: giver, others = [] } = found ?? {};
+  const isHeld = useForm().values.automerge && others.length > 0;
   const label = giver ? "Keep automerge (your text ends it otherwise)" : "Automerge when it passes";
   return isShown && html`<span class="automerge ${giver ? "is-set" : ""}" title=${MEANING}>
     <${CheckField} name="automerge" label=${label} />
+    ${isHeld &&
+    html`<span class="field-note still-asks" role="status">
+      It will still ask before it merges, because of what ${others.map(nameOf).join(" and ")} wrote.
+    </span>`}
   </span>`;
 }
 
@@ -34,8 +42,9 @@ export const automergeOf = (values) => (values.automerge ? { automerge: true } :
 export function MergeState({ merge, why = merge?.cause }) {
   if (!merge) return null;
   const [tone, text] = MERGE_STATES[merge.state];
+  if (why === "no automerge") return html`<p class="merge-state usual"><b>${text}</b> before it merges</p>`;
   return html`<p class="merge-state ${tone}">
-    <b>${text}</b> <span class="muted"><${Prose} text=${why} /></span>
+    <b>${text}</b> <span class="muted"><${Sentence} text=${why} /></span>
   </p>`;
 }
 
@@ -45,7 +54,7 @@ export function ItemAutomerge({ item: { key, merge } }) {
   return html`<div class="actions item-automerge">
     <${MergeState} merge=${merge} why=${isOn && merge.state === "merges" ? "" : merge.detail} />
     ${isOn && html`<span><b>Automerge</b> is set by <${Name} handle=${merge.automerge} /></span>`}
-    <${ActButton} key=${isOn} verb="workspace.automerge" args=${{ key, off: isOn }}
-      label=${isOn ? "Turn off" : "Set automerge"} done=${([{ note }]) => `${key}: ${note}`} />
+    <${ActButton} verb="workspace.automerge" args=${{ key, off: isOn }}
+      label=${isOn ? "Turn off" : "Set automerge"} done=${([{ note }]) => `${key}: ${withNames(note)}`} />
   </div>`;
 }

@@ -66,6 +66,7 @@ function ItemCard({ item, activity, drag }) {
       Waits for ${some(item.waits_for.map((key) => html`<${ItemLink} to=${key} />`))}
     </p>`}
     ${asked.length > 0 && html`<p class="flag warn">Question to ${some(asked)}</p>`}
+    ${item.plan?.waits && !item.merge && html`<p class="flag warn">Waits for its plan</p>`}
     <${MergeState} merge=${item.merge} />
     <div class="tags">
       <span class="marked" title=${priority}>
@@ -245,7 +246,7 @@ function Seats({ seats, project }) {
     count("Questions", "asked", (seat) => ({ project, asked_of: seat.assignee })),
   ];
   return html`<${Card} class="narrow">
-    <${Table} label="Open work by seat" columns=${columns} rows=${seats}
+    <${Table} label="Open work by assignee" columns=${columns} rows=${seats}
       rowKey=${(seat) => seat.assignee ?? ""} empty="There are no open items or questions." />
   <//>`;
 }

@@ -15,7 +15,7 @@ export function publicationOf({ tool, arguments: text }) {
 
 export function actionOf({ tree, force, branch, commit, base }) {
   if (tree) return html`${force ? "force-push" : "push"} to <b>${branch}</b>`;
-  return html`merge <b>${commit.slice(0, 7)}</b> into <b>${base}</b>`;
+  return html`merge its work into <code>${base}</code> (commit <code>${commit.slice(0, 7)}</code>)`;
 }
 
 /** `of` is an item's key or a request's id. Another `head` loads it anew. */

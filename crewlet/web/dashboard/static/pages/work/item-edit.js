@@ -2,7 +2,7 @@
 
 import { get } from "../../api.js";
 import { notify } from "../../components.js";
-import { readLatest } from "../../domains.js";
+import { hasMerges, readLatest } from "../../domains.js";
 import { same } from "../../merge.js";
 import { nameOf } from "../../roster.js";
 import { isOutdated, write } from "../../writes.js";
@@ -13,25 +13,43 @@ const TRIES = 5;
 const latest = (item) => readLatest(itemPath(item.key), { comments: 1 });
 const valueOf = (item, name) => item[name]?.key ?? item[name] ?? null;
 
-/** Closing an item merges nothing, and its card cannot show that. */
-async function warnIfUnmerged({ key }) {
-  const left = (await get(`${itemPath(key)}/branches`)).rows.find(isUnmerged);
-  if (!left || left.approved) return;
-  notify(`${key} is done, but not merged. Its work stays on \`${left.branch}\`.`, "bad");
+/** The keys of the item's parts, at any depth, that have work which is not merged. */
+export async function unmergedParts({ key }) {
+  if (!hasMerges.get()) return [];
+  const [{ unmerged }] = (await get(`${itemPath(key)}/diff`, { files: "false" })).rows;
+  return unmerged.filter((part) => part !== key);
 }
 
-/** Set one field. It throws if that field has been changed since `item` was read. */
-export async function setField(item, name, value) {
-  const written = await replaceField(item, name, value);
-  if (name === "state" && value === "done") warnIfUnmerged(item).catch(() => {}); // its page says it too
+/** Says what is not merged of an item that is done, or returns the empty text. */
+async function leftOf(item) {
+  const { key, state } = await latest(item);
+  if (state !== "done") return "";
+  const left = (await get(`${itemPath(key)}/branches`)).rows.find(isUnmerged);
+  if (left && !left.approved) return `${key} is done, but not merged. Its work stays on \`${left.branch}\`.`;
+  const parts = await unmergedParts(item);
+  return parts.length ? `${key} is done, but the work of ${parts.join(", ")} is not merged.` : "";
+}
+
+/** Closing an item merges nothing, and its card cannot show that. Its page says it too. */
+async function warnIfUnmerged(item) {
+  const read = () => leftOf(item).catch(() => "");
+  const text = await read();
+  if (text) notify(text, "bad", async () => (await read()) === text);
+}
+
+/** Set one field, and make the changes `more`. It throws if that field has been changed since
+ *  `item` was read. */
+export async function setField(item, name, value, more = {}) {
+  const written = await replaceField(item, name, value, more);
+  if (name === "state" && value === "done") warnIfUnmerged(item);
   return written;
 }
 
-async function replaceField(item, name, value) {
+async function replaceField(item, name, value, more) {
   let now = item;
   for (let tries = 1; ; tries++) {
     try {
-      return await write("PATCH", itemPath(item.key), { [name]: value }, now.version);
+      return await write("PATCH", itemPath(item.key), { ...more, [name]: value }, now.version);
     } catch (error) {
       if (!isOutdated(error) || tries === TRIES) throw error;
     }

@@ -207,5 +207,5 @@ export function Properties({ item }) {
 function spent(item) {
   const usd = item.cost.cost_usd + (item.parts_cost_usd ?? 0);
   const tokens = item.cost.tokens + (item.parts_tokens ?? 0);
-  return tokens && !usd ? `${number(tokens)} tokens` : money(usd);
+  return tokens && !usd ? `${number(tokens)} tokens` : money(usd, item.cost_guessed);
 }

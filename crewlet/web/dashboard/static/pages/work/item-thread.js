@@ -15,6 +15,7 @@ import { linkByTitle } from "../knowledge/page-links.js";
 import { Change, Composer, Message, RequestEntry, TRY_AGAIN, Thread } from "../parts/thread.js";
 import { TurnEntry, useTurnTexts } from "../parts/thread.js";
 import { withoutRetries } from "../activity/turns-table.js";
+import { withNames } from "./sentence.js";
 import { STATES, commas, dayText, itemPath } from "./work.js";
 
 const LISTS = new Map([
@@ -29,9 +30,16 @@ const SHOWN_AS = new Map(
 const ANSWERS_READ = 20;
 const RUN_ID = /\b((?:approval|question|loop)-[0-9a-f]{10})\b/;
 const COMMAND_LINE = /^`[^`\n]*crewlet approve (approval-[0-9a-f]{10})`$/gm;
+const COMMAND_ADVICE = /^This is not merged yet: .*`crewlet approve.*$/gm;
+const NODE = "crewlet";
 
 export function Text({ text }) {
   return html`<${Markdown} text=${text} pageLink=${domains.use().pages && linkByTitle} />`;
+}
+
+/** A quotation, and all from a block of code on, stay as they are. */
+function namedOutsideQuotes(text) {
+  return text.replace(/```[^]*|^>.*|.+/gm, (part) => (/^(>|```)/.test(part) ? part : withNames(part)));
 }
 
 function bold(text) {
@@ -71,7 +79,7 @@ function whatChanged({ field, old, new: now }) {
   const name = field === "due" ? "due date" : field.replaceAll("_", " ");
   const value = (text) => bold(SHOWN_AS.get(field)?.(text) ?? text);
   if (field === "created") return "filed it";
-  if (field === "hold") return [`held it for a yes: ${now}`];
+  if (field === "hold") return [`put its merge on hold until a person says yes: ${now}`];
   if (field === "undo") return [`wants its merged work undone: ${now}`];
   if (field === "undone") return ["noted its work as undone in ", bold(now.slice(0, 7))];
   if (field === "restored") return ["noted merged work again, since ", bold(now.slice(0, 7))];
@@ -116,7 +124,9 @@ function allTurns(item, recorded) {
     const sum = (field) => attempts.reduce((total, one) => total + one[field], 0);
     const [first, { seat, outcome, at }] = [attempts[0], attempts.at(-1)];
     const times = { started_at: Date.parse(first.at) - first.seconds * 1000, ended_at: at };
-    return { id, seat, outcome, worked_s: sum("seconds"), spend: { cost_usd: sum("cost_usd") }, ...times };
+    const guessed = attempts.filter((one) => one.cost_guessed).length;
+    const spend = { cost_usd: sum("cost_usd"), guessed_rounds: guessed };
+    return { id, seat, outcome, worked_s: sum("seconds"), spend, ...times };
   }
   const others = item.turns.filter(({ turn }) => !known.has(turn));
   return [...recorded, ...[...groupBy(others, ({ turn }) => turn)].map(row)];
@@ -147,7 +157,9 @@ function entriesOf({ item, comments, changes, conversation, answer, retry }) {
       return { at, view: html`<${Notice} key=${key} comment=${one} />` };
     }
     // An agent's answer begins with the command for its request, which may have ended since.
-    const text = one.turn ? one.text.replace(COMMAND_LINE, ifOpen) : one.text;
+    // The node's advice on that command is left out, because the page has the button.
+    const said = one.turn ? one.text.replace(COMMAND_LINE, ifOpen).replace(COMMAND_ADVICE, "") : one.text;
+    const text = one.by === NODE ? namedOutsideQuotes(said) : said;
     const view = html`<${Comment} key=${key} comment=${{ ...one, text }} answer=${answer} />`;
     return { at: timeOf(one), view };
   }
@@ -191,7 +203,7 @@ export function ItemThread({ item, comments, changes, conversation, answer, adde
     }
     await form.write("POST", path, said);
     const unknown = unknownMentions(text);
-    if (unknown.length) notify(`Comment added, but no seat is called ${unknown.join(" or ")}`, "bad");
+    if (unknown.length) notify(`Comment added, but no agent or person is called ${unknown.join(" or ")}`, "bad");
   }
   const retry = (turn) => write("POST", path, { text: `@${turn.seat} ${TRY_AGAIN}` });
   const parts = { item, comments, changes, conversation, retry, answer: operator && answer };
@@ -200,7 +212,7 @@ export function ItemThread({ item, comments, changes, conversation, answer, adde
     <${Thread} entries=${[...entriesOf(parts), ...added]} />
     <${Composer} about="New comment" draft="comment ${item.id}" title="Comment on ${item.key}"
       label="Comment" run=${send}
-      placeholder=${to ? `Write to ${nameOf(to)}…` : "Write a comment. @handle wakes an agent."}>
+      placeholder=${to ? `Write to ${nameOf(to)}…` : "Write a comment. Type @ to address an agent."}>
       <${Attach} item=${item.key} /><${Mentions} /><${AutomergeField} ...${ofItem(item.key)} />
     <//>`;
 }

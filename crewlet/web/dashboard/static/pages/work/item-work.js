@@ -1,6 +1,6 @@
 // The work on an item: its branch, verdict and diff, and the buttons that decide on it.
 
-import { useGet, useOperator } from "../../api.js";
+import { get, useGet, useLoad, useOperator } from "../../api.js";
 import { Failure, Icon, Link, Name, Prose, Section } from "../../components.js";
 import { counted } from "../../format.js";
 import { isMine } from "../../inbox.js";
@@ -8,16 +8,20 @@ import { html } from "../../lib.js";
 import { Changes, DiffAt, publicationOf } from "./code.js";
 import { Quotes } from "../inbox/merge-facts.js";
 import { ReviewWords, WordsSince } from "../inbox/words.js";
-import { AgentWords, Answers, Fold } from "../inbox/requests.js";
-import { ReviewButtons } from "./review.js";
-import { isOpen, isUnmerged, itemPath } from "./work.js";
+import { AgentWords, Fold } from "../inbox/requests.js";
+import { ReviewButtons, WorkButtons } from "./review.js";
+import { Sentence } from "./sentence.js";
+import { UndoButton } from "./undo.js";
+import { ItemLink, commas, isOpen, isUnmerged, itemPath } from "./work.js";
 
 const REFRESH_S = 3;
+const PART_REFRESH_S = 15;
 const TONES = { passed: "good", merged: "good", failed: "bad" };
 
 /** The item's branches. A viewer may not read code, and gets none. */
-export function useBranches(key, every = 0, query = {}) {
-  return useGet(useOperator() && key ? `${itemPath(key)}/branches` : null, query, { every });
+export function useBranches(key, every, query = {}, variant = null) {
+  const path = useOperator() && key ? `${itemPath(key)}/branches` : null;
+  return useLoad(path, () => get(path, query), { every, variant });
 }
 
 /** The merges among `rows` whose very commit the page shows. */
@@ -40,13 +44,13 @@ function Verdict({ work: { check, sent_back: back } }) {
   const times = back === 1 ? "once" : `${back} times`;
   return html`<div class="banner verdict ${tone}">
     <${Icon} name=${tone === "good" ? "circle-check" : "circle-alert"} tone=${tone} />
-    <span><${Prose} text=${check.text} />${back > 0 && ` It failed its check ${times} before.`}</span>
+    <span><${Sentence} text=${check.text} />${back > 0 && ` It failed its check ${times} before.`}</span>
   </div>`;
 }
 
 /** The verdict on a part, for the page of its goal. */
 export function PartVerdict({ part }) {
-  const { data } = useBranches(part.state !== "todo" && part.key);
+  const { data } = useBranches(part.state !== "todo" && part.key, PART_REFRESH_S);
   const check = data?.rows[0]?.check;
   if (!check && !(data && part.state === "done")) return null;
   if (data.rows[0]?.state === "undone") return html`<span class="status small warn">undone</span>`;
@@ -89,10 +93,12 @@ function Branch({ item, work, merge, hasDiff = true }) {
     </p>`}
     ${(check || files > 0) && html`<${Verdict} work=${work} />`}
     ${work.mergeable && item.assignee !== seat && work.state === "withdrawn" &&
-    html`<p class="muted">Merge gives the item back to <${Name} handle=${seat} />.</p>`}
+    html`<p class="muted">
+      This is the work of <${Name} handle=${seat} />, who no longer has the item. You can still merge it.
+    </p>`}
     <${Quotes} quotes=${check?.quotes} />
     <${BranchWords} item=${item} work=${work} />
-    ${work.reason && html`<p class="muted">Reason for the merge: ${work.reason}.</p>`}
+    ${work.reason && html`<p class="muted">Reason for the merge: <${Sentence} text=${work.reason} />.</p>`}
     ${work.mergeable &&
     html`<${AgentWords} handle=${seat} id=${merge?.id} latest=${work.answer} />`}
     <${PullRequest} work=${work} />
@@ -132,11 +138,23 @@ export function AskedWork({ item, work: { branches } }) {
   </div>`;
 }
 
-/** It is read when it is opened, and again when a part changes its state. */
-export function PartsWork({ item: { key, children } }) {
-  const isShown = useOperator() && children.some((part) => part.state !== "todo");
-  return isShown && html`<${Fold} class="details" head="Show the combined diff of its parts">
-    <${DiffAt} path="${itemPath(key)}/diff" version=${children.map((part) => part.state).join()} />
+/** A goal's diff follows the commits of its parts. It is read only while it is open. */
+export function PartsWork({ item: { key, state, children } }) {
+  const path = useOperator() && children.length > 0 ? `${itemPath(key)}/diff` : null;
+  const found = useGet(path, { files: "false" }, { every: REFRESH_S }).data?.rows[0];
+  const parts = found?.parts.filter((part) => part !== key) ?? [];
+  if (!parts.length) return null;
+  const unmerged = parts.filter((part) => found.unmerged.includes(part));
+  const undo = parts.length > unmerged.length && html`<${UndoButton} item=${key} />`;
+  return html`<${Section} title="Work of its parts" actions=${undo}>
+    ${state === "done" && unmerged.length > 0 &&
+    html`<p class="banner warn">
+      <b>Not merged.</b> ${key} is closed, but the work of${" "}
+      ${commas(unmerged.map((part) => html`<${ItemLink} to=${part} />`))} is not merged.
+    </p>`}
+    <${Fold} class="details" head="Show the combined diff of its parts">
+      <${DiffAt} path=${path} version=${found.listing} />
+    <//>
   <//>`;
 }
 
@@ -146,13 +164,16 @@ export function Work({ item, work: { result, branches, merges }, busy }) {
   const isReady = item.state === "review" || branches.some((work) => work.mergeable);
   const decides = useOperator() && isReady && isFree && !result.loading;
   if (!branches.length && !decides) return html`<${Failure} error=${result.error} />`;
+  const offered = merges.length && branches.find((work) => isMergeOf(merges[0], work));
   const actions = merges.length
-    ? html`<${Answers} key=${merges[0].id} row=${merges[0]} />`
+    ? html`<${WorkButtons} item=${item} work=${offered} request=${merges[0].id} />`
     : decides && html`<${ReviewButtons} item=${item} branches=${branches} />`;
+  const undo = !actions && branches.some(({ state }) => state === "merged") &&
+    html`<${UndoButton} item=${item.key} />`;
   const branch = (work) => html`<${Branch} key=${work.seat} item=${item} work=${work}
     merge=${merges.find((row) => isMergeOf(row, work))} />`;
   return html`<div class="item-work">
-    <${Section} title=${branches.length ? "Changes" : "In review"} actions=${actions}>
+    <${Section} title=${branches.length ? "Changes" : "In review"} actions=${actions || undo}>
       ${actions && html`<p><span class="key">${item.key}</span> <b><bdi>${item.title}</bdi></b></p>`}
       <${Failure} error=${result.error} retry=${result.reload} />${branches.map(branch)}
     <//>

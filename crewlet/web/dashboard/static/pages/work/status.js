@@ -36,6 +36,8 @@ export function statusOf(item, { rows = [], turns = [], seats }) {
   if (!isOpen(item.state)) return null;
   const [last, seat] = [turns.find(own), seats.get(item.assignee)];
   if (rows.some(own) || last?.outcome === "abandon") return { tone: "bad", text: "Failed" };
+  const { review = [], stuck = [], stalled = [] } = inbox.get().data ?? {};
+  if (review.some(({ key }) => key === item.key)) return { tone: "warn", text: "Waits for a review" };
   if (seat?.held) {
     return { tone: "warn", text: `${nameOf(seat.handle)} cannot work`, why: causeOf(seat.state) };
   }
@@ -45,7 +47,6 @@ export function statusOf(item, { rows = [], turns = [], seats }) {
   }
   if (last?.outcome === "stopped") return { tone: "", text: "Stopped" };
   if (last?.failed) return { tone: "bad", text: "Failed" };
-  const { stuck = [], stalled = [] } = inbox.get().data ?? {};
   const idle = [...stalled, ...stuck.filter(({ code }) => code === "stalled")];
   if (!idle.some(({ key }) => key === item.key)) return null;
   return { tone: "bad", text: "Nothing will move it" };
