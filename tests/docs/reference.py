@@ -39,11 +39,14 @@ def first_paragraph(text):
     return " ".join(inspect.cleandoc(text or "").split("\n\n")[0].split())
 
 
-def paragraphs(text):
-    """click keeps the lines of a paragraph that begins with a backspace."""
-    for one in inspect.cleandoc(text).split("\n\n"):
-        is_table = one.startswith("\b\n")
-        yield (textwrap.indent(one[2:], "    ") if is_table else " ".join(one.split())) + "\n"
+def paragraphs(usage, text):
+    """Yield the help as one paragraph that names its command, and then its tables."""
+    parts = inspect.cleandoc(text).split("\n\n")
+    # click keeps the lines of a paragraph that begins with a backspace.
+    tables = [one for one in parts if one.startswith("\b\n")]
+    prose = " ".join(one for one in parts if one not in tables)
+    yield f"`{usage}`: {' '.join(prose.split())}\n"
+    yield from (textwrap.indent(one[2:], "    ") + "\n" for one in tables)
 
 
 def table(head, rows):
@@ -70,9 +73,7 @@ def commands_page():
         usage += " [--op-id ID]" * ("--op-id" in names)
         shown = {*(f"--{one}" for one in SHARED_OPTIONS), "--op-id"}
         shown |= set(READ_OPTIONS) if set(READ_OPTIONS) <= names else set()
-        lines += [f"## {name}\n"]
-        lines += [f"    {usage}\n"] if usage != f"crewlet {name}" else []
-        lines += paragraphs(command.help)
+        lines += [f"## {name}\n", *paragraphs(usage, command.help)]
         options = [
             (f"`{record[0]}`", first_paragraph(record[1]))
             for option in command.params

@@ -1,6 +1,7 @@
 """The docs use only public modules, and those export what a user needs."""
 
 import re
+from annotationlib import Format, get_annotations
 from importlib import import_module
 from pathlib import Path
 
@@ -43,6 +44,8 @@ def test_every_type_in_the_methods_of_a_turn_is_exported():
     for owner in (turn.Turn, turn.Phase, turn.Tool, turn.ToolResult, turn.Workspace):
         members = [one for name, one in vars(owner).items() if not name.startswith("_")]
         for one in (owner, *(getattr(member, "fget", member) for member in members)):
-            used.update(re.findall(r"\w+", str(list(getattr(one, "__annotations__", {}).values()))))
+            if callable(one):
+                types = get_annotations(one, format=Format.STRING).values()
+                used.update(re.findall(r"\w+", " ".join(types)))
     assert "ToolResult" in used
     assert (used & own) - set(turn.__all__) == set()

@@ -34,9 +34,14 @@ GUIDE = Path(__file__).parents[3] / "docs/reference/errors.md"
 def with_tables(guide):
     for name, table in (("reads", READ_REFUSALS), ("writes", WRITE_REFUSALS)):
         lines = ["| Code | Cause | What to do | Retry after |", "|---|---|---|---|"]
+        shared = []
         for row in table.values():
+            if table is WRITE_REFUSALS and row == READ_REFUSALS.get(row.code):
+                shared.append(f"`{row.code}`")
+                continue
             after = "by lag" if row.wait == "drain" else row.retry and f"{retry_delay_s(row)} s"
             lines.append(f"| `{row.code}` | {row.cause} | {row.hint} | {after or 'no'} |")
+        lines += [f"| {', '.join(shared)} | As for [reads](#refused-reads). | | |"] * bool(shared)
         mark = f"<!-- refusals: {name} -->\n"
         guide, found = re.subn(rf"{mark}(\|.*\n)+", mark + "\n".join(lines) + "\n", guide)
         assert found == 1

@@ -15,7 +15,7 @@ from actors.simulation.handoff_drills import HandoffDrills
 from actors.simulation.history import KINDS
 
 GUIDE = Path(__file__).parents[3] / "docs" / "reference" / "simulation.md"
-PROMISES = GUIDE.parents[1] / "internals" / "simulation.md"
+INTERNALS = GUIDE.parents[1] / "internals" / "simulation.md"
 ROW = re.compile(r"\| ([SL]\d+) \| (.+) \| (`.+`) \|")
 RECORD = re.compile(r"\| `(\w+)` \| (.+) \|")
 NUMBER = re.compile(r"[SL]\d+")
@@ -25,7 +25,7 @@ PROMISED = [*(f"S{n}" for n in (*range(1, 22), *range(25, 36))), *(f"L{n}" for n
 
 def told() -> dict[str, set[str]]:
     """The guide's checker names for each promise."""
-    rows = [ROW.fullmatch(line) for line in PROMISES.read_text().splitlines()]
+    rows = [ROW.fullmatch(line) for line in INTERNALS.read_text().splitlines()]
     return {row[1]: set(re.findall(r"`(\w+)`", row[3])) for row in rows if row is not None}
 
 
@@ -61,8 +61,8 @@ def test_each_promise_has_a_history_that_violates_it(number: str):
     assert any(f'"{number}"' in file.read_text() for file in files)
 
 
-def section(title: str) -> str:
-    text = GUIDE.read_text()
+def section(title: str, page: Path = GUIDE) -> str:
+    text = page.read_text()
     found = text[text.index(f"## {title}") :]
     return found[: found.index("\n## ")]
 
@@ -73,7 +73,8 @@ def test_the_guide_has_every_kind_of_fault():
 
 
 def test_the_guide_has_every_kind_of_record():
-    rows = [RECORD.fullmatch(line) for line in section("What is written down").splitlines()]
+    text = "".join(section("What is written down", page) for page in (GUIDE, INTERNALS))
+    rows = [RECORD.fullmatch(line) for line in text.splitlines()]
     assert {row[1]: row[2] for row in rows if row is not None} == KINDS
 
 
