@@ -20,7 +20,10 @@ OTHER_LOGS: Final = 20
 
 
 class Position(Struct, frozen=True, kw_only=True):
-    """Where a turn's rows are. `last` is the last row of a running turn, and 0 before its first."""
+    """Where a turn's rows are. `last` is the last row of a running turn, and 0 before its first.
+
+    `progress` says what a running turn does, as in a task's status.
+    """
 
     seat: str
     conversation: str
@@ -29,6 +32,7 @@ class Position(Struct, frozen=True, kw_only=True):
     running: bool = True
     last: int = 0
     events: tuple[str, ...] = ()
+    progress: str = ""
 
 
 async def entries_at(logs: Transcripts, turn: Position, turn_id: str) -> list[Entry]:
