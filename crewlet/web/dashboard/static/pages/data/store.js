@@ -2,11 +2,12 @@
 
 import { useOperator } from "../../api.js";
 import { Badge, Card, Confirm, Empty, Filters, Icon, Name, SelectField } from "../../components.js";
-import { CheckField, Table, TextField, TextFilter } from "../../components.js";
+import { CheckField, SelectFilter, Table, TextField, TextFilter } from "../../components.js";
 import { readLatest, readRows, useReading } from "../../domains.js";
 import { counted, number } from "../../format.js";
-import { html, useState } from "../../lib.js";
+import { html, useRef, useState } from "../../lib.js";
 import { same } from "../../merge.js";
+import { nameOf } from "../../roster.js";
 import { href } from "../../router.js";
 import { useRemembered } from "../../visits.js";
 import { DomainPage } from "../parts/served.js";
@@ -71,7 +72,7 @@ function RowForm({ table: { store, columns, version }, row, onClose }) {
     ${Object.entries(columns).map(([name, kind]) =>
       html`<${CellField} name=${name} kind=${kind} value=${cellOf(row, name)} />`)}
     ${row.claimed_by &&
-    html`<${CheckField} name="release" label="End the claim of ${row.claimed_by}" />`}
+    html`<${CheckField} name="release" label="End the claim of ${nameOf(row.claimed_by)}" />`}
     ${row.id && html`<${CheckField} name="delete" label="Delete this row" />`}
   <//>`;
 }
@@ -82,14 +83,15 @@ function columnsOf({ store, columns }, rows, query, edit) {
     const arrow = query.order === name ? " ↑" : query.order === `-${name}` ? " ↓" : "";
     return html`<a href=${href("data", store, { ...query, order })}><bdi>${name}</bdi>${arrow}</a>`;
   }
-  const id = (row) => edit
-    ? html`<button type="button" class="ghost" aria-label="Edit row ${row.id}"
-        onClick=${() => edit(row)}>${row.id}</button>`
-    : row.id;
+  const button = (row) =>
+    html`<button type="button" class="link" aria-label="Edit row ${row.id}" onClick=${() => edit(row)}>
+      <${Icon} name="pencil" />Edit
+    </button>`;
   const claim = ({ claimed_by: by }) =>
     by && html`<${Badge} tone="info"><${Name} handle=${by} /><//>`;
   return [
-    { title: "Id", width: "7rem", cell: id },
+    edit && { title: html`<span class="unseen">Edit</span>`, width: "4.5rem", cell: button },
+    { title: "Id", width: "7rem", cell: (row) => html`<bdi>${row.id}</bdi>` },
     ...Object.entries(columns).map(([name, kind]) => ({
       title: heading(name),
       label: name,
@@ -101,11 +103,21 @@ function columnsOf({ store, columns }, rows, query, edit) {
   ];
 }
 
+/** A text without an operator is searched in all columns. */
+const conditionOf = (text) => (text && !/[=<>~]/.test(text) ? `~${text}` : text);
+
+/** On a phone the table has no headings to click. */
+function Order({ columns }) {
+  const both = (name) => [[name, `${name}, ascending`], [`-${name}`, `${name}, descending`]];
+  return html`<${SelectFilter} name="order" label="Sort by" any="As added"
+    options=${Object.keys(columns).flatMap(both)} />`;
+}
+
 export default function Store({ params: { store }, query }) {
   const [count, setCount] = useRemembered("rows", PAGE);
   const [editing, setEditing] = useState(null);
   const operator = useOperator();
-  const filter = { where: query.where, order: query.order };
+  const filter = { where: conditionOf(query.where), order: query.order };
   const path = `/data/${encodeURIComponent(store)}`;
   const load = (read) => readRows(read, path, filter, { field: "rows", count });
   const options = { variant: count, every: REFRESH_S };
@@ -115,9 +127,13 @@ export default function Store({ params: { store }, query }) {
   const add = html`<button type="button" class="primary" onClick=${() => setEditing({})}>
     <${Icon} name="plus" />Add row
   </button>`;
+  // The list keeps its options, and so the focus, while the rows load in another order.
+  const columns = useRef({});
+  columns.current = head?.columns ?? columns.current;
   const controls = html`<${Filters}>
-    <${TextFilter} name="where" label="Filter" placeholder="status=open; name~part" />
-    <span class="muted small">A semicolon separates conditions; ~ means "contains".</span>
+    <${TextFilter} name="where" label="Filter" placeholder="A word, or a condition" />
+    <${Order} columns=${columns.current} />
+    <span class="muted small">A word is searched in all columns. Conditions look like <code>city=Oslo; score>3</code>.</span>
   <//>`;
   const empty = html`<${Empty} title=${query.where ? "No rows match" : "No rows yet"} />`;
   return html`<${DomainPage} domain="artifact_data" title=${store} of=${result}

@@ -21,7 +21,7 @@ export default function Stores() {
   const empty = html`<${Empty} icon="table" title="No tables yet">
     Ask an agent to keep a list in a table, make one yourself, or import a sheet.
   <//>`;
-  return html`<${DomainPage} domain="artifact_data" title="Data" of=${result}
+  return html`<${DomainPage} domain="artifact_data" title="Tables" of=${result}
     actions=${html`<${TableButtons} />`}>
     ${({ stores }) => html`<${Card}>
       <${Table} label="Tables" columns=${COLUMNS} rows=${stores} rowKey=${({ store }) => store}

@@ -12,7 +12,7 @@ import { nameOf } from "../../roster.js";
 import { href, navigate } from "../../router.js";
 import { useRemembered } from "../../visits.js";
 import { write } from "../../writes.js";
-import { MoveOrPurge } from "./page-acts.js";
+import { MoveOrPurge, RestoreFromTrash } from "./page-acts.js";
 import { EditPage, pagePath } from "./page-editor.js";
 import { linksOf, relativeLinksOf, titleOf } from "./page-links.js";
 import { Author, DomainPage } from "../parts/served.js";
@@ -164,10 +164,10 @@ function Above({ page }) {
 
 function Actions({ page }) {
   const { id, space, trashed } = page;
-  const toggle = () => write("PATCH", pagePath(id), { trashed: !trashed }).catch(notifyFailure);
+  const trash = () => write("PATCH", pagePath(id), { trashed: true }).catch(notifyFailure);
   const more = html`<${MoveOrPurge} key=${trashed} page=${page} />`;
-  if (trashed) return html`${more}<button type="button" onClick=${toggle}>Restore</button>`;
-  return html`<${IconButton} icon="trash" label="Move to the trash" onClick=${toggle} />${more}
+  if (trashed) return html`${more}<${RestoreFromTrash} page=${page} />`;
+  return html`<${IconButton} icon="trash" label="Move to the trash" onClick=${trash} />${more}
     <a class="button" href=${href("pages", { tab: "new", space, parent: id })}>New page below</a>
     <a class="button primary" href=${href("pages", id, { tab: "edit" })}>
       <${Icon} name="pencil" />${hasDraft(`page ${id}`) ? "Edit my draft" : "Edit"}
