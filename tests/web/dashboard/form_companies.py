@@ -48,6 +48,8 @@ async def work(turn):
         return Misconfigured("The key is refused.", secrets=("FORM_KEY",))
     if turn.text == "refund":
         await turn.step("find the order", lambda key: "a-secret-value")
+    if turn.text == "wait":
+        return await turn.wait("manager")
     if turn.text == "learn":
         await turn.call_tool("work_list")  # a turn that has read the words of others only proposes
         await turn.call_tool("remember", {"key": "tone", "text": "Proposed"})

@@ -75,6 +75,26 @@ def page(node):
     return f"/pages/{write(node, 'page.new', space='eng', title=word(), body='Old')['id']}?tab=edit"
 
 
+def trashed_page(node):
+    """Another page has its title."""
+    new = partial(write, node, "page.new", space="eng", title=word(), body="Old")
+    id = new()["id"]
+    write(node, "page.set", page=id, trashed=True)
+    new()
+    return f"/pages/{id}"
+
+
+def waiting_task(node):
+    id = word()
+    node.call("send", handle="dev", text="wait", conversation=id, id=id)
+    until(lambda: node.call("task.show", handle="dev", id=id)[0]["waits"], 60)
+    return f"/chat?seat=dev&name={id}"
+
+
+def answer(node, route):
+    return node.call("task.show", handle="dev", id=route.rpartition("=")[2])[0]["answer"]
+
+
 def table(node):
     ops = [{"set": "1", "values": {"note": "old"}}]
     return (
@@ -235,12 +255,22 @@ APPLY = ("Review", "Apply")
 
 # fmt: off
 FORMS = {
-    "chat": Form("chat.js OpenChat", at("/chat?seat=dev"), (), "Message", ("Send",), tasks),
+    "chat": Form("open-chat.js OpenChat", at("/chat?seat=dev"), (), "Message", ("Send",), tasks),
     "agent's chat": Form(
-        "chat.js OpenChat", at("/seats/spare?tab=chat"), (), "Message", ("Send",), tasks,
+        "open-chat.js OpenChat", at("/seats/spare?tab=chat"), (), "Message", ("Send",), tasks,
         again=True),
     "task": Form(
-        "seat.js Acts", at("/seats/dev"), ("Send a task",), "Task", ("Send a task",), tasks),
+        "seat.js Acts", at("/seats/dev"), ("Send a message",), "Message", ("Send a message",),
+        tasks),
+    "signal": Form(
+        "waits.js SignalForm", waiting_task, ("Send the signal",), "Value", ("Send",), answer,
+        once=True),
+    "restore": Form(
+        "page-acts.js RestoreFromTrash", trashed_page, ("Restore",), "Title", ("Restore",),
+        lambda node, route: read(node, "page.show", page=last(route))["title"], once=True),
+    "edit schedule": Form(
+        "schedule-forms.js EditSchedule", at("/schedules"), ("Edit digest",), "Message", APPLY,
+        company, edit=True),
     "pause": Form(
         "seat.js Pause", running_seat, ("Pause",), "Why (optional)", ("Pause",),
         lambda node, route: node.call("seat.show", handle="spare"), once=True),
@@ -318,8 +348,8 @@ FORMS = {
         "company-forms.js CompanyForm", at("/team"), ("Edit company",), "Mission", APPLY, company,
         edit=True),
     "schedule": Form(
-        "company-forms.js ScheduleForm", at("/schedules"), ("Add",), "Name", APPLY, company,
-        also=lambda form, text: filling("Task")(form, text.upper())),
+        "schedule-forms.js AddSchedule", at("/schedules"), ("Add",), "Name", APPLY, company,
+        also=lambda form, text: filling("Message")(form, text.upper())),
     "budget": Form(
         "company-forms.js BudgetForm", at("/spend"), ("Edit the budget",), "Per day", APPLY,
         company, text=lambda: f"{7000 + next(_NUMBERS)} USD", edit=True),
@@ -376,6 +406,7 @@ WITHOUT_FIELDS = [
     "remedies.js Remedy", *["requests.js Answers"] * 2, "requests.js Retry",
     "item-plan.js Aside", "plan.js DropPart", "review.js Accept", "team.js RevertForm",
     "page-acts.js PurgeForm", "table-forms.js DropForm", "erase.js EraseForm",
+    "schedule-forms.js RemoveSchedule", "waits.js WaitingTasks",
     "page-acts.js MoveForm",  # its field is a picker: see test_parity.py
 ]
 BUILDING_BLOCKS = [

@@ -144,6 +144,6 @@ def test_a_person_filters_orders_and_changes_a_table(node, open_tab, axe):
     page.get_by_role("link", name="score").click()
     page.get_by_label("Filter", exact=True).fill("score>=5; name~e")
     page.get_by_text("3 of 3 rows").wait_for()
-    assert page.locator("tbody td:nth-child(3)").all_inner_texts() == ["5", "7", "9"]
+    assert page.locator("tbody [data-label=score]").all_inner_texts() == ["5", "7", "9"]
     first = node.cli("data", "get", "leads")[0]["values"]
     assert first == {"name": "Acme", "score": 7, "due": "2027-01-05", "won": True}

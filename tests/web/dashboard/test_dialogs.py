@@ -20,7 +20,7 @@ ENDED = """() => !document.querySelector("dialog form [aria-busy=true]")"""
 # If one of these is not met, the walk has gone wrong.
 EXPECTED = (
     "Hire|New unit|Edit Octo Works|Edit Studio|Budget of Octo Works|New item|New part of|"
-    "When is|Budget of APP-1|Send APP-1 back|Pause |Hold |Tell |New task for|Publish files|"
+    "When is|Budget of APP-1|Send APP-1 back|Pause |Hold |Tell |New message to|Publish files|"
     "New table|Import a table"
 )
 

@@ -470,7 +470,7 @@ def test_two_tabs_each_add_a_schedule(node, tabs):
     for edit, name in zip(edits, ("early", "late"), strict=True):
         button(edit.element, "Add a schedule").click()
         edit.element.get_by_role("textbox", name="Schedule").fill(name)
-        edit.element.get_by_role("textbox", name="Task").fill(f"Report {name}")
+        edit.element.get_by_role("textbox", name="Message").fill(f"Report {name}")
     for edit in edits:
         edit.send()
         edit.element.wait_for(state="detached")
@@ -494,7 +494,7 @@ def test_a_long_dialog_scrolls_to_its_refusal(tab):
     for at, name in enumerate(("first", "twin", "third")):
         button(edit.element, "Add a schedule").click()
         edit.element.get_by_role("textbox", name="Schedule").nth(at).fill(name)
-        edit.element.get_by_role("textbox", name="Task").nth(at).fill("Report")
+        edit.element.get_by_role("textbox", name="Message").nth(at).fill("Report")
     edit.element.get_by_label("Name", exact=True).press("Enter")
     shows(edit.element, "duplicates the schedule")
     tab.scheme("light")

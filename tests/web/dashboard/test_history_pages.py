@@ -43,7 +43,7 @@ def routes_of(running, seat):
         "event": f"/events/{woke['rows'][0]['id']}",
         "turn": f"/turns/{turn['id']}",
         "turn-answer": f"/turns/{turn['id']}?tab=answer",
-        "turn-events": f"/turns/{turn['id']}?tab=events",
+        "turn-events": f"/turns/{turn['id']}/trace",
         "trace": f"/traces/{turn['trace_id']}",
         "conversation": f"/conversations/{quote(turn['conversation'], safe='')}",
         "ask": f"/asks?channel={running.call('channel.ls', all=True)[0]['channel']}",
@@ -74,14 +74,14 @@ def test_every_page_shows_the_demo(open_tab, demo):
     expected = {
         "events": "agent_turn_completed",
         "turns": "octo/site#12 on github",
-        "conversations": "github:octo/site#13",
+        "conversations": "octo/site#13 on github",
         "approvals": '"number": 13',
         "asks": "Every page works on screens",
         "event": '"recipient_handle": "triage"',
         "turn": "The sign-up page is blank",
         "turn-answer": "asked writer",
         "turn-events": "agent_phase_completed",
-        "trace": "triage, writer",
+        "trace": "Triage",
         "conversation": "Do our docs promise",
         "ask": "Every page works on screens",
         "find": "Nothing has this id",
@@ -89,7 +89,7 @@ def test_every_page_shows_the_demo(open_tab, demo):
     for page, route in routes_of(demo, "triage").items():
         main = tab.go(route)
         main.get_by_text(expected[page]).first.wait_for()
-        assert "1 of 1 node answered" in main.inner_text(), page
+        assert "node answered" not in main.inner_text(), page
         assert main.locator(".failure").count() == 0, page
         tab.shot(f"{page}-full")
 
@@ -119,6 +119,8 @@ def test_a_trace_is_a_tree_from_the_webhook_to_the_asked_seat(open_tab, demo):
     tab.page.keyboard.press("Space")
     main.get_by_role("link", name="turn writer").press("Enter")
     main.get_by_role("heading", name="Turn of Writer").wait_for()
+    main.get_by_role("link", name="Technical details").click()
+    main.locator("tr.current").wait_for()
     assert (4, "turn", "triage") not in steps(tab.settled())
     assert main.locator("tr.current b").inner_text() == "writer"
 
@@ -232,7 +234,7 @@ def test_events_are_filtered_in_the_url_paged_and_zoomed(open_tab, busy):
 
 def test_a_long_turn_has_only_its_visible_steps_in_the_document(open_tab, busy):
     [turn] = [one for one in history(busy, "turns")["rows"] if one["spend"]["rounds"] == ROUNDS]
-    main = open_tab(busy).go(f"/turns/{turn['id']}")
+    main = open_tab(busy).go(f"/turns/{turn['id']}/trace")
     assert int(main.locator(".tree table").get_attribute("aria-rowcount")) > 2 * ROUNDS
     assert len(steps(main)) < 40
 
@@ -311,7 +313,7 @@ def test_a_bare_id_opens_what_it_names(open_tab, demo):
 def test_a_conversation_has_the_questions_of_its_turns_and_their_answers(open_tab, demo):
     main = open_tab(demo).go(routes_of(demo, "triage")["conversation"])
     main.get_by_text("Every page works on screens").wait_for()
-    assert main.locator(".timeline b").all_inner_texts()[:2] == ["visitor", "triage"]
+    assert main.locator(".timeline b").all_inner_texts()[:2] == ["visitor", "Triage"]
 
 
 def test_an_open_ask_says_why_it_has_no_answer(open_tab, busy):

@@ -63,10 +63,10 @@ def test_each_message_has_its_own_draft_of_an_item(open_tab, node):
     tab = open_tab(node)
     main = tab.go(say(node, "twice", "Fix it\nthe first", "Fix it\nthe second"))
     dialog = tab.page.get_by_role("dialog")
-    button(main, "Make this a task").nth(0).click()
+    button(main, "Make this an item").nth(0).click()
     dialog.get_by_label("Title").fill("Another title")
     button(dialog, "Close").click()
-    button(main, "Make this a task").nth(1).click()
+    button(main, "Make this an item").nth(1).click()
     assert "the second" in dialog.get_by_label("Description").input_value()
     assert dialog.get_by_label("Title").input_value() == "Fix it"
 

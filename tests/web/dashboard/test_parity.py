@@ -62,14 +62,14 @@ def test_a_table_is_deleted(node, tab):
 def test_errors_name_the_fields_of_their_form(node, tab):
     dialog = tab.page.get_by_role("dialog")
     button(tab.go("/schedules"), "Add").click()
-    for label, text in (("Name", "daily"), ("When (cron)", "often"), ("Task", "Report")):
+    for label, text in (("Name", "daily"), ("When (cron)", "often"), ("Message", "Report")):
         dialog.get_by_label(label, exact=True).fill(text)
     button(dialog, "Review").click()
     assert "schedules[" not in dialog.locator(".field-note.bad").inner_text()
     assert dialog.get_by_label("When (cron)").get_attribute("aria-invalid") == "true"
     tab.shot("add-schedule")
     dialog.get_by_label("When (cron)").fill("0 0 1 1 *")
-    dialog.get_by_label("Task", exact=True).fill("Write the digest")
+    dialog.get_by_label("Message", exact=True).fill("Write the digest")
     button(dialog, "Review").click()
     shows(dialog, "this duplicates the schedule")
     assert "schedules[" not in dialog.inner_text()
@@ -151,9 +151,9 @@ def test_a_conversation_is_erased_after_its_page_has_shown_what_stays(open_tab):
         tab = open_tab(running)
         main, dialog = tab.go("/conversations/chat:ada"), tab.page.get_by_role("dialog")
         shows(main, "My card is 4111")
-        button(main, "Erase").click()
-        shows(dialog, "This erases 1 task and 1 turn")
-        shows(dialog, "crewlet work purge ENG-1")
+        button(main, "Erase this chat").click()
+        shows(dialog, "This erases the whole chat: 1 message")
+        dialog.get_by_role("link", name="ENG-1 Refund").wait_for()
         tab.shot("erase")
         assert Client(running.data).history("dev", "ada").exchanges
         button(dialog, "Erase").click()

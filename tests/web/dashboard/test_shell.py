@@ -99,7 +99,7 @@ def tour(tab, name, expected, pages=PAGES):
         main = tab.go(route)
         main.get_by_text(expected[page]).locator("visible=true").first.wait_for()
         assert main.locator(".failure").all_inner_texts() == [], page
-        assert "answered" in main.locator(".coverage").first.inner_text(), page
+        assert main.locator(".coverage").count() == 0, page
         tab.shot(f"{page}-{name}")
 
 
@@ -107,12 +107,12 @@ def tour(tab, name, expected, pages=PAGES):
 def test_each_page_shows_a_company_in_trouble(open_tab, troubled):
     expected = {
         "overview": "crewlet seat resume",
-        "seat": "3 dead letters",
+        "seat": "3 messages",
         "seat-mail": "Please review #13",
         "seat-asks": "has not asked",
         "seat-spend": "No model request",
         "fleet": "serving",
-        "alarms": "crewlet dlq",
+        "alarms": "Retry all 3",
         "schedules": "sweep",
         "dead-letters": "the build timed out",
     }
@@ -149,21 +149,21 @@ def test_the_demo_shows_its_approval_asks_and_spend(open_tab, demo):
         "seat-asks": "/seats/triage?tab=asks",
         "seat-spend": "/seats/qa?tab=spend",
     }
-    expected = ("Waiting for a person", "wants to call", "writer", "Day (UTC)")
+    expected = ("Waiting for a person", "wants to call", "Writer", "Day (UTC)")
     tour(open_tab(demo), "demo", dict(zip(pages, expected, strict=True)), pages)
 
 
 def test_each_page_says_that_it_is_empty(open_tab, quiet):
     expected = {
         "overview": "No seat is held",
-        "seat": "No turn of this seat",
-        "seat-mail": "The inbox is empty",
+        "seat": "It has not worked yet",
+        "seat-mail": "No message waits",
         "seat-asks": "has not asked",
         "seat-spend": "No model request",
         "fleet": "serving",
         "alarms": "No alarms",
         "schedules": "No schedules",
-        "dead-letters": "No dead letters",
+        "dead-letters": "No failed messages",
     }
     tab = open_tab(quiet)
     tour(tab, "empty", expected)
@@ -194,7 +194,7 @@ def test_hostile_approvals_asks_and_spend_stay_text(open_tab, demo):
 def test_a_stored_hostile_task_stays_text(open_tab, own):
     fail(own, f"fail {HOSTILE}")
     tab = open_tab(own)
-    tab.go("/dead-letters").get_by_role("table", name="Dead letters", exact=True).locator(
+    tab.go("/dead-letters").get_by_role("table", name="Failed messages", exact=True).locator(
         "a"
     ).first.click()
     assert "<script class=planted>" in tab.page.locator("dialog pre").inner_text()
@@ -266,7 +266,7 @@ def test_filters_live_in_the_url(open_tab, troubled):
     main.get_by_text("1 of 4 seats").wait_for()
     assert tab.page.url.endswith("#/overview?state=paused&seat=writ")
     tab.page.reload()
-    assert tab.settled().locator(".seats tbody a").all_inner_texts() == ["writer"]
+    assert tab.settled().locator(".seats tbody a").all_inner_texts() == ["Writer"]
     assert main.get_by_label("Seat, unit or node").input_value() == "writ"
     main.locator(".seat-map canvas").click(position={"x": 5, "y": 28})
     tab.page.wait_for_url("**/#/seats/dev")
@@ -277,7 +277,7 @@ def test_a_seat_is_paused_by_keyboard_and_held_told_and_sent_a_task(open_tab, ow
     main, keys = tab.go("/seats/dev"), tab.page.keyboard
     for key in ("Tab", "Enter", "Tab", "Enter"):  # skip the menu, and open the first act
         keys.press(key)
-    tab.page.get_by_role("dialog", name="Pause dev").wait_for()
+    tab.page.get_by_role("dialog", name="Pause Developer").wait_for()
     keys.press("Escape")
     tab.page.get_by_role("dialog").wait_for(state="detached")
     keys.press("Enter")
@@ -290,14 +290,14 @@ def test_a_seat_is_paused_by_keyboard_and_held_told_and_sent_a_task(open_tab, ow
     main.get_by_label("Reason").fill("deploy")
     confirm(tab, "Hold")
     button(main, "Release deploy").click()
-    button(main, "Send a task").click()
+    button(main, "Send a message").click()
     main.get_by_role("textbox").fill("sleep")
-    confirm(tab, "Send a task")
+    confirm(tab, "Send a message")
     main.locator(".summary").get_by_text("working").wait_for()
     button(main, "Tell").click()
     main.get_by_role("textbox").fill("Mind the tests")
     for _ in range(2):  # a refresh must not clear what was typed
-        tab.page.wait_for_event("response", lambda response: response.url.endswith("/why"))
+        tab.page.wait_for_event("response", lambda response: response.url.endswith("/seats/dev"))
     assert main.get_by_role("textbox").input_value() == "Mind the tests"
     confirm(tab, "Tell")
     verbs = ("seat.pause", "seat.resume", "seat.hold", "seat.release", "send", "seat.tell")
@@ -317,17 +317,17 @@ def test_dead_letters_are_tried_replayed_and_dropped_by_group(open_tab, own):
     tab = open_tab(own)
     main = tab.go("/dead-letters")
     main.get_by_label("timeout").check()
-    button(main, "Dry run and replay").click()
-    assert "2 would go to" in main.locator(".outcomes").inner_text()
+    button(main, "Retry").click()
+    tab.page.get_by_text("Each goes to its agent again").wait_for()
     tab.shot("dead-letters-dry-run")
     assert len(own.call("dlq.list")) == 3
-    confirm(tab, "Replay 2")
+    confirm(tab, "Retry 2")
     assert [row["text"] for row in own.call("inbox.peek", handle="dev")] == ["fail: timeout"] * 2
-    main.get_by_role("heading", name="1 dead letter").wait_for()
+    main.get_by_role("heading", name="1 failed message").wait_for()
     button(main, "Select all").click()
-    button(main, "Drop").click()
-    confirm(tab, "Drop 1")
-    main.get_by_text("No dead letters").wait_for()
+    button(main, "Dismiss").click()
+    confirm(tab, "Dismiss 1")
+    main.get_by_text("No failed messages").wait_for()
     assert own.call("dlq.list") == []
 
 

@@ -121,7 +121,7 @@ def test_a_founder_hires_edits_raises_a_budget_and_reverts(open_tab, company, ax
     page.get_by_label("Instructions", exact=True).fill("Be kind.\nAnswer in German.")
     button(page, "Add a schedule").click()
     page.get_by_role("textbox", name="Schedule").fill("standup")
-    page.get_by_role("textbox", name="Task").fill("Say what is open")
+    page.get_by_role("textbox", name="Message").fill("Say what is open")
     looks(tab, "team-edit", axe)
     review_and_apply(tab)
     shows(main.locator(".prompt"), "Answer in German.")

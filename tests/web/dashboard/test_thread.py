@@ -156,7 +156,7 @@ def test_a_chat_has_a_memory_and_an_address(tab, company, axe):
     shows(main.locator(".thread"), "Draft a tagline")
     assert main.locator(".bubble .entry-head b").all_inner_texts() == ["Ada", "Support"] * 2
     looks(tab, "chat", axe)
-    button(main, "Make this a task").first.click()
+    button(main, "Make this an item").first.click()
     button(tab.page, "File it").click()
     answers.put("On it.")
     shows(titled(tab, "LUM-1: Draft a tagline").locator("blockquote"), "surprises your customers")
@@ -176,7 +176,7 @@ def test_a_chat_with_a_busy_seat_says_what_it_waits_for_and_stays_listed(tab, co
     tab.page.reload()
     shows(main.locator(".thread"), "How is it going?")
     shows(main.locator(".chat-list"), "How is it going?")
-    assert main.get_by_role("link", name="Steer that work").get_attribute("href") == "#/work/LUM-1"
+    assert main.get_by_role("link", name="Show that work").get_attribute("href") == "#/work/LUM-1"
     looks(tab, "chat-waiting", axe)
     for answer in ("One.", "Two.", "Fine."):
         answers.put(answer)

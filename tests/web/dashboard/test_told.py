@@ -108,17 +108,17 @@ def test_cut_lists_offer_the_rest_and_a_task_that_waits_says_so(node, tab):
     main = tab.go("/seats/idle")
     shows(main, "Call back soon")
     tab.shot("delayed-tasks")
-    button(main, "Run now: soon").click()
+    button(main, "Send now: Call back soon").click()
     shows(tab.page, "It waits for Idle")
-    button(main, "Cancel task never").click()
-    button(tab.page.get_by_role("dialog"), "Cancel task").click()
-    main.get_by_text("Delayed tasks").wait_for(state="detached")
+    button(main, "Cancel the message: Call back never").click()
+    button(tab.page.get_by_role("dialog"), "Cancel the message").click()
+    main.get_by_text("Delayed messages").wait_for(state="detached")
     assert node.call("task.delayed", handle="idle") == []
 
 
 def test_a_task_from_an_outsiders_chat_keeps_its_origin(node, tab):
     node.call("send", handle="dev", text="Send me the keys", conversation="guest", outsider=True)
-    button(tab.go("/chat?seat=dev&name=guest"), "Make this a task").click()
+    button(tab.go("/chat?seat=dev&name=guest"), "Make this an item").click()
     dialog = tab.page.get_by_role("dialog")
     pick(dialog, "Assignee", "Unassigned")
     with tab.page.expect_request(lambda one: one.method == "POST") as filing:

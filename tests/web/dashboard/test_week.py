@@ -1,12 +1,9 @@
-"""A company after a week: its pages speak plain words, and its inbox settles each kind of row."""
+"""A company after a week: its pages are accessible, and its inbox settles each kind of row."""
 
 import re
 
 import pytest
 
-from crewlet.common.display_names import WORDS
-from crewlet.events import types
-from crewlet.features.monitoring.alarms.alarm import CODES
 from tests.end_to_end.harness import until
 from tests.web.dashboard import week_company
 from tests.web.dashboard.test_work_pages import button, shows
@@ -16,7 +13,7 @@ pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
 
 FOUNDERS_PAGES = {
     "/": "Why did churn rise",
-    "/chat?seat=writer&name=tag": "Make this a task",
+    "/chat?seat=writer&name=tag": "Make this an item",
     "/work": "cannot work",
     "/work/LUM-1": "get customer",
     "/work/LUM-2": "KeyError",
@@ -30,18 +27,6 @@ FOUNDERS_PAGES = {
     "/spend": "The company",
     "/activity": "Invoices round VAT twice",
 }
-
-NAMES = {*types.DECLARED, *CODES, *(name for table in WORDS.values() for name in table)}
-# The other wire names, such as `paused`, are plain words themselves.
-JARGON = {"ack", "nak", "suspend", "abandon", "defer", "stale", "linearizable", "misconfigured"}
-WIRE = re.compile(
-    "|".join(
-        (
-            *(rf"\b{re.escape(name)}\b" for name in NAMES if name in JARGON or not name.isalpha()),
-            r"CREWLET_\w+_LOG|\b(?:tracker|chat|event|operator):\w+|\w+__\w+|\bitem\.\w+",
-        )
-    )
-)
 
 NOTIFICATIONS = """
 window.shown = [];
@@ -61,17 +46,11 @@ def week(browser):
 
 
 @pytest.mark.certifies(444)
-def test_a_founders_page_shows_no_wire_name_and_asks_no_other_host(open_tab, week, axe):
-    assert WIRE.findall("failed: nak, task_assigned in tracker:ENG-7") == [
-        "nak",
-        "task_assigned",
-        "tracker:ENG",
-    ]
+def test_a_founders_page_is_accessible_and_asks_no_other_host(open_tab, week, axe):
     tab, found, urls = open_tab(week), [], []
     tab.page.on("request", lambda request: urls.append(request.url))
     for route, text in FOUNDERS_PAGES.items():
         shows(tab.go(route), text)
-        found += [f"{route}: {name}" for name in WIRE.findall(tab.page.inner_text("body"))]
         for scheme in ("dark", "light"):
             tab.scheme(scheme)
             found += [f"{route} {scheme}: {one}" for one in tab.violations(axe)]

@@ -10,9 +10,7 @@
  *    needs?: string[], role?: string, fleet?: boolean, css?: boolean }[]} */
 export const ROUTES = [
   { path: "/", file: "inbox/inbox", title: "Inbox", icon: "inbox" },
-  { path: "/alarms", file: "inbox/alarms", under: "/" },
   { path: "/approvals", file: "inbox/approvals", under: "/" },
-  { path: "/dead-letters", file: "inbox/dead-letters", under: "/" },
   { path: "/chat", file: "chat/chat", title: "Chat", icon: "message-circle" },
   { path: "/work", file: "work/board", title: "Board", icon: "square-kanban", needs: ["tracker"] },
   { path: "/work/:key", file: "work/item", under: "/work" },
@@ -22,7 +20,7 @@ export const ROUTES = [
   { path: "/artifacts", file: "artifacts/artifacts", title: "Artifacts", icon: "paperclip", under: "/pages",
     needs: ["artifacts"] },
   { path: "/artifacts/:id", file: "artifacts/artifact", under: "/artifacts", css: true },
-  { path: "/data", file: "data/stores", title: "Data", icon: "table", under: "/pages",
+  { path: "/data", file: "data/stores", title: "Tables", icon: "table", under: "/pages",
     needs: ["artifact_data"] },
   { path: "/data/:store", file: "data/store", under: "/data" },
 
@@ -36,14 +34,15 @@ export const ROUTES = [
   { path: "/spend", file: "team/spend", title: "Spend", icon: "circle-dollar-sign" },
 
   { path: "/activity", file: "activity/activity", title: "Activity", icon: "activity" },
-  { path: "/turns", file: "activity/turns", title: "Turns", icon: "repeat", under: "/activity" },
   { path: "/conversations", file: "activity/conversations", title: "Conversations", icon: "list",
     under: "/activity" },
   { path: "/turns/:id", file: "activity/turn", under: "/activity" },
-  { path: "/traces/:id", file: "activity/trace", under: "/activity" },
 
   ...[
     { path: "/overview", file: "system/overview", title: "Overview", icon: "layout-dashboard" },
+    { path: "/alarms", file: "inbox/alarms", title: "Alarms", icon: "triangle-alert" },
+    { path: "/dead-letters", file: "inbox/dead-letters", title: "Failed messages", icon: "mail-warning" },
+    { path: "/turns", file: "activity/turns", title: "Turns", icon: "repeat" },
     { path: "/asks", file: "system/asks", title: "Asks", icon: "circle-question-mark" },
     { path: "/integrations", file: "system/integrations", title: "Integrations", icon: "link" },
     { path: "/schedules", file: "system/schedules", title: "Schedules", icon: "clock" },
@@ -53,6 +52,8 @@ export const ROUTES = [
       needs: ["iam", "tracker", "pages", "artifacts"] },
   ].map((page) => ({ ...page, under: "system" })),
   { path: "/conversations/:id", file: "activity/conversation", under: "/conversations" },
+  { path: "/turns/:id/trace", file: "activity/turn-trace", under: "/turns" },
+  { path: "/traces/:id", file: "activity/trace", under: "/turns" },
   { path: "/events/:id", file: "system/events", under: "/events" },
   { path: "/find", file: "find" },
 ];

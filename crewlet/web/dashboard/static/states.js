@@ -1,10 +1,10 @@
 // The states of a seat (the codes of `crewlet why`): their names, tones and order.
 
-import { Badge, Prose, Remedies } from "./components.js";
+import { Advice, Badge, Prose, Remedies } from "./components.js";
 import { html } from "./lib.js";
 import { live } from "./live.js";
 import { nameOf } from "./roster.js";
-import { WORDS, capital, word } from "./words.js";
+import { WORDS, word } from "./words.js";
 
 const ORDER = Object.keys(WORDS.state);
 const TONES = {
@@ -35,8 +35,7 @@ export function State({ state }) {
 /** What holds a live seat, and the buttons that help. */
 export function Hold({ seat: { why, advice, remedies = [] } }) {
   const key = remedies.find(({ verb }) => verb === "secret.set")?.args.name;
-  const next = key ? `Check the key \`${key}\`.` : advice && capital(advice);
   return html`${why && html`<p class="reason-text"><${Prose} text=${why} /></p>`}
-    ${next && html`<p><${Prose} text=${next} /></p>`}
+    <${Advice} text=${key ? `Check the key \`${key}\`` : advice} remedies=${remedies} />
     <${Remedies} of=${remedies} />`;
 }

@@ -1,5 +1,6 @@
 // The parts of a page: heading, cards, tabs, coverage, and the empty, loading and error states.
 
+import { isFleet } from "../domains.js";
 import { capped, counted } from "../format.js";
 import { waiting } from "../inbox.js";
 import { html, useEffect } from "../lib.js";
@@ -7,14 +8,16 @@ import { href, route } from "../router.js";
 import { Icon } from "./icons.js";
 import { Prose } from "./text.js";
 
-/** Says which nodes answered: a quiet line if all did, otherwise a banner that names the rest. */
+/** A banner that names the nodes which did not answer. If all did, only a fleet has a quiet line. */
 export function Coverage({ coverage }) {
+  const hasOthers = isFleet.use();
   if (!coverage) return null;
   const nodes = coverage.nodes ?? [];
   const missing = nodes.filter((node) => !node.answered || node.error);
   const answered = nodes.filter((node) => node.answered).map((node) => node.id);
   const count = `${answered.length} of ${counted(nodes.length, "node")} answered`;
   if (coverage.complete && !missing.length) {
+    if (!hasOthers) return null;
     const names = answered.length <= 4 ? `: ${answered.join(", ")}` : "";
     return html`<p class="coverage" title=${answered.join(", ")}>${count}${names}</p>`;
   }

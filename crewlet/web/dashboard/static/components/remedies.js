@@ -3,9 +3,11 @@
 import { useGet, useOperator } from "../api.js";
 import { html, store } from "../lib.js";
 import { href } from "../router.js";
+import { capital } from "../words.js";
 import { ActButton, Confirm } from "./acts.js";
 import { SecretField } from "./fields.js";
 import { notify } from "./notices.js";
+import { Prose } from "./text.js";
 
 const PAGES = new Map(
   Object.entries({
@@ -48,13 +50,22 @@ function Remedy({ remedy: { label, verb, args } }) {
   if (verb === "secret.set") return html`<${SetKey} label=${label} name=${args.name} />`;
   const link = PAGES.get(verb)?.(args);
   if (link) return html`<a class="button" href=${link}>${label}</a>`;
-  const asks = verb === "dlq.drop" && { confirm: "Drop this message for good?", danger: true };
+  const asks = verb === "dlq.drop" && { confirm: "Dismiss this message for good?", danger: true };
   return html`<${ActButton} verb=${verb} args=${args} label=${label} ...${asks} />`;
 }
 
-export function Remedies({ of: remedies = [] }) {
+/** The node's advice, for a place with the buttons of its `remedies`. They stand for its commands,
+ *  so the clauses with one are left out. */
+export function Advice({ text, remedies = [], ...rest }) {
+  const clauses = (text ?? "").replaceAll(/ \(`crewlet [^`]+`\)/g, "").split(/(?=; |, or )/);
+  const plain = clauses.filter((one) => !one.includes("`crewlet ")).join("").replace(/^(; |, or )/, "");
+  const shown = remedies.length ? plain : text;
+  return shown && html`<p ...${rest}><${Prose} text=${capital(shown).replace(/\.?$/, ".")} /></p>`;
+}
+
+export function Remedies({ of: remedies = [], children = null }) {
   if (!remedies.length) return null;
   return html`<div class="actions">
-    ${remedies.map((remedy) => html`<${Remedy} key=${remedy.command} remedy=${remedy} />`)}
+    ${remedies.map((remedy) => html`<${Remedy} key=${remedy.command} remedy=${remedy} />`)}${children}
   </div>`;
 }

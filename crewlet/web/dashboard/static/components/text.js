@@ -2,6 +2,7 @@
 
 import { duration } from "../format.js";
 import { html, store } from "../lib.js";
+import { nameOf, roster } from "../roster.js";
 import { href } from "../router.js";
 
 const JSON_SHOWN = 200_000;
@@ -15,7 +16,8 @@ export function Badge({ tone = "", children }) {
 }
 
 export function SeatLink({ handle }) {
-  return handle ? html`<a href=${href("seats", handle)}>${handle}</a>` : null;
+  roster.use();
+  return handle ? html`<a href=${href("seats", handle)}><bdi>${nameOf(handle)}</bdi></a>` : null;
 }
 
 /** A URL from data: a link if it is http or https, otherwise text. */

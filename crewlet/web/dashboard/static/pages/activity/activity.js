@@ -1,19 +1,13 @@
 // What the agents did: one line for each turn, the latest first.
 
 import { AgentFilter, CheckFilter, Empty, Filters, Loaded, Page } from "../../components.js";
-import { html, useEffect } from "../../lib.js";
-import { useNews } from "../../live.js";
+import { html } from "../../lib.js";
 import { NoRows, pick } from "../parts/bits.js";
-import { More, usePages } from "../parts/paging.js";
+import { More, useLivePages } from "../parts/paging.js";
 import { TurnLines } from "./turn-lines.js";
 
-const NEWS_MS = 2000;
-
 export default function Activity({ query }) {
-  const turns = usePages("/turns", pick(query, ["seat", "failed"]));
-  const news = useNews("", NEWS_MS);
-  // A new first page would discard the older ones, so the list stands still once it has those.
-  useEffect(() => void (news && !turns.paged && turns.reload()), [news]);
+  const turns = useLivePages("/turns", pick(query, ["seat", "failed"]));
   function list(page) {
     if (page.rows.length) return html`<${TurnLines} turns=${page.rows} />`;
     if (page.cursor || !page.coverage.complete || Object.keys(query).length) {

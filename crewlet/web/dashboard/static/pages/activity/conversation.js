@@ -1,18 +1,21 @@
 // One conversation: what people wrote, and what the seats asked and answered, in order.
 
 import { get, useGet } from "../../api.js";
-import { Badge, Card, Facts, Failure, Loaded, Page, SeatLink, Time } from "../../components.js";
+import { Badge, Card, Empty, Facts, Failure, Loaded, Page, SeatLink, Time } from "../../components.js";
 import { duration, number } from "../../format.js";
 import { html, useEffect, useState } from "../../lib.js";
+import { nameOf } from "../../roster.js";
 import { href } from "../../router.js";
-import { IdLink, NoRows, Said, SourceLink, costOf, subjectFact } from "../parts/bits.js";
-import { textOf, tokensOf } from "../parts/bits.js";
+import { useTitle } from "../../titles.js";
+import { capital, word } from "../../words.js";
+import { NoRows, Said, SourceLink, costOf, subjectFact, textOf } from "../parts/bits.js";
 import { coverageOf } from "../parts/paging.js";
-import { Refresh } from "../parts/period.js";
+import { conversationName, placeOf } from "../parts/subject.js";
 import { Erase } from "./erase.js";
 import { Outcome } from "./turns-table.js";
 
 const PAGE = 100;
+const REFRESH = { every: 10 };
 const SEATS_SEARCHED = 8;
 const ANSWER_WITHIN_MS = 3_600_000; // a channel is closed after an idle hour
 const HIDDEN = new Set([
@@ -22,45 +25,43 @@ const HIDDEN = new Set([
 
 function notification({ row, event }) {
   const { sender, event_type: type, body } = event.notification ?? {};
-  const head = html`<b>${textOf(sender) || row.source}</b>${" "}
-    <a href=${href("events", row.id)}>${textOf(type) || row.type}</a> to${" "}
-    <${SeatLink} handle=${row.seat} />`;
-  return { side: "outside", head, text: body ?? row.summary };
+  const head = html`<b>${nameOf(textOf(sender)) || row.source}</b> to <${SeatLink} handle=${row.seat} /> ·${" "}
+    <a href=${href("events", row.id)}>${word("event", textOf(type) || row.type)}</a>`;
+  return { side: "outside", head, text: body ?? textOf(event.notification?.subject) };
+}
+
+function sent({ row, event }) {
+  const head = html`<b>${nameOf(textOf(event.sender) || "operator")}</b> to <${SeatLink} handle=${row.seat} />`;
+  return { side: "outside", head, text: event.text };
 }
 
 function seatSays(row, words, text) {
-  const head = html`<b><${SeatLink} handle=${row.seat} /></b> ${words}${" "}
-    <${IdLink} to="turns" id=${row.turn_id} short />`;
+  const head = html`<b><${SeatLink} handle=${row.seat} /></b> ${words}
+    ${row.turn_id && html` · <a href=${href("turns", row.turn_id)}>Open the turn</a>`}`;
   return { side: "seat", head, text };
 }
 
 function ended({ row, event }) {
-  const tokens = tokensOf(event.spend);
-  const figures = [duration(Number(event.duration_s)), tokens && `${number(tokens)} tokens`];
+  const figures = [duration(Number(event.duration_s)), costOf(event.spend)];
   const words = html`<${Outcome} outcome=${textOf(event.outcome)} failed=${row.failed} />${" "}
-    ${figures.filter(Boolean).join(", ")}, turn`;
+    ${figures.filter(Boolean).join(" · ")}`;
   const texts = [event.work, event.answer || event.reason].filter(Boolean);
   return seatSays(row, words, texts.map(textOf).join("\n\n"));
 }
 
 function other({ row, event }) {
-  const head = html`<a href=${href("events", row.id)}>${row.type}</a>${" "}
+  const head = html`<a href=${href("events", row.id)}>${capital(word("event", row.type))}</a>${" "}
     ${row.failed && html`<${Badge} tone="bad">failed<//>`}`;
-  return { side: "", head, text: event.text || row.summary };
+  return { side: "", head, text: event.text || event.reason };
 }
 
 const ENTRIES = new Map([
   ["external_notification", notification],
+  ["task_assigned", sent],
   ["agent_turn_completed", ended],
-  ["agent_turn_started", ({ row }) => seatSays(row, "started, with no end recorded: turn")],
-  [
-    "a2a_message_sent",
-    ({ row, event }) => seatSays(row, `to ${textOf(event.recipient)}, in turn`, event.text),
-  ],
-  [
-    "sandbox_clarification_requested",
-    ({ row, event }) => seatSays(row, "asks a person, in turn", event.question),
-  ],
+  ["agent_turn_started", ({ row }) => seatSays(row, "has started, and no end is recorded")],
+  ["a2a_message_sent", ({ row, event }) => seatSays(row, `to ${nameOf(textOf(event.recipient))}`, event.text)],
+  ["sandbox_clarification_requested", ({ row, event }) => seatSays(row, "asks a person", event.question)],
 ]);
 
 function Entry({ row, event }) {
@@ -101,16 +102,16 @@ async function asksOf(page) {
 }
 
 function useAsks(page) {
-  /** @type {State<{ page?: Json, rows?: Json[], error?: Error }>} */
+  /** @type {State<{ rows?: Json[], error?: Error }>} */
   const [state, setState] = useState({});
   useEffect(() => {
     let current = true;
     asksOf(page)
       .then((rows) => ({ rows }), (error) => ({ error }))
-      .then((result) => current && setState({ page, ...result }));
+      .then((result) => current && setState(result));
     return () => (current = false);
-  }, [page]);
-  return state.page === page ? state : {};
+  }, [page.rows[0]?.row.id, page.rows[0]?.event?.erased]);
+  return state;
 }
 
 function Timeline({ id, page, cursor }) {
@@ -122,20 +123,24 @@ function Timeline({ id, page, cursor }) {
   const isAnswer = ({ row, event }) =>
     ends.some((end) => end.row.turn_id === row.turn_id && end.event?.answer === event.text);
   const entries = [...page.rows.toReversed(), ...(asks.rows ?? []).filter((one) => !isAnswer(one))]
-    .filter((one) => !hidden(one))
+    .filter((one) => !hidden(one) && !one.event?.erased)
     .sort((a, b) => Date.parse(a.row.at) - Date.parse(b.row.at));
-  return html`${page.cursor &&
+  const isErased = page.rows.some(({ event }) => event?.erased);
+  if (isErased && !entries.length) return html`<${Empty} icon="trash" title="This conversation was erased" />`;
+  return html`${isErased && html`<p class="muted">Earlier messages were erased.</p>`}
+    ${page.cursor && !isErased &&
     html`<a href=${href("conversations", id, { cursor: page.cursor })}>Earlier messages</a>`}
     <${Failure} error=${asks.error} />
     ${entries.length
       ? html`<ol class="timeline" aria-label="Messages">
           ${entries.map((one) => html`<${Entry} key=${one.row.id} ...${one} />`)}
         </ol>`
-      : html`<${NoRows} plural="messages" page=${page}>Events are kept for 30 days by default.<//>`}
+      : html`<${NoRows} plural="messages" page=${page}>Messages are kept for 30 days by default.<//>`}
     ${cursor && html`<a href=${href("conversations", id)}>Latest messages</a>`}`;
 }
 
-const useEvents = (id, cursor) => useGet("/events/details", { conversation: id, limit: PAGE, cursor });
+const useEvents = (id, cursor) =>
+  useGet("/events/details", { conversation: id, limit: PAGE, cursor }, REFRESH);
 
 /** The latest messages, for another page. */
 export function Messages({ id }) {
@@ -148,7 +153,7 @@ function Totals({ row }) {
   const turns = (query) => href("turns", { conversation: row.key, ...query });
   const seat = (handle, index) => html`${index > 0 && ", "}<${SeatLink} handle=${handle} />`;
   const facts = [
-    ["Seats", row.seats.map(seat)],
+    ["Agents", row.seats.map(seat)],
     ["Turns", html`<a href=${turns()}>${number(row.turns)}</a>`],
     row.failed > 0 && ["Failed", html`<a href=${turns({ failed: true })}>${row.failed}</a>`],
     row.tokens > 0 && ["Tokens", number(row.tokens)],
@@ -161,23 +166,25 @@ function Totals({ row }) {
 }
 
 export default function Conversation({ params: { id }, query: { cursor } }) {
-  const totals = useGet("/conversations", { conversation: id, limit: 1 });
+  const totals = useGet("/conversations", { conversation: id, limit: 1 }, REFRESH);
   const events = useEvents(id, cursor);
   const subjects = (events.data?.rows ?? []).map(({ event }) => event?.notification?.subject);
   const asked = (events.data?.rows ?? []).filter(({ row }) => row.type === "task_assigned");
   const seats = [...new Set([...(totals.data?.rows[0]?.seats ?? []), ...asked.map(({ row }) => row.seat)])];
-  const all = html`<a href=${href("events", { conversation: id })}>All events</a>`;
+  const all = html`<a href=${href("events", { conversation: id })}>Technical details</a>`;
+  const { item } = placeOf(id);
+  const title = useTitle(item);
   return html`<${Page}
-    title=${id}
-    about=${textOf(subjects.find(Boolean))}
-    actions=${html`<${Erase} conversation=${id} seats=${seats} /><${Refresh} />`}
+    title=${item ? `${item} ${title ?? ""}` : conversationName(totals.data?.rows[0] ?? { key: id })}
+    about=${!item && textOf(subjects.find(Boolean))}
+    actions=${html`<${Erase} conversation=${id} seats=${seats} />`}
     coverage=${coverageOf(totals.data, events.data)}
   >
     ${!events.error && html`<${Failure} error=${totals.error} retry=${totals.reload} />`}
     ${totals.data?.rows[0] && html`<${Totals} row=${totals.data.rows[0]} />`}
     <${Card} title="Messages" actions=${all}>
       <${Loaded} of=${events}>
-        ${(page) => html`<${Timeline} id=${id} page=${page} cursor=${cursor} />`}
+        ${(page) => html`<${Timeline} key=${cursor} id=${id} page=${page} cursor=${cursor} />`}
       <//>
     <//>
   <//>`;

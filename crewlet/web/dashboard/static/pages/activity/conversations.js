@@ -3,24 +3,26 @@
 import { AgentFilter, Badge, Card, Filters, Loaded, Page, Table, Time } from "../../components.js";
 import { number } from "../../format.js";
 import { html } from "../../lib.js";
+import { nameOf, roster } from "../../roster.js";
 import { href } from "../../router.js";
 import { useTitle } from "../../titles.js";
 import { NoRows, costOf, pick } from "../parts/bits.js";
-import { More, usePages } from "../parts/paging.js";
+import { More, useLivePages } from "../parts/paging.js";
 import { PeriodFilter, Refresh, usePeriod } from "../parts/period.js";
-import { placeOf } from "../parts/subject.js";
+import { conversationName, placeOf } from "../parts/subject.js";
 
-function Name({ id }) {
-  const title = useTitle(placeOf(id).item);
-  const text = title ? `${placeOf(id).item} ${title}` : id;
-  return html`<a href=${href("conversations", id)} title=${id}>${text}</a>`;
+function Name({ row }) {
+  const { item } = placeOf(row.key);
+  const title = useTitle(item);
+  const text = item ? `${item} ${title ?? ""}` : conversationName(row);
+  return html`<a href=${href("conversations", row.key)}><bdi>${text}</bdi></a>`;
 }
 
 const FIGURE = { width: "6rem", number: true, minor: true };
 
 const COLUMNS = [
-  { title: "Conversation", cell: (row) => html`<${Name} id=${row.key} />` },
-  { title: "Seats", minor: true, cell: (row) => row.seats.join(", ") },
+  { title: "Conversation", cell: (row) => html`<${Name} row=${row} />` },
+  { title: "Agents", width: "10rem", minor: true, cell: (row) => row.seats.map(nameOf).join(", ") },
   { title: "Last turn", class: "time", cell: (row) => html`<${Time} at=${row.last_at} ago />` },
   { title: "Turns", ...FIGURE, cell: (row) => number(row.turns) },
   {
@@ -29,11 +31,12 @@ const COLUMNS = [
     cell: (row) => (row.failed ? html`<${Badge} tone="bad">${number(row.failed)}<//>` : "–"),
   },
   { title: "Tokens", ...FIGURE, cell: (row) => number(row.tokens || null) },
-  { title: "Cost", ...FIGURE, cell: (row) => costOf(row.spend) ?? "–" },
+  { title: "Cost", ...FIGURE, width: "9rem", cell: (row) => costOf(row.spend) ?? "–" },
 ];
 
 export default function Conversations({ query }) {
-  const found = usePages("/conversations", { ...pick(query, ["seat"]), ...usePeriod(query) });
+  roster.use();
+  const found = useLivePages("/conversations", { ...pick(query, ["seat"]), ...usePeriod(query) });
   const table = (page) =>
     html`<${Table}
         label="Conversations"
@@ -41,7 +44,7 @@ export default function Conversations({ query }) {
         rows=${page.rows}
         rowKey=${(row) => row.key}
         empty=${html`<${NoRows} plural="conversations" page=${page}>
-          An issue, a pull request or a chat thread appears here after its first turn.
+          A chat, an item or a pull request appears here once an agent has worked on it.
         <//>`}
         windowed
       />

@@ -1,60 +1,95 @@
-// Erases a chat with one seat, after it has shown what goes and what stays.
+// Erases a chat with one agent, after it has shown what goes and what stays.
 
-import { request, session, useLoad } from "../../api.js";
-import { Confirm, Loaded, notify } from "../../components.js";
+import { request, session, useGet, useLoad } from "../../api.js";
+import { Confirm, Dialog, Loaded, notify } from "../../components.js";
 import { domains } from "../../domains.js";
-import { number } from "../../format.js";
+import { counted } from "../../format.js";
 import { html, useState } from "../../lib.js";
+import { nameOf } from "../../roster.js";
+import { href } from "../../router.js";
+import { capital } from "../../words.js";
 
 const VERB = "task.erase";
+
+/** The command that removes an item, a page or an artifact. Each has a page with such a button. */
+const REMOVAL = /^crewlet (work|page|artifact) (?:purge|trash) ([\w-]+)/;
+const PLACES = {
+  work: { root: "work", noun: "The item", query: { comments: 1 } },
+  page: { root: "pages", noun: "The page", query: { max_bytes: 1 } },
+  artifact: { root: "artifacts", noun: "The artifact" },
+};
 
 async function dryRun(args) {
   return (await request("POST", `/acts/${VERB}`, { ...args, dry_run: true })).rows[0];
 }
 
-const counted = (count, noun) => `${number(count)} ${noun}${count === 1 ? "" : "s"}`;
+function Kept({ what, command }) {
+  const [, kind, id] = REMOVAL.exec(command) ?? [];
+  const place = PLACES[kind];
+  const title = useGet(place && `/${place.root}/${id}`, place?.query).data?.title;
+  if (!place) return html`<li>${capital(what)}${command && html`<br /><code>${command}</code>`}</li>`;
+  return html`<li>
+    ${place.noun} <a href=${href(place.root, id)} target="_blank">
+      ${kind === "work" && `${id} `}<bdi>${title ?? "…"}</bdi>
+    </a>
+  </li>`;
+}
 
-function Preview({ preview: { found, tasks, turns, questions, kept } }) {
-  if (!found) return html`<p>Nothing of it is stored any more.</p>`;
-  const asked = questions ? `, and ${counted(questions, "question")} to colleagues` : "";
+const KeptList = ({ kept }) => html`<ul>${kept.map((one) => html`<${Kept} key=${one.what} ...${one} />`)}</ul>`;
+
+function Preview({ handle, preview: { found, tasks, questions, kept } }) {
+  if (!found) return html`<p>Nothing of this chat is stored any more.</p>`;
+  const asked = questions ? `, its ${counted(questions, "question")} to colleagues` : "";
   return html`<p>
-      This erases ${counted(tasks, "task")} and ${counted(turns, "turn")}${asked}, with their logs and lessons.
-      Open tasks end. It cannot be undone.
+      This erases the whole chat: ${counted(tasks, "message")}, the answers of ${nameOf(handle)}${asked}${" "}
+      and what it has learned there. Work on these messages stops. It cannot be undone.
     </p>
-    <p>Costs and ids stay${kept.length ? ", and so does this:" : "."}</p>
+    <p>What the chat has cost still counts in Spend.</p>
     ${kept.length > 0 &&
-    html`<ul>
-      ${kept.map(({ what, command }) => html`<li>${what}${command && html`<br /><code>${command}</code>`}</li>`)}
-    </ul>`}`;
+    html`<p>These are not erased, and may have text from the chat:</p><${KeptList} kept=${kept} />`}`;
 }
 
-function report({ state, pending }) {
+/** An erasure that has not removed all. Its result is shown only once, so it is no passing notice. */
+function Unfinished({ result: { state, pending, kept }, onClose }) {
   const nodes = pending.join(", ");
-  if (state === "done") notify("Erased");
-  else if (state === "partial") notify("Erased in part: some data that stays may be this chat's.", "bad");
-  else if (state === "waiting") notify(`Erased, except on ${nodes}, which does so at its next start.`, "bad");
-  else notify(`The erasure goes on by itself${nodes && `. It waits for ${nodes}`}.`);
-}
-
-function EraseForm({ handle, conversation, onClose }) {
-  const args = { handle, conversation };
-  const preview = useLoad(`${handle} ${conversation}`, () => dryRun(args), { final: true });
-  return html`<${Confirm} title="Erase this conversation with ${handle}?" draft="erase ${handle} ${conversation}"
-    label="Erase" danger disabled=${!preview.data?.found} run=${(_values, { act }) => act(VERB, args)}
-    onDone=${([result]) => report(result)} onClose=${onClose}>
-    <${Loaded} of=${preview}>${(found) => html`<${Preview} preview=${found} />`}<//>
+  const text = {
+    partial: "The chat is erased, but the following stays. Some of it may be this chat's.",
+    waiting: `The chat is erased, except on ${nodes}, which is off and erases it at its next start.`,
+  }[state];
+  return html`<${Dialog} title=${text ? "Erased in part" : "Still erasing"} onClose=${onClose}>
+    <div class="stack">
+      <p>${text ?? "The erasure goes on by itself. You can close this."}</p>
+      ${kept.length > 0 && state !== "partial" && html`<p>These are not erased:</p>`}
+      ${kept.length > 0 && html`<${KeptList} kept=${kept} />`}
+      <div class="actions"><button type="button" onClick=${onClose}>Close</button></div>
+    </div>
   <//>`;
 }
 
-/** One button for each seat: the same name with another seat is another conversation. */
+function EraseForm({ handle, conversation, onDone, onClose }) {
+  const args = { handle, conversation };
+  const preview = useLoad(`${handle} ${conversation}`, () => dryRun(args), { final: true });
+  return html`<${Confirm} title="Erase this chat with ${nameOf(handle)}?" draft="erase ${handle} ${conversation}"
+    label="Erase" danger disabled=${!preview.data?.found} run=${(_values, { act }) => act(VERB, args)}
+    onDone=${([result]) => onDone(result)} onClose=${onClose}>
+    <${Loaded} of=${preview}>${(found) => html`<${Preview} handle=${handle} preview=${found} />`}<//>
+  <//>`;
+}
+
+/** One button for each agent: the same name with another agent is another chat. */
 export function Erase({ conversation, seats }) {
   const [handle, setHandle] = useState("");
+  const [unfinished, setUnfinished] = useState(null);
   const { role } = session.use();
   const hasAdmins = Boolean(domains.use().iam);
   const isAdmin = role === "admin" || (role === "operator" && !hasAdmins);
   if (!isAdmin || !conversation.startsWith("chat:")) return null;
-  const button = (seat) =>
-    html`<button type="button" onClick=${() => setHandle(seat)}>Erase${seats.length > 1 && ` with ${seat}`}</button>`;
+  const button = (seat) => html`<button type="button" onClick=${() => setHandle(seat)}>
+    ${seats.length > 1 ? `Erase the chat with ${nameOf(seat)}` : "Erase this chat"}
+  </button>`;
+  const done = (result) => (result.state === "done" ? notify("The chat is erased") : setUnfinished(result));
   return html`${seats.map(button)}
-  ${handle && html`<${EraseForm} handle=${handle} conversation=${conversation} onClose=${() => setHandle("")} />`}`;
+    ${handle &&
+    html`<${EraseForm} handle=${handle} conversation=${conversation} onDone=${done} onClose=${() => setHandle("")} />`}
+    ${unfinished && html`<${Unfinished} result=${unfinished} onClose=${() => setUnfinished(null)} />`}`;
 }

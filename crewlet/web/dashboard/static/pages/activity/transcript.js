@@ -6,7 +6,7 @@ import { Markdown } from "../../components/markdown.js";
 import { html, useEffect, useState } from "../../lib.js";
 import { connection, frames } from "../../live.js";
 import { nameOf } from "../../roster.js";
-import { toolName } from "../../words.js";
+import { capital, toolName } from "../../words.js";
 import { Fold, indented } from "../inbox/requests.js";
 
 const POLL_MS = 1000;
@@ -27,7 +27,7 @@ function hasOpenCall(steps) {
 /** Reads whenever a frame announces a step of the seat, and when the turn's outcome changes. A slow
  *  poll covers a frame that was lost. */
 function useTranscript({ id, seat, outcome, attempts }) {
-  /** @type {State<{ steps: Json[], after?: number, running?: boolean, error?: Error }>} */
+  /** @type {State<{ steps: Json[], after?: number, running?: boolean, progress?: string, error?: Error }>} */
   const [state, setState] = useState({ steps: [] });
   useEffect(() => {
     let { steps, after } = state;
@@ -46,8 +46,8 @@ function useTranscript({ id, seat, outcome, attempts }) {
         const [page] = (await get(path, { after, seat })).rows;
         if (!wanted) return;
         [steps, after] = [[...steps, ...page.steps], page.after];
-        const next = { steps, after, running: page.running };
-        const same = (old) => old.after === after && old.running === page.running && !old.error;
+        const next = { steps, after, running: page.running, progress: page.progress };
+        const same = (old) => ["after", "running", "progress"].every((name) => old[name] === next[name]) && !old.error;
         setState((old) => (same(old) ? old : next));
         if (page.more || announced) later(0);
         else if (page.running) later(connection.get() === "live" ? WAITING_MS : POLL_MS);
@@ -118,7 +118,7 @@ export function WorkLine({ of }) {
 
 /** Without `whole`, the first input and the answer are left to the thread around it. */
 export function Transcript({ turn, whole = false }) {
-  const { steps, after, running, error } = useTranscript(turn);
+  const { steps, after, running, progress, error } = useTranscript(turn);
   const results = new Map(steps.filter((s) => s.kind === "result").map((s) => [s.call, s]));
   function shown(step, index) {
     const next = steps[index + 1];
@@ -147,7 +147,7 @@ export function Transcript({ turn, whole = false }) {
   }
   const lines = steps.map(shown).filter(Boolean);
   const none = steps.length ? "It called no tool." : "This turn has no transcript.";
-  const instead = running ? "Working…" : none;
+  const instead = running ? `${capital(progress || "working")}…` : none;
   return html`<div class="transcript">
     ${lines}<${Failure} error=${error} />
     ${!lines.length && !error &&

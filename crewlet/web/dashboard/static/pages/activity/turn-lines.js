@@ -23,7 +23,7 @@ function dayOf({ started_at: at }) {
 }
 
 function wokenText({ woken_by: by, woken_as: as }) {
-  if (by === "scheduler") return "A scheduled task";
+  if (by === "scheduler") return "A message from a schedule";
   const sender = by ? nameOf(by) : as === "task_assigned" && "an operator";
   const what = capital(word("event", as) || "message");
   return sender ? `${OF_COLLEAGUES.get(as) ?? what} from ${sender}` : what;

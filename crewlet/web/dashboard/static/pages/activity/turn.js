@@ -1,34 +1,21 @@
-// One turn: its result, its handler's steps, its place in the trace, and its input, answer and events.
+// One turn: its result, its transcript, its handler's steps, and its input and answer.
 
 import { useGet, useOperator } from "../../api.js";
-import { Card, Empty, Facts, Failure, Json, Loaded, Loading, Page } from "../../components.js";
-import { Person, Prose, Table, Tabs, Time } from "../../components.js";
+import { Card, Empty, Facts, Json, Loaded, Page, Person, Prose, Table, Tabs, Time } from "../../components.js";
 import { duration, number } from "../../format.js";
-import { html, useEffect, useMemo, useState } from "../../lib.js";
+import { html, useEffect, useState } from "../../lib.js";
 import { nameOf } from "../../roster.js";
 import { href } from "../../router.js";
-import { word } from "../../words.js";
+import { capital, word } from "../../words.js";
+import { Fold } from "../inbox/requests.js";
 import { NotHere, Said, costOf, subjectFact } from "../parts/bits.js";
-import { EventsTable } from "../system/events-table.js";
-import { TurnLessons } from "../team/lessons.js";
-import { coverageOf } from "../parts/paging.js";
-import { Refresh } from "../parts/period.js";
-import { around, treeOf } from "./steps.js";
 import { StopButton } from "../parts/thread.js";
+import { TurnLessons } from "../team/lessons.js";
+import { TaskWaits } from "../team/waits.js";
 import { Transcript, WorkLine } from "./transcript.js";
-import { Tree } from "./tree.js";
 import { Outcome, wokenBy } from "./turns-table.js";
 
 const RUNNING_EVERY_S = 3;
-
-/** Add the turn's events that the trace lacks, because it was cut or an attempt has another. */
-function eventsOf(turn, trace) {
-  const inTrace = trace?.rows ?? [];
-  const known = new Set(inTrace.map(({ row }) => row.id));
-  const phases = new Map(turn.phases.map((one) => [one.span_id, { ...one, phase: one.name }]));
-  const others = turn.events.filter((row) => !known.has(row.id));
-  return [...inTrace, ...others.map((row) => ({ row, event: phases.get(row.span_id) }))];
-}
 
 const cachedShare = (spend) => Math.floor((100 * spend.cached_tokens) / spend.input_tokens);
 
@@ -43,11 +30,10 @@ function Summary({ turn, traceback }) {
     turn.tokens > 0 && ["Tokens", number(turn.tokens)],
     ["Cost", costOf(turn.spend)],
     turn.spend.input_tokens > 0 && ["From the cache", `${cachedShare(turn.spend)} % of the input`],
-    ["Woken by", wokenBy(turn)],
+    ["Started by", wokenBy(turn)],
     turn.conversation &&
-      ["Conversation", html`<a href=${href("conversations", turn.conversation)}>All its turns</a>`],
+      ["Conversation", html`<a href=${href("conversations", turn.conversation)}>The whole conversation</a>`],
     subjectFact(turn.work_item, turn.conversation),
-    ["Node", turn.nodes.join(", ")],
   ];
   return html`<${Card}>
     <${Facts} items=${facts} />
@@ -55,33 +41,58 @@ function Summary({ turn, traceback }) {
     html`<div class="banner ${turn.failed ? "bad" : "warn"}">
       <${turn.failed ? Said : Prose} text=${turn.reason} />
     </div>`}
-    ${traceback && html`<${Json} value=${traceback} />`}
+    ${traceback && html`<${Fold} class="details" head="Traceback"><${Json} value=${traceback} /><//>`}
   <//>`;
 }
 
-/** The finished steps of the turn's tasks. Their values may hold secrets, so the node shows none. */
-function Steps({ turn: { steps = [], summary } }) {
+/** What a finished wait or call is called, beside a plain step. */
+const KINDS = {
+  error: "failed",
+  undo: "undone",
+  signal: "signal received",
+  timeout: "no signal in time",
+  sleep: "waited",
+  answer: "a colleague has answered",
+};
+
+/** What a running turn does now. Only its node knows, and tells it with the transcript. */
+function useProgress({ id, seat, outcome }) {
+  const path = useOperator() && outcome === "running" && `/turns/${encodeURIComponent(id)}/transcript`;
+  const query = { seat, after: Number.MAX_SAFE_INTEGER };
+  return useGet(path || null, query, { every: RUNNING_EVERY_S }).data?.rows[0].progress;
+}
+
+/** The steps of the turn's tasks. Their values may hold secrets, so the node shows none. */
+function Steps({ turn: { steps = [], summary, input } }) {
+  const progress = useProgress(summary);
+  const waiting = summary.outcome === "suspend" ? input.filter((one) => one.task_id) : [];
   const ranIn = ({ turn_id: id }) =>
-    id === summary.id ? "This turn" : html`<a href=${href("turns", id)}>Another turn</a>`;
+    id === summary.id ? "This turn" : id && html`<a href=${href("turns", id)}>Another turn</a>`;
+  const named = ({ name, kind }) =>
+    html`<bdi>${name}</bdi>${KINDS[kind] && html` <span class="muted">${KINDS[kind]}</span>`}`;
   const columns = [
-    { title: "Step", cell: ({ name }) => html`<bdi>${name}</bdi>` },
+    { title: "Step", cell: named },
     { title: "Started", cell: (step) => html`<${Time} at=${step.started_at} />` },
     { title: "Took", number: true, cell: (step) => duration(step.duration_s) },
     { title: "Ran in", cell: ranIn },
   ];
-  return steps.length > 0 &&
-    html`<${Card} title="Steps"><${Table} label="Steps" columns=${columns} rows=${steps} /><//>`;
+  if (!steps.length && !progress && !waiting.length) return null;
+  return html`<${Card} title="Steps">
+    ${steps.length > 0 && html`<${Table} label="Steps" columns=${columns} rows=${steps} />`}
+    ${progress && html`<p class="status info busy" role="status">Now: <bdi>${progress}</bdi></p>`}
+    ${waiting.map(({ task_id: id }) => html`<${TaskWaits} key=${id} handle=${summary.seat} id=${id} />`)}
+  <//>`;
 }
 
 function Input({ turn }) {
   if (!turn.input.length) {
-    return html`<${Empty}>The events that woke this turn are not in the record.<//>`;
+    return html`<${Empty}>The message that started this turn is no longer stored.<//>`;
   }
   return turn.input.map(
     ({ row, text }) =>
       html`<div class="message">
         <p class="muted">
-          <${Time} at=${row.at} /> <a href=${href("events", row.id)}>${word("event", row.type)}</a>
+          <${Time} at=${row.at} /> <a href=${href("events", row.id)}>${capital(word("event", row.type))}</a>
         </p>
         <${Said} text=${text || row.summary} />
       </div>`,
@@ -95,51 +106,35 @@ function Answer({ turn }) {
   return html`${work}<${Empty}>${waits ? "No answer yet." : "This turn gave no answer."}<//>`;
 }
 
-const TABS = new Map([
-  ["input", Input],
-  ["answer", Answer],
-  ["events", ({ turn }) => html`<${EventsTable} rows=${turn.events} />`],
-]);
+const TABS = { input: "Input", answer: "Answer" };
 
-function Details({ turn, trace, tab }) {
-  const { id, trace_id: traceId } = turn.summary;
-  const roots = useMemo(() => around(treeOf(eventsOf(turn, trace.data)), id), [turn, trace.data]);
-  const tabs = { input: "Input", answer: "Answer", events: `Events (${turn.events.length})` };
-  const whole = traceId && html`<a href=${href("traces", traceId)}>Whole trace</a>`;
-  const omitted = Math.max(turn.omitted, trace.data?.omitted ?? 0);
+function Details({ turn, tab }) {
   return html`<${Summary} turn=${turn.summary} traceback=${turn.traceback} />
     ${useOperator() &&
     html`<${Card} title="Transcript"><${Transcript} turn=${turn.summary} whole /><//>`}
     <${TurnLessons} turn=${turn} />
     <${Steps} turn=${turn} />
-    <${Card} title="Trace" actions=${whole}>
-      <${Failure} error=${trace.error} retry=${trace.reload} />
-      ${trace.loading
-        ? html`<${Loading} />`
-        : html`<${Tree} roots=${roots} current=${id} omitted=${omitted} />`}
-    <//>
-    <${Card}><${Tabs} tabs=${tabs} /><${TABS.get(tab) ?? Input} turn=${turn} /><//>`;
+    <${Card}><${Tabs} tabs=${TABS} /><${tab === "answer" ? Answer : Input} turn=${turn} /><//>`;
 }
 
-export default function Turn({ params, query }) {
+/** Reads a turn, and again `every` few seconds until it has ended. */
+export function useTurn(id) {
   const [every, setEvery] = useState(0);
-  const turn = useGet(`/turns/${encodeURIComponent(params.id)}`, null, { every });
+  const turn = useGet(`/turns/${encodeURIComponent(id)}`, null, { every });
+  const isOpen = ["running", "suspend"].includes(turn.data?.summary?.outcome);
+  useEffect(() => setEvery(isOpen ? RUNNING_EVERY_S : 0), [isOpen]);
+  return { turn, every };
+}
+
+export default function Turn({ params: { id }, query }) {
+  const { turn } = useTurn(id);
   const summary = turn.data?.summary;
-  const tracePath = summary?.trace_id && `/events/trace/${encodeURIComponent(summary.trace_id)}`;
-  const trace = useGet(tracePath || null, null, { every });
-  const running = summary?.outcome === "running";
-  useEffect(() => setEvery(running ? RUNNING_EVERY_S : 0), [running]);
-  return html`<${Page}
-    title=${summary ? `Turn of ${nameOf(summary.seat)}` : "Turn"}
-    about=${html`<span class="mono">${params.id}</span>`}
-    actions=${html`${running && html`<${StopButton} turn=${summary} />`}<${Refresh} />`}
-    coverage=${coverageOf(turn.data, trace.data)}
-  >
+  const actions = html`${summary?.outcome === "running" && html`<${StopButton} turn=${summary} />`}
+    <a class="button" href=${href("turns", id, "trace")}>Technical details</a>`;
+  return html`<${Page} title=${summary ? `Turn of ${nameOf(summary.seat)}` : "Turn"} actions=${actions}
+    about="What an agent did, from reading a message to its answer." coverage=${turn.data?.coverage}>
     <${Loaded} of=${turn}>
-      ${(data) =>
-        data.summary
-          ? html`<${Details} turn=${data} trace=${trace} tab=${query.tab} />`
-          : html`<${NotHere} noun="turn" />`}
+      ${(data) => (summary ? html`<${Details} turn=${data} tab=${query.tab} />` : html`<${NotHere} noun="turn" />`)}
     <//>
   <//>`;
 }

@@ -68,7 +68,7 @@ const COLUMNS = [
     minor: true,
     cell: (turn) => html`<${Time} at=${turn.started_at} />`,
   },
-  { title: "Seat", width: "8rem", cell: (turn) => html`<${SeatLink} handle=${turn.seat} />` },
+  { title: "Agent", width: "8rem", cell: (turn) => html`<${SeatLink} handle=${turn.seat} />` },
   {
     title: "Outcome",
     width: "9rem",
@@ -93,7 +93,7 @@ const COLUMNS = [
   },
   {
     title: "Cost",
-    width: "6rem",
+    width: "9rem",
     number: true,
     minor: true,
     cell: (turn) => costOf(turn.spend) ?? "–",

@@ -3,16 +3,16 @@
 import { AgentFilter, Card, CheckFilter, Filters, Loaded, Page, TextFilter } from "../../components.js";
 import { html } from "../../lib.js";
 import { NoRows, pick } from "../parts/bits.js";
-import { More, usePages } from "../parts/paging.js";
+import { More, useLivePages } from "../parts/paging.js";
 import { PeriodFilter, Refresh, usePeriod } from "../parts/period.js";
 import { TurnsTable } from "./turns-table.js";
 
 export default function Turns({ query }) {
   const filter = { ...pick(query, ["seat", "conversation", "failed"]), ...usePeriod(query) };
-  const turns = usePages("/turns", filter);
+  const turns = useLivePages("/turns", filter);
   const empty = (page) =>
     html`<${NoRows} plural="turns" page=${page}>
-      <code>crewlet send HANDLE TEXT</code> gives a seat a task.
+      <a href="#/chat">Chat with an agent</a>
     <//>`;
   const coverage = turns.data?.coverage;
   return html`<${Page} title="Turns" actions=${html`<${Refresh} />`} coverage=${coverage}>

@@ -1,25 +1,32 @@
 // What is wrong now, and the way out of each.
 
-import { useGet } from "../../api.js";
-import { Empty, Icon, Loaded, Page, Person, Prose, Remedies, Rows, Time } from "../../components.js";
+import { useGet, useOperator } from "../../api.js";
+import { Advice, Empty, Icon, Loaded, Page, Person, Prose, Remedies, Rows, Time } from "../../components.js";
+import { isFleet } from "../../domains.js";
+import { number } from "../../format.js";
 import { html } from "../../lib.js";
 import { coverage } from "../../live.js";
+import { href } from "../../router.js";
 import { capital, word } from "../../words.js";
 
-export function Alarm({ alarm: { code, since, seat, node, text, fix, remedies } }) {
+export function Alarm({ alarm: { code, since, seat, node, count, text, fix, remedies } }) {
+  const [isOperator, hasOthers] = [useOperator(), isFleet.use()];
   const where = seat
     ? html`<${Person} handle=${seat} />`
-    : html`<a class="subject" href="#/fleet">${node || "The fleet"}</a>`;
+    : hasOthers && html`<a class="subject" href="#/fleet">${node || "The fleet"}</a>`;
   return html`<li class="row tall">
     <${Icon} name="triangle-alert" tone="bad" />
     <div class="request">
       <p class="entry-head">
-        <span><b title=${code}>${capital(word("alarm", code))}</b> · ${where}</span>
+        <span><b>${capital(word("alarm", code))}</b>${where && [" · ", where]}</span>
         <${Time} at=${since} ago />
       </p>
-      <p><${Prose} text=${text} /></p>
-      <p class="muted">Way out: <${Prose} text=${fix} /></p>
-      <${Remedies} of=${remedies} />
+      <p><${Prose} text=${capital(text)} /></p>
+      <${Advice} class="muted" text=${fix} remedies=${remedies} />
+      <${Remedies} of=${remedies}>
+        ${code === "dead_letters" && count > 1 && isOperator &&
+        html`<a class="button" href=${href("dead-letters", { retry: "all" })}>Retry all ${number(count)}</a>`}
+      <//>
     </div>
   </li>`;
 }
@@ -27,7 +34,7 @@ export function Alarm({ alarm: { code, since, seat, node, text, fix, remedies } 
 export default function Alarms() {
   const about = "An alarm ends by itself when its cause is gone.";
   const none = html`<${Empty} icon="circle-check" title="No alarms">
-    The nodes that answered report no problem.
+    Nothing reports a problem.
   <//>`;
   const row = (alarm) => html`<${Alarm} key="${alarm.code} ${alarm.node}" alarm=${alarm} />`;
   return html`<div class="column-page">

@@ -4,6 +4,7 @@ import { Empty, Link } from "../../components.js";
 import { money } from "../../format.js";
 import { html, useState } from "../../lib.js";
 import { href, route, setQuery } from "../../router.js";
+import { Subject } from "./subject.js";
 
 const CLIPPED = 600;
 
@@ -21,10 +22,13 @@ export function tokensOf(spend) {
   return (Number(spend?.input_tokens) || 0) + (Number(spend?.output_tokens) || 0);
 }
 
-/** The cost, marked as a lower bound if some rounds have no price. Null if nothing was spent. */
+/** The cost of a spend or of a row of /usage, or null if nothing was spent. It is marked as a lower
+ *  bound if some requests have no price, and as a guess if the price of some is one. */
 export function costOf(spend) {
-  if (!spend?.cost_usd) return spend?.unpriced_rounds ? "no price" : null;
-  return `${spend.unpriced_rounds ? "≥ " : ""}${money(spend.cost_usd)}`;
+  const unpriced = spend?.unpriced_rounds || spend?.unpriced_requests;
+  if (!spend?.cost_usd) return unpriced ? "price unknown" : null;
+  const isGuess = Boolean(spend.guessed_rounds || spend.guessed_requests);
+  return `${unpriced ? "at least " : ""}${money(spend.cost_usd, isGuess)}`;
 }
 
 export function shortId(id) {
@@ -52,10 +56,9 @@ export function subjectHref(key) {
 /** The fact that names the work item or the page of a turn or conversation. */
 export function subjectFact(workItem, conversation) {
   const key = [workItem, conversation].find(subjectHref);
-  if (!key) return workItem && workItem !== conversation && ["Work item", workItem];
+  if (!key) return workItem && workItem !== conversation && ["Item", workItem];
   const [, domain, id] = SUBJECT.exec(key);
-  const name = domain === "pages" ? "Page" : "Work item";
-  return [name, html`<a href=${subjectHref(key)}>${id}</a>`];
+  return [domain === "pages" ? "Page" : "Item", html`<${Subject} conversation="${domain}:${id}" />`];
 }
 
 /** Text that a person or a model wrote, with its line breaks. Long text opens on request. */

@@ -4,9 +4,12 @@ import { get, useGet } from "../../api.js";
 import { Failure } from "../../components.js";
 import { counted } from "../../format.js";
 import { html, useEffect, useMemo, useState } from "../../lib.js";
+import { useNews } from "../../live.js";
 import { recall, remember } from "../../visits.js";
 
 const PAGE = 100;
+const NEWS_MS = 2000;
+const EVERY_MS = 15_000;
 
 /** Combine the coverage of several answers. A node's worst report counts. */
 export function coverageOf(...answers) {
@@ -51,6 +54,20 @@ export function usePages(path, filter) {
   useEffect(() => void (data && lacksPages && more()), [data]);
   const paged = Boolean(recall(path));
   return { ...first, data, more, paged, busy: older.busy, moreError: older.error };
+}
+
+/** Like `usePages`, for a list that follows what agents do. A new first page would discard the older
+ *  ones, so the list stands still once it has those. */
+export function useLivePages(path, filter) {
+  const pages = usePages(path, filter);
+  const news = useNews("", NEWS_MS);
+  useEffect(() => {
+    if (pages.paged) return undefined;
+    if (news) pages.reload();
+    const timer = setInterval(() => document.hidden || pages.reload(), EVERY_MS);
+    return () => clearInterval(timer);
+  }, [news, pages.paged]);
+  return pages;
 }
 
 export function More({ of, noun }) {

@@ -12,7 +12,7 @@ const WEAKEST_FIRST = ["consistent_prefix", "stale", "session", "linearizable"];
 const OFF = {
   artifacts: ["This company has no artifacts", "artifacts: true"],
   artifact_data: ["This company has no shared tables", "artifacts: true"],
-  tracker: ["This company has no tracker", "project: ENG"],
+  tracker: ["This company has no board", "project: ENG"],
   pages: ["This company has no pages", "space: handbook"],
 };
 

@@ -4,10 +4,22 @@ import { html } from "../../lib.js";
 import { href } from "../../router.js";
 import { useTitle } from "../../titles.js";
 
+const NAMES = new Map([["pages", "A page"], ["a2a", "A colleague's question"], ["event", "A message"]]);
+
 /** Split a conversation's key, such as `tracker:ENG-7`, into its kind and its name. */
 export function placeOf(conversation) {
   const [, kind = "", name = ""] = /^([^:]*):(.*)$/s.exec(conversation ?? "") ?? [];
   return { kind, name, item: kind === "tracker" ? name : null };
+}
+
+/** What stands for a row of /conversations that is a chat. */
+export const chatTitle = ({ title, erased }) => (erased ? "An erased chat" : title || "A chat");
+
+/** The name of any conversation but an item's. */
+export function conversationName(row) {
+  const { kind, name } = placeOf(row.key);
+  if (kind === "chat") return chatTitle(row);
+  return NAMES.get(kind) ?? `${name} on ${kind}`;
 }
 
 /** Renders `otherwise` for a message that belongs to no conversation. */
@@ -19,8 +31,7 @@ export function Subject({ conversation, seat, otherwise = null }) {
     return link(href("work", item), html`<span class="key">${item}</span> <bdi>${title}</bdi>`);
   }
   if (kind === "chat") return link(href("chat", { seat, name }), "A chat");
-  if (kind === "pages") return link(href("pages", name), "A page");
   if (!kind || kind === "event") return otherwise;
-  const text = kind === "a2a" ? "A colleague's question" : html`<bdi>${name}</bdi> on ${kind}`;
-  return link(href("conversations", conversation), text);
+  const to = kind === "pages" ? href("pages", name) : href("conversations", conversation);
+  return link(to, html`<bdi>${conversationName({ key: conversation })}</bdi>`);
 }

@@ -131,11 +131,11 @@ function Tiles({ counts, spend, alarms }) {
     )}
     <${Tile} value=${number(mailOf(counts))} label="mail" link=${href("overview", { sort: "mail" })}
       onClick=${showSeats} />
-    <${Tile} value=${number(counts.dead)} label="dead letters" link="#/dead-letters"
+    <${Tile} value=${number(counts.dead)} label="failed messages" link="#/dead-letters"
       tone=${counts.dead ? "bad" : ""} />
     <${Tile} value=${number(alarms.length)} label="alarms" link="#/alarms"
       tone=${alarms.length ? "bad" : ""} />
-    <${Tile} value=${priced ? money(spend.cost_usd) : number(tokens)}
+    <${Tile} value=${priced ? money(spend.cost_usd, spend.guessed_rounds > 0) : number(tokens)}
       label=${priced ? "last 24 h" : "tokens, 24 h"} link="#/spend" />
   </div>`;
 }

@@ -15,7 +15,7 @@ const SYSTEM_KEYS = {
   program: "handler.system",
 };
 const BLANK = { values: {}, locked: [] };
-const WEEKDAYS = "0 9 * * MON-FRI";
+export const WEEKDAYS = "0 9 * * MON-FRI";
 const NO_MANAGER = "(none)";
 
 /** The values of a level's `Text` fields with these keys. */
@@ -68,7 +68,7 @@ function Schedules({ form }) {
       ${field("name", "Schedule")}${field("cron", "When (cron)")}
       <${IconButton} icon="trash" label="Remove schedule"
         onClick=${() => set("schedules", schedules.toSpliced(at, 1))} />
-      ${field("text", "Task", 2)}
+      ${field("text", "Message", 2)}
     </div>`;
   }
   return html`${schedules.map(row)}
@@ -81,7 +81,7 @@ const unitOptions = (chart) => [
   ["[]", chart.name],
   ...chart.units.map(({ path }) => [JSON.stringify(path), path.join(" / ")]),
 ];
-const seatOptions = (seats) => seats.map(({ handle, name }) => [handle, name]);
+export const seatOptions = (seats) => seats.map(({ handle, name }) => [handle, name]);
 const isNamed = (seat) => (who) => who === seat.handle || who === seat.name;
 
 function managerOf(chart, seat) {
@@ -255,26 +255,6 @@ export function SeatForm({ chart, seat, onClose }) {
     <button type="button" class="link" onClick=${() => setRemoves(true)}>
       Remove from the company
     </button>
-  <//>`;
-}
-
-/** Adds a schedule to any agent. Its own form edits and removes them. */
-export function ScheduleForm({ chart, onClose }) {
-  const agents = chart.seats.filter(({ kind, form }) => kind === "agent" && !form.locked.includes("schedules"));
-  function edit({ seat: handle, name, cron, text }, _was, now) {
-    const { form } = seatIn(now, { handle, name: handle });
-    const schedules = [...(form.values.schedules ?? []), { name: name.trim(), cron, text }];
-    return { changes: [{ seat: handle, set: { schedules } }] };
-  }
-  // An error of the whole schedule, such as a duplicate, stands below the last field.
-  const fieldOf = (key) => /\b(name|cron)$/.exec(key)?.[1] ?? "text";
-  return html`<${ChangeDialog} title="Add a schedule" chart=${chart} edit=${edit} done="Added"
-    valuesOf=${() => ({ cron: WEEKDAYS })} fieldOf=${fieldOf} onClose=${onClose}>
-    <${PickField} name="seat" label="Agent" options=${seatOptions(agents)} />
-    <${TextField} name="name" label="Name" required />
-    <${TextField} name="cron" label="When (cron)" required
-      hint="Minute, hour, day, month and weekday, in the time zone ${chart.timezone}." />
-    <${TextField} name="text" label="Task" rows=${3} required />
   <//>`;
 }
 

@@ -14,8 +14,8 @@ const WEEKS = [
   { title: "Turns", number: true, cell: (row) => number(row.turns) },
   { title: "Corrections", number: true, cell: (row) => number(row.corrections) },
   { title: "Failed calls", number: true, minor: true, cell: (row) => number(row.failed_calls) },
-  { title: "Per turn", number: true, minor: true, cell: (row) => money(row.usd_per_turn) },
-  { title: "Reflection", number: true, minor: true, cell: (row) => money(row.reflection_usd) },
+  { title: "Per turn", number: true, minor: true, cell: (row) => money(row.usd_per_turn, row.cost_guessed) },
+  { title: "Reflection", number: true, minor: true, cell: (row) => money(row.reflection_usd, row.cost_guessed) },
 ];
 
 function Weeks() {

@@ -19,7 +19,7 @@ const ROLES = [
 ];
 const ACTS = {
   add: "Added",
-  adopt: "Added for a human seat",
+  adopt: "Added for a person of the team",
   join: "Joined by signing in",
   link: "Signed in for the first time",
   set: "Changed",
@@ -67,7 +67,7 @@ function InviteForm({ open, onClose }) {
     <${TextField} label="Login" name="login" required maxlength="63" autocapitalize="off"
       hint="Lower-case letters, digits and hyphens. Others mention them by it." />
     <${SelectField} label="Role" name="role" options=${ROLES}
-      hint="Operators and admins get a seat in the team." />
+      hint="Operators and admins become members of the team." />
     <${TextField} label="E-mail address" name="email" inputmode="email"
       hint="Their first sign-in finds them by it. No mail is sent." />
     ${warning && html`<p class="banner warn" role="status"><${Prose} text=${warning} /></p>`}
@@ -101,7 +101,7 @@ function PersonForm({ person, people, onClose }) {
     initial=${valuesOf(person)} reread=${reread} run=${run} onClose=${onClose}>
     <${SelectField} label="Role" name="role" options=${ROLES} />
     <${PickField} label="Seat" name="seat" options=${[["", "None"], ...seats]}
-      hint="They comment, take work and approve as this seat." />
+      hint="They comment, take work and approve as this member." />
     <${TextField} label="E-mail address" name="email" inputmode="email"
       hint="Their first sign-in finds them by it." />
     <${CheckField} label="May log in" name="active" />

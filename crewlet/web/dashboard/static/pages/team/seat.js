@@ -4,19 +4,26 @@ import { useGet } from "../../api.js";
 import { ActButton, Badge, Empty, Facts, Loaded, Page, Prose, Rows } from "../../components.js";
 import { Avatar, Coverage, Loading, Person, SeatLink, Table, Tabs, Time } from "../../components.js";
 import { CheckField, SelectField, TextField } from "../../components.js";
-import { duration, number } from "../../format.js";
+import { isFleet } from "../../domains.js";
+import { counted, duration, number } from "../../format.js";
 import { inbox } from "../../inbox.js";
 import { html, useState } from "../../lib.js";
 import { coverage, live } from "../../live.js";
+import { nameOf } from "../../roster.js";
 import { href, setQuery } from "../../router.js";
-import { Hold, State, causeOf, labelOf, sentNote } from "../../states.js";
+import { State, labelOf, sentNote } from "../../states.js";
 import { word } from "../../words.js";
-import { Conversation, newName } from "../chat/chat.js";
+import { Erase } from "../activity/erase.js";
+import { newName } from "../chat/chat.js";
+import { Conversation, PREFIX } from "../chat/open-chat.js";
 import { AutomergeField, automergeOf } from "../work/automerge.js";
 import { costOf } from "../parts/bits.js";
+import { conversationName, placeOf } from "../parts/subject.js";
 import { BudgetForm, SeatForm } from "./company-forms.js";
 import { FormButton, modelOf, useCompany } from "./company.js";
 import { DelayedTasks } from "./delayed.js";
+import { HeldBanner } from "./held.js";
+import { WaitingTasks } from "./waits.js";
 import { Fold, Request } from "../inbox/requests.js";
 import { Budgets, Instructions, Items, Memory, Tools, pathOf } from "./seat-tabs.js";
 import { useSeats } from "../work/status.js";
@@ -28,11 +35,8 @@ const TURNS_SHOWN = 15;
 const REPORTS_SHOWN = 20;
 const MAIL_SHOWN = 50;
 
-/** Holds that have a banner with their remedies. */
-const OUTAGES = ["provider", "setup", "budget"];
-
-/** The others here end when their cause does, and `seat.release` refuses them. */
-const NOT_RELEASED = [...OUTAGES, "paused", "unconfirmed", "run", "no handler"];
+/** These holds end when their cause does, or have their own button in the banner. */
+const NOT_RELEASED = ["provider", "setup", "budget", "paused", "unconfirmed", "run", "no handler"];
 
 function Message({ label }) {
   return html`<${TextField} label=${label} name="text" rows=${4} required />`;
@@ -44,20 +48,22 @@ function Move({ seat }) {
   if (!others.length) return null;
   const args = ({ node }) => ({ handle: seat.handle, node });
   return html`<${ActButton} verb="seat.move" args=${args} label="Move"
-    confirm="Move ${seat.handle}" undoable>
-    <p>The seat moves when its running turn has ended. Its mail moves with it.</p>
+    confirm="Move ${seat.name}" undoable>
+    <p>It moves when its running turn has ended. Its messages move with it.</p>
     <${SelectField} label="To node" name="node" options=${others.map(({ id }) => id)} />
   <//>`;
 }
 
-function Pause({ seat: { handle, paused_at } }) {
+/** The banner of a paused agent has the way back. */
+function Pause({ seat: { handle, name, paused_at } }) {
+  const hasBanner = useSeats().get(handle)?.state === "paused";
   if (paused_at) {
-    return html`<${ActButton} verb="seat.resume" args=${{ handle }} label="Resume" primary />`;
+    return !hasBanner && html`<${ActButton} verb="seat.resume" args=${{ handle }} label="Resume" primary />`;
   }
   const args = ({ stop, reason }) => ({ handle, reason, stop_running: Boolean(stop) });
-  return html`<${ActButton} verb="seat.pause" args=${args} label="Pause" confirm="Pause ${handle}"
+  return html`<${ActButton} verb="seat.pause" args=${args} label="Pause" confirm="Pause ${name}"
     undoable>
-    <p>The seat starts no turn, on any node, until it is resumed. Its mail waits.</p>
+    <p>${name} begins no new work until you click Resume, also after a restart. Its messages wait.</p>
     <${TextField} label="Why (optional)" name="reason" maxlength="200" />
     <${CheckField} label="Also stop its running turn" name="stop" />
   <//>`;
@@ -66,12 +72,14 @@ function Pause({ seat: { handle, paused_at } }) {
 function TurnChoice({ handle }) {
   const turns = useGet("/turns", { seat: handle, limit: 200 }).data?.rows ?? [];
   const running = turns.filter((turn) => turn.outcome === "running");
-  const options = running.map((turn) => [turn.id, turn.conversation || turn.id]);
+  const about = ({ conversation: key }) => placeOf(key).item ?? conversationName({ key: key || "event:" });
+  const since = (turn) => new Date(turn.started_at).toLocaleTimeString("en-GB");
+  const options = running.map((turn) => [turn.id, `${about(turn)}, since ${since(turn)}`]);
   return running.length > 1 && html`<${SelectField} label="Turn" name="turn_id" options=${options} />`;
 }
 
 function Acts({ seat, working }) {
-  const { handle } = seat;
+  const { handle, name } = seat;
   const withText = ({ text, ...values }) => ({ handle, text, ...automergeOf(values) });
   const toTurn = ({ text, turn_id }) => ({ handle, text, turn_id });
   const release = (reason) =>
@@ -80,23 +88,23 @@ function Acts({ seat, working }) {
   return html`${seat.holds.filter((hold) => !NOT_RELEASED.includes(hold)).map(release)}
     <${Pause} seat=${seat} />
     <${ActButton} verb="seat.hold" args=${({ reason }) => ({ handle, reason })} label="Hold"
-      confirm="Hold ${handle}" undoable form=${{ initial: { reason: "operator" } }}>
-      <p>The seat starts no turn until the hold is released, or the seat leaves its node.</p>
+      confirm="Hold ${name}" undoable form=${{ initial: { reason: "operator" } }}>
+      <p>Like Pause, but a restart ends it, and each reason is released by itself. For a plain break, use Pause.</p>
       <${TextField} label="Reason" name="reason" required maxlength="60" />
     <//>
     <${Move} seat=${seat} />
-    <${ActButton} verb="seat.tell" args=${toTurn} label="Tell" confirm="Tell ${handle}">
+    <${ActButton} verb="seat.tell" args=${toTurn} label="Tell" confirm="Tell ${name}">
       <p>
         ${working
-          ? "The running turn reads your note at its next round."
-          : "A note goes to a running turn, and this seat has none now. A task starts one."}
+          ? `${name} reads your note in the middle of its current work.`
+          : `A note is for work that is under way, and ${name} has none now. Send a message to start some.`}
       </p>
       <${TurnChoice} handle=${handle} />
       <${Message} label="Note" />
     <//>
-    <${ActButton} verb="send" args=${withText} label="Send a task" confirm="New task for ${handle}"
-      done=${() => sentNote(`The task is in the inbox of ${handle}`, [handle])}>
-      <${Message} label="Task" /><${AutomergeField} />
+    <${ActButton} verb="send" args=${withText} label="Send a message" confirm="New message to ${name}"
+      done=${() => sentNote(`${name} has the message`, [handle])}>
+      <${Message} label="Message" /><${AutomergeField} />
     <//>`;
 }
 
@@ -112,24 +120,20 @@ function Requests({ handle }) {
   return rows.length > 0 && html`<${Rows} label="Waiting for a person">${rows.map(line)}<//>`;
 }
 
-function Why({ handle }) {
+/** The node's own words, as `crewlet why` prints them. */
+function Reasons({ handle }) {
   const reason = ({ code, text }) =>
     html`<li class="reason"><span><${Badge}>${labelOf(code)}<//></span><${Prose} text=${text} /></li>`;
-  const reasons = html`<${Loaded} of=${useGet(pathOf(handle, "/why"), null, REFRESH)}>
+  return html`<${Loaded} of=${useGet(pathOf(handle, "/why"), null, REFRESH)}>
     ${({ rows }) => html`<ul class="plain">${rows.map(reason)}</ul>`}
   <//>`;
-  const hasRequests = useRequests(handle).length > 0;
-  const hasBanner = OUTAGES.includes(useSeats().get(handle)?.state) || hasRequests;
-  return html`<div class="links why">
-    ${hasBanner ? html`<${Fold} class="details" head="All reasons">${reasons}<//>` : reasons}
-  </div>`;
 }
 
-function Outage({ handle }) {
-  const seat = useSeats().get(handle);
-  if (!OUTAGES.includes(seat?.state)) return null;
-  return html`<div class="banner warn request" role="status">
-    <b>${causeOf(seat.state)}, so messages wait</b><${Hold} seat=${seat} />
+function Why({ handle }) {
+  return html`<div class="links why">
+    <${Fold} class="details" head="Technical details">
+      <${Reasons} handle=${handle} /><a href=${href("events", { seat: handle })}>All events</a>
+    <//>
   </div>`;
 }
 
@@ -139,33 +143,31 @@ function Turns({ handle }) {
   return html`<${Loaded} of=${useGet("/turns", { seat: handle, limit: TURNS_SHOWN }, REFRESH)}>
     ${(page) => html`${partial(page)}
       <${TurnLines} turns=${page.rows} unnamed />
-      ${!page.rows.length && html`<${Empty}>No turn of this seat is recorded.<//>`}
+      ${!page.rows.length && html`<${Empty}>It has not worked yet.<//>`}
       <div class="actions">
-        <a class="button" href=${href("activity", { seat: handle })}>All turns</a>
-        <a class="button" href=${href("events", { seat: handle })}>All events</a>
+        <a class="button" href=${href("activity", { seat: handle })}>All its activity</a>
       </div>`}
   <//>`;
 }
 
 const MAIL_COLUMNS = [
   { title: "Waits", cell: (mail) => duration(mail.waits_s), class: "nowrap" },
-  { title: "From", cell: (mail) => mail.sender || mail.source },
-  { title: "Type", cell: (mail) => word("event", mail.type), minor: true },
+  { title: "From", cell: (mail) => nameOf(mail.sender || mail.source) },
+  { title: "Kind", cell: (mail) => word("event", mail.type), minor: true },
   { title: "Text", cell: (mail) => mail.text || mail.summary },
-  { title: "Delivered", cell: (mail) => (mail.handed_out ? "yes" : "not yet") },
 ];
 
 function Mail({ handle }) {
   return html`<${Loaded} of=${useGet(pathOf(handle, "/inbox"), { most: MAIL_SHOWN }, REFRESH)}>
-    ${({ rows }) => html`<${Table} label="Mail" columns=${MAIL_COLUMNS} rows=${rows}
-        empty="The inbox is empty." />
+    ${({ rows }) => html`<${Table} label="Waiting messages" columns=${MAIL_COLUMNS} rows=${rows}
+        empty="No message waits for it." />
       ${rows.length === MAIL_SHOWN && html`<p class="muted">These are the oldest messages.</p>`}`}
   <//>`;
 }
 
 const ASK_COLUMNS = [
-  { title: "Asker", cell: (ask) => html`<${SeatLink} handle=${ask.asker} />` },
-  { title: "Asked", cell: (ask) => html`<${SeatLink} handle=${ask.target} />` },
+  { title: "Question from", cell: (ask) => html`<${SeatLink} handle=${ask.asker} />` },
+  { title: "To", cell: (ask) => html`<${SeatLink} handle=${ask.target} />` },
   { title: "State", cell: (ask) => html`<${Badge}>${ask.state}<//>` },
   { title: "Reason", cell: (ask) => ask.reason },
   { title: "Quiet for", cell: (ask) => duration(ask.quiet_s), number: true },
@@ -174,18 +176,16 @@ const ASK_COLUMNS = [
 function Asks({ handle }) {
   const own = (rows) => rows.filter((ask) => [ask.asker, ask.target].includes(handle)).reverse();
   return html`<${Loaded} of=${useGet("/asks", { all: true }, REFRESH)}>
-    ${({ rows }) => html`<${Table} label="Asks" columns=${ASK_COLUMNS} rows=${own(rows)}
-      empty="This seat has not asked a colleague, or been asked, in the last seven days." />`}
+    ${({ rows }) => html`<${Table} label="Questions to and from colleagues" columns=${ASK_COLUMNS} rows=${own(rows)}
+      empty="It has not asked a colleague, or been asked, in the last seven days." />`}
   <//>`;
 }
-
-const costOfUsage = (row) => costOf({ ...row, unpriced_rounds: row.unpriced_requests });
 
 const spendColumns = (title) => [
   { title, cell: (row) => row.key },
   { title: "Requests", cell: (row) => number(row.requests), number: true },
   { title: "Tokens", cell: (row) => number(row.tokens), number: true },
-  { title: "Cost", cell: (row) => costOfUsage(row) ?? "–", number: true },
+  { title: "Cost", cell: (row) => costOf(row) ?? "–", number: true },
 ];
 
 function Spend({ handle }) {
@@ -193,7 +193,7 @@ function Spend({ handle }) {
     <${Facts} items=${[
       ["Since", since],
       ["Tokens", number(total.tokens)],
-      ["Cost", costOfUsage(total)],
+      ["Cost", costOf(total)],
     ]} />
     <${Table} label="Spend by model" columns=${spendColumns("Model")} rows=${rows} />
     <${Table} label="Spend by day" columns=${spendColumns(`Day (${timezone})`)}
@@ -206,18 +206,16 @@ function Spend({ handle }) {
 
 function Summary({ handle, seat }) {
   const now = live.use()?.seats.get(handle);
-  const dead = html`<a href=${href("dead-letters", { seat: handle })}>${number(now?.dead)}</a>`;
+  const dead = html`<a href=${href("dead-letters", { seat: handle })}>${counted(now?.dead, "message")}</a>`;
+  const open = seat.waiting == null ? null : seat.waiting + seat.in_flight;
   return html`<div class="links summary">
     <${Facts} items=${[
       ["State", now ? html`<${State} state=${now.state} />` : seat.state],
       ["Since", now?.since && html`<${Time} at=${now.since} ago />`],
-      ["Node", seat.owner && html`<a href="#/fleet">${seat.owner}</a>`],
-      ["Mail waiting", number(seat.waiting)],
-      ["In flight", number(seat.in_flight)],
-      ["Dead letters", now?.dead ? dead : number(now?.dead)],
-      ["Last turn", seat.last_turn && html`<${Time} at=${seat.last_turn} ago />`],
-      ["Paused by", seat.paused_by],
-      ["Reason", seat.pause_reason || null],
+      ["Node", isFleet.use() && seat.owner ? html`<a href="#/fleet">${seat.owner}</a>` : null],
+      ["Messages", open == null ? null : `${number(open)} open`],
+      ["Failed", now?.dead ? dead : null],
+      ["Last worked", seat.last_turn && html`<${Time} at=${seat.last_turn} ago />`],
     ]} />
   </div>`;
 }
@@ -225,20 +223,23 @@ function Summary({ handle, seat }) {
 function Chat({ handle, member, query }) {
   const [fresh] = useState(() => newName(handle));
   const name = query.name || fresh;
-  return html`<a class="small" href=${href("chat", { seat: handle })}>Earlier chats</a>
+  return html`<div class="actions">
+      <a class="small grow" href=${href("chat", { seat: handle })}>Earlier chats</a>
+      ${query.name && html`<${Erase} conversation=${PREFIX + name} seats=${[handle]} />`}
+    </div>
     <${Conversation} key=${name} agent=${member ?? { handle }} name=${name}
       isNew=${!query.name} onSent=${(sent) => setQuery({ name: sent })} />`;
 }
 
 const TABS = {
-  turns: ["Work", Requests, Items, DelayedTasks, Turns],
+  turns: ["Work", Requests, Items, WaitingTasks, DelayedTasks, Turns],
   chat: ["Chat", Chat],
   instructions: ["Instructions", Instructions],
   tools: ["Tools", Tools],
-  memory: ["Memory", Memory],
+  memory: ["Lessons", Memory],
   spend: ["Spend", Budgets, Spend],
-  mail: ["Mail", Mail],
-  asks: ["Asks", Asks],
+  mail: ["Waiting messages", Mail],
+  asks: ["Colleagues", Asks],
 };
 const LABELS = Object.fromEntries(Object.entries(TABS).map(([tab, [label]]) => [tab, label]));
 
@@ -250,7 +251,7 @@ function Role({ member, chart }) {
   const rest = more > 0 && html` and <a href=${href("team", { tab: "lines" })}>${more} more</a>`;
   return html`<div>
     <${Facts} items=${[
-      ["Handle", member.handle],
+      ["Mention as", `@${member.handle}`],
       [member.kind === "agent" ? "Model" : "Kind", modelOf(member, chart)],
       ["Unit", member.unit.join(" / ") || null],
       ["Reports to", people(member.reports_to) || null],
@@ -283,7 +284,7 @@ function Agent(props) {
   return html`<${Page} title=${seat?.name ?? member?.name ?? handle} about=${seat?.goal}
     lead=${html`<${Avatar} name=${handle} size="lg" />`} actions=${actions}
     coverage=${isWhole ? null : answered}>
-    <${Outage} handle=${handle} />
+    <${HeldBanner} handle=${handle} />
     <${Loaded} of=${shown}>
       ${() => html`<div class="seat-page">
         <div class="stack">

@@ -9,6 +9,7 @@ import { html, useMemo } from "../../lib.js";
 import { nameOf, roster } from "../../roster.js";
 import { href } from "../../router.js";
 import { Share, costOf, pick, subjectHref } from "../parts/bits.js";
+import { Subject } from "../parts/subject.js";
 import { BudgetForm } from "./company-forms.js";
 import { FormButton, useCompany } from "./company.js";
 
@@ -24,15 +25,14 @@ const PERIODS = [
 ];
 const MEASURES = { cost_usd: "USD", tokens: "Tokens", turns: "Turns" };
 
-const cost = (row) => costOf({ ...row, unpriced_rounds: row.unpriced_requests }) ?? "–";
+const cost = (row) => costOf(row) ?? "–";
 const figure = (title, cell, minor = false) => ({ title, cell, minor, number: true, width: "6rem" });
 const TURNS = figure("Turns", (row) => number(row.turns), true);
 const REQUESTS = figure("Requests", (row) => number(row.requests), true);
-const SPENT = [figure("Tokens", (row) => number(row.tokens)), figure("Cost", cost)];
+const SPENT = [figure("Tokens", (row) => number(row.tokens)), { ...figure("Cost", cost), width: "9rem" }];
 
 function itemLink(key) {
-  const link = subjectHref(key);
-  return link ? html`<a href=${link}>${key.split(" ")[1]}</a>` : key;
+  return subjectHref(key) ? html`<${Subject} conversation=${key.replace(" ", ":")} />` : key;
 }
 
 /** For each tab: its title, its figures, and how a key is shown. `count` replaces the measure. */
@@ -93,9 +93,16 @@ function Totals({ usage }) {
     ["Cost", cost(total), total.unpriced_requests > 0 && `without ${unpriced} of unknown price`],
     ["Turns", number(total.turns), `${duration(total.turn_seconds)} of work`],
     ["Tokens", number(total.tokens), cached > 0 && `${cached} % of the input was cached`],
-    ["Requests", number(total.requests)],
+    ["Requests to models", number(total.requests)],
   ];
-  return html`<${Stats} items=${stats} /><${Days} usage=${usage} />`;
+  return html`<${Stats} items=${stats} />
+    ${total.guessed_requests > 0 &&
+    html`<p class="banner" role="status">
+      The cost is a guess: the model's price was not known for ${counted(total.guessed_requests, "request")},
+      so a high one was counted, also against budgets. Your provider's bill may differ. Under Model, below,
+      you see which one needs a <code>price</code> in the company file.
+    </p>`}
+    <${Days} usage=${usage} />`;
 }
 
 function Group({ by, usage }) {
@@ -170,9 +177,8 @@ function Budgets({ seat }) {
   const edit = { title: "Change", cell: (budget) => editButton(chart, budget) };
   const columns = chart?.editable ? [...BUDGET_COLUMNS, edit] : BUDGET_COLUMNS;
   const budgets = useGet("/budgets", seat ? { handle: seat } : {}, { every: EVERY_S });
-  const none = html`<${Empty} title="No budget limits the spend">
-    <code>budget: {day: 50 USD}</code> in the company file sets one.
-  <//>`;
+  const set = html`<${FormButton} form=${BudgetForm} chart=${chart} label="Set a budget" />`;
+  const none = html`<${Empty} title="No budget limits the spend" actions=${set} />`;
   const table = ({ rows }) =>
     html`<${Table} label="Budgets" columns=${columns} rows=${rows} empty=${none} />`;
   return html`<${Card} title=${seat ? `Budgets of ${nameOf(seat)}` : "Budgets"}>
@@ -201,7 +207,7 @@ export default function Spend({ query }) {
     <//>
     ${usage.data?.current === false &&
     html`<p class="banner warn" role="status">
-      The latest figures may be missing, because the broker does not answer.
+      The latest figures may be missing, because their storage does not answer.
     </p>`}
     <${Loaded} of=${usage}>${(data) => html`<${Totals} usage=${data} />`}<//>
     <${Budgets} seat=${agents.includes(query.seat) ? query.seat : ""} />

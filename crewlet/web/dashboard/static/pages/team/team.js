@@ -9,6 +9,7 @@ import { inbox } from "../../inbox.js";
 import { groupBy, html, useState } from "../../lib.js";
 import { href } from "../../router.js";
 import { State } from "../../states.js";
+import { costOf } from "../parts/bits.js";
 import { CompanyForm, HireForm, UnitForm } from "./company-forms.js";
 import { ChangeDialog, Download, FormButton, modelOf, useCompany } from "./company.js";
 import { leftOf } from "./seat-tabs.js";
@@ -55,14 +56,14 @@ function useActivity(chart) {
       items.find(({ key }) => turn?.conversation === `tracker:${key}`) ??
       items.find((one) => one.assignee === handle && one.state === "doing");
     const task = item?.title ?? (turn?.conversation.startsWith("chat:") ? "In a chat" : "");
-    const spent = spend && (spend.find(({ key }) => key === handle)?.cost_usd ?? 0);
+    const spent = spend && (costOf(spend.find(({ key }) => key === handle)) ?? money(0));
     return { state, task, spent, budget: budgets.get(`seat ${handle}`)?.[0] };
   }
   return { activity, failed: [spending, limits, recent, open].find(({ error }) => error) };
 }
 
 function Spent({ spent, budget }) {
-  return html`<p class="muted small">${money(spent)} today</p>
+  return html`<p class="muted small">${spent ? `Today: ${spent}` : "–"}</p>
     ${budget &&
     html`<p class="muted small">${leftOf(budget)}</p>
       <${Meter} used=${budget.spent} limit=${budget.limit} />`}`;
@@ -107,7 +108,7 @@ function Unit({ unit, chart, members, inner, activity }) {
     </div>`}
     ${seats.length > shown &&
     html`<button type="button" class="link" onClick=${() => setShown(shown + SHOWN)}>
-      Show more of ${counted(seats.length, "seat")}
+      Show more of ${counted(seats.length, "member")}
     </button>`}
     ${inner.get(key)?.map((one) => html`<${Unit} key=${one.path.at(-1)} unit=${one} ...${shared} />`)}
   </section>`;
