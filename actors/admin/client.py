@@ -15,9 +15,9 @@ from msgspec import UNSET
 
 from actors.admin import protocol as frames
 from actors.admin import unix_socket as peer
+from actors.admin.other_protocol import with_remedy
 from actors.admin.protocol import End, Failure
 from actors.admin.unix_socket import owner_of, socket_candidates
-from actors.admin.upgrade import explained
 from actors.syscalls import can_poll
 
 CONNECT_S: Final = 5.0
@@ -213,7 +213,7 @@ def checked_rows(pid: int, lines: Iterator[bytes]) -> Generator[bytes, None, End
         except ValueError as error:
             raise NoAnswer(str(error)) from None
         if frame.error is not UNSET:
-            raise CallFailed(explained(frame.error, pid))
+            raise CallFailed(with_remedy(frame.error, pid))
         if frame.end is not UNSET:
             return frame.end
         if frame.row is not UNSET:

@@ -19,6 +19,7 @@ from typing import Any, Final
 
 from msgspec import structs
 
+from actors.admin.other_protocol import refusal_of_client
 from actors.admin.protocol import (
     LEAVE,
     AnyVerb,
@@ -33,7 +34,6 @@ from actors.admin.protocol import (
     error_line,
     row_line,
 )
-from actors.admin.upgrade import refusal_of_client
 from actors.forks import drop_at_fork
 from actors.protocol_version import PROTOCOL
 

@@ -15,7 +15,6 @@ from actors.fleet.messages import Moved, MoveSeat
 from actors.fleet.spec import FleetSpec, Placeable, member_of
 from actors.machines.lease_cache import LeaseCache, LeaseStatus
 from actors.machines.placement import Board, Member, Moves, Place, decide, why_not
-from actors.machines.protocol import describe_conflict
 
 STAND_BACK_S_A_SEAT: Final = 0.02
 """Extra wait for each free seat: nodes need time to acquire their share of a thousand seats."""
@@ -41,22 +40,7 @@ class PlacementView:
         self._view = view
         self._free_since: dict[str, float] = {}
         self._failure = ""
-        self._conflict = ""
         self.changes_at = float("inf")
-
-    def protocol_conflict(self, now: float) -> str:
-        """Why an older node keeps this one from acquiring seats, or "". Logs each change of it."""
-        node = self._spec.node
-        protocol = self._spec.protocol
-        older = self._view.older_peers(node, protocol, now)
-        conflict = describe_conflict(older, protocol) if older else ""
-        if conflict != self._conflict:
-            self._conflict = conflict
-            if conflict:
-                log.error("claims_suspended", node=node, reason=conflict)
-            else:
-                log.info("claims_resumed", node=node)
-        return conflict
 
     def board(
         self, placeables: Sequence[Placeable], own: Member, working: Collection[str], now: float
@@ -167,8 +151,6 @@ class PlacementView:
             return f"{wanted.handle} is not worked here, but on {holder or 'no node'}"
         if wanted.handle not in working:
             return f"{wanted.handle} is not worked here yet: try again in a moment"
-        if conflict := self.protocol_conflict(now):
-            return f"{mine} moves no seat: its {conflict}"
         live = view.live(now)
         target = next((lease for lease in live if lease.node == wanted.to), None)
         if target is None:

@@ -51,8 +51,7 @@ class FleetSpec(Struct, frozen=True, kw_only=True):
       seal belongs to a predecessor that is certainly dead.
     - `settle_s` is how long a joining node waits before it acquires free seats.
     - `shed_limit` is the most seats that the node releases for balance between two sweeps.
-    - `protocol` is the node's protocol version. It acquires nothing while a node with a lower one
-      is alive.
+    - `protocol` is the node's protocol version, which it states in its lease row.
     - `cache` is an empty lease cache for the rebalancer to fill, if the caller wants to read the
       rows. Only the rebalancer may write to it, because it reacts only to rows that are new to the
       cache.

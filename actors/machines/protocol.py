@@ -1,7 +1,7 @@
-"""The protocol that a node speaks, and what a node does about peers that speak a lower one.
+"""Decides whether a node may start: no node of a lower protocol may be alive.
 
-Nodes of different protocols cannot share a fleet. The newer node yields, because only its code
-knows the difference: it refuses to start, or acquires no seats if it is already running.
+Nodes of different protocols cannot share a fleet. The newer node checks that at its start. An older
+node that starts later refuses the migrated data.
 """
 
 from collections.abc import Iterable, Sequence
@@ -10,7 +10,6 @@ from typing import Final
 from msgspec import Struct
 
 from actors.fleet.lease import NODE, Lease
-from actors.machines.placement import Moves
 from actors.machines.timing import patience_s
 
 FIRST_PROTOCOL: Final = 1
@@ -35,16 +34,6 @@ def older_nodes(rows: Iterable[Lease], protocol: int) -> list[Lease]:
     """The unreleased node rows whose protocol is lower than `protocol`."""
     sessions = (row for row in rows if row.resource.startswith(NODE) and not row.released)
     return [row for row in sessions if protocol_of(row) < protocol]
-
-
-def without_claims(moves: Moves) -> Moves:
-    """Reduce placement's `moves` to those that a node may make while an older node is alive.
-
-    The node acquires no seat. It also releases none for balance, because the other nodes of its
-    protocol would not acquire that seat either.
-    """
-    required = tuple(move for move in moves.give_up if move.reason != "balance")
-    return Moves(give_up=required, unplaceable=moves.unplaceable)
 
 
 def describe_conflict(older: Sequence[Lease], protocol: int) -> str:

@@ -12,7 +12,6 @@ _REFERENCE: Final = re.compile(r"\$(?:\$|\{([^}]*)(\}?))")
 """`$$` or `${NAME}`. Group 1 is the name. Group 2 is the closing brace, or '' if it is missing."""
 _NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 
-VARIABLE: Final = "the environment variable"
 """The first words of each message about a variable's value."""
 
 APP_REFERENCE: Final = re.compile(r"\$\{github_apps\.([^}]*)\}")
@@ -23,7 +22,11 @@ class Missing(Exception):
     """A reference cannot be expanded. The exception's text is the message for the user."""
 
 
-class Unset(Missing):
+class BadVariable(Missing):
+    """The variable has no usable value in this process's environment."""
+
+
+class Unset(BadVariable):
     """A variable is not set."""
 
 
@@ -74,9 +77,11 @@ def _value(match: re.Match[str], env: Mapping[str, str], secret: bool) -> str:
         )
     value = env.get(name)
     if value is None:
-        raise Unset(f"{VARIABLE} {name} is not set")
+        raise Unset(f"the environment variable {name} is not set")
     if secret and not value:
-        raise Missing(f"{VARIABLE} {name} is set but empty; a secret can't be empty")
+        raise BadVariable(
+            f"the environment variable {name} is set but empty; a secret can't be empty"
+        )
     if any("\ud800" <= character <= "\udfff" for character in value):
-        raise Missing(f"{VARIABLE} {name} is not valid UTF-8")
+        raise BadVariable(f"the environment variable {name} is not valid UTF-8")
     return value

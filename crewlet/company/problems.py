@@ -6,7 +6,7 @@ import unicodedata
 from collections.abc import Iterable, Sequence
 from typing import Final, Literal
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from crewlet.errors import ConfigError
 
@@ -43,6 +43,10 @@ class Problem(Struct, frozen=True, kw_only=True):
         return ": ".join(part for part in (where, label, self.path, self.message) if part)
 
 
+class VariableProblem(Problem, frozen=True, kw_only=True):
+    """An error that depends on the environment of the process that has read the file."""
+
+
 class FileRefused(ConfigError):
     """A file was refused as a whole. The text lists one problem per line."""
 
@@ -71,6 +75,11 @@ class Report:
     def add(self, location: Location, path: str, message: str) -> None:
         """Record an error."""
         self._errors[self._problem(location, path, message, "error")] = None
+
+    def add_variable(self, location: Location, path: str, message: str) -> None:
+        """Record that an environment variable has no usable value."""
+        problem = self._problem(location, path, message, "error")
+        self._errors[VariableProblem(**structs.asdict(problem))] = None
 
     def add_unless_stored(self, location: Location, path: str, message: str) -> None:
         """Record that a key is missing. A revision opens, and fails only where it needs it."""

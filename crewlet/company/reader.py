@@ -13,6 +13,7 @@ from msgspec import Struct, structs
 from crewlet.company import scalars, typos
 from crewlet.company.environment import (
     APP_REFERENCE,
+    BadVariable,
     Missing,
     Unset,
     expand,
@@ -381,6 +382,9 @@ class SectionReader:
             except Missing as missing:
                 if isinstance(missing, Unset) and self._report.skip_unset:
                     self._report.skipped = True
+                    return None
+                if isinstance(missing, BadVariable):
+                    self._report.add_variable(node.location, path, str(missing))
                     return None
                 fault = str(missing)
             else:

@@ -16,7 +16,7 @@ from actors.fleet.lease import NODE, SEAT, WORKER, Lease
 from actors.fleet.spec import LEAVING, ROLES, facts_of, labels_of, member_of
 from actors.machines.lease_cache import LeaseCache, LeaseStatus
 from actors.machines.placement import Demand, why_not
-from actors.machines.protocol import FIRST_PROTOCOL, describe_conflict, protocol_of
+from actors.machines.protocol import FIRST_PROTOCOL, protocol_of
 from actors.runtime import SeatRuntime
 from crewlet.broker.server.space import disk_usage
 from crewlet.company.reader import is_filter
@@ -64,8 +64,7 @@ class NodeRow(Struct, frozen=True, kw_only=True):
 
     `state` is serving, draining, drained, leaving, silent or gone. `seats` counts its seat leases
     and `running` its turns, if known. `revision` is the revision that it runs; `behind` names one
-    that it refused, and why. A node acquires nothing while a node of a lower `protocol` is alive;
-    `note` says so. `heard_s` is the time since this node saw its session renewed."""
+    that it refused, and why. `heard_s` is the time since this node saw its session renewed."""
 
     id: str
     state: str
@@ -180,18 +179,9 @@ class FleetService:
             revision=int(revision) if revision.isdecimal() else None,
             behind=behind,
             protocol=protocol_of(lease),
-            note=silent_note or self._conflict_of(lease.node, protocol_of(lease)) or behind,
+            note=silent_note or behind,
             heard_s=None if lease.released else heard_s,
         )
-
-    def protocol_conflict(self) -> str:
-        """Explain that this node acquires nothing because of an older node; else empty."""
-        return self._conflict_of(self._core.node_id, self._core.protocol)
-
-    def _conflict_of(self, node: str, protocol: int) -> str:
-        """Say that `node` acquires nothing because a node of an older protocol is alive, or ''."""
-        older = self._cache.older_peers(node, protocol, self._now())
-        return f"{node} claims nothing: its {describe_conflict(older, protocol)}" if older else ""
 
     def _state(self, lease: Lease, seats: int) -> str:
         if lease.released:

@@ -6,6 +6,7 @@ from crewlet.agents.conversation import upgrade as agents
 from crewlet.agents.conversation.transcripts import upgrade as transcripts
 from crewlet.broker.upgrade import Step
 from crewlet.node.features import FEATURE_STEPS
+from crewlet.node.revisions.upgrade import REPLACE_SANDBOX_AUTO
 from crewlet.node.tasks.upgrade import ages, timers
 
 STEPS: Final[tuple[Step, ...]] = (
@@ -13,5 +14,6 @@ STEPS: Final[tuple[Step, ...]] = (
     ages.REMOVE_AGES,
     transcripts.MOVE_LOGS,
     agents.KEEP_OPEN_TURNS,
+    REPLACE_SANDBOX_AUTO,  # before the steps that parse the active revision
     *FEATURE_STEPS,
 )

@@ -1,4 +1,4 @@
-"""The start check and what operators see of an older node, in virtual time."""
+"""The check for older nodes at a start, in virtual time."""
 
 import asyncio
 
@@ -7,7 +7,6 @@ from structlog.testing import capture_logs
 
 from actors.fleet.lease import Lease
 from actors.machines.timing import Timing
-from actors.protocol_version import PROTOCOL
 from actors.system import LoopClock, run_virtual
 from crewlet.broker.coordination.leases import BucketLeases
 from crewlet.broker.coordination.protocol import refuse_older_nodes
@@ -17,7 +16,7 @@ from crewlet.company import NodeIdentity, NodeSettings, parse_company
 from crewlet.coordination import BUCKETS
 from crewlet.errors import NodeRefused
 from crewlet.node import Node
-from tests.node.operated import COMPANY, Operated
+from tests.node.operated import COMPANY
 
 pytestmark = pytest.mark.certifies(283)
 
@@ -105,30 +104,5 @@ def test_a_renewal_just_before_the_release_refuses_the_start():
 
         with pytest.raises(NodeRefused, match=r"dead \(protocol 1\)"):
             await refuse_older_nodes(RenewedFirst(), 2)
-
-    run_virtual(main)
-
-
-def test_why_status_and_node_ls_name_the_older_node_while_it_runs():
-    async def main():
-        broker = MemoryBroker()
-        async with make_node(broker, "new", PROTOCOL + 1) as node:
-            new = Operated(node)
-            async with make_node(broker, "old", PROTOCOL):
-                await asyncio.sleep(10)
-                status = await new.one("status")
-                assert status["protocol"] == PROTOCOL + 1
-                assert status["note"].startswith("new claims nothing")
-                assert f"old (protocol {PROTOCOL})" in status["note"]
-                why = await new.ask("why", handle="dev")
-                assert why[0] == {"code": "older_node", "text": status["note"]}
-                rows = await new.ask("node.ls")
-                assert [(row["id"], row["protocol"], row["note"]) for row in rows] == [
-                    ("new", PROTOCOL + 1, status["note"]),
-                    ("old", PROTOCOL, ""),
-                ]
-            await asyncio.sleep(1)
-            assert (await new.one("status"))["note"] == ""
-            assert (await new.one("why", handle="dev"))["code"] == "idle"
 
     run_virtual(main)

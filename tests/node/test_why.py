@@ -85,7 +85,6 @@ SITUATIONS = (
     facts(full=True),
     seen(mail=states(in_flight=0)),
     seen(stopping=True, connected=False, behind="revision 2: no"),
-    seen(protocol_conflict="n1 claims nothing: stop the older node with `crewlet drain`"),
     seen(owner=None, box=None),
     seen(owner=None, box=None, barred=["n1: it has no label gpu"]),
     seen(owner="n2", box=None),

@@ -4,7 +4,7 @@ from functools import partial
 from unittest import mock
 
 from actors.admin import AdminClient, CallFailed
-from actors.admin.upgrade import OTHER_PROTOCOL
+from actors.admin.other_protocol import OTHER_PROTOCOL
 from actors.protocol_version import PROTOCOL
 from crewlet import Client
 
@@ -39,6 +39,7 @@ def call(data, verb, args=None):
         try:
             return list(_ReleasedClient(data, protocol=protocol).call(verb, args))
         except CallFailed as failed:
-            if failed.failure.code != OTHER_PROTOCOL:
+            is_unknown = "unknown field `protocol`" in failed.failure.message
+            if failed.failure.code != OTHER_PROTOCOL and not is_unknown:
                 raise
     return list(_ReleasedClient(data, protocol=FIRST_STATED - 1).call(verb, args))

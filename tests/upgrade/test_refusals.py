@@ -11,6 +11,7 @@ import pytest
 from actors.protocol_version import PROTOCOL
 from tests.end_to_end.commands import crewlet, nats_server, node_file
 from tests.end_to_end.harness import UP_WITHIN_S, until
+from tests.released.any_node import FIRST_STATED
 from tests.upgrade.deployment import CURRENT, Deployment, role
 from tests.upgrade.formats import FORMATS, LAST_OF_FORMAT_3, cases
 
@@ -108,6 +109,8 @@ def test_on_one_data_folder_each_refusal_names_the_old_process(stored, code_of, 
     company.code = CURRENT
 
     assert f"(pid {pid}); stop it with SIGTERM" in refused_start(company)
+    if stored.protocol < FIRST_STATED:
+        return  # such a node rejects today's requests as malformed
     for command in ("drain", "status"):
         done = crewlet(company.data, command)
         assert done.returncode == 3 and f"SIGTERM (`kill {pid}`)" in done.stderr, done.stderr
@@ -131,7 +134,6 @@ def test_a_killed_older_node_only_delays_the_start(stored, code_of, tmp_path, ur
 
     assert new.texts("end") == ["interrupted"]
     assert "waiting_for_older_lease" in new.log.read_text()
-    assert "claims_suspended" not in new.log.read_text()
 
 
 def settled_state(url):

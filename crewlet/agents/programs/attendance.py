@@ -38,7 +38,7 @@ from crewlet.agents.programs.output import Follower, call_rows
 from crewlet.agents.programs.preset import Preset
 from crewlet.agents.programs.run_folder import Attached
 from crewlet.agents.programs.start import Start
-from crewlet.agents.programs.turn_run import STOPPING, Left, TurnRun
+from crewlet.agents.programs.turn_run import Left, TurnRun
 from crewlet.agents.turn_workspace import spec_of
 from crewlet.agents.workspaces.tree import remove_tree
 from crewlet.company.hosts import Hosts
@@ -196,7 +196,7 @@ class Attendance:
             await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
             if following.done() and not run.leaving.done():
                 return following.result()
-            if run.leaving.result() == STOPPING:
+            if run.is_node_stopping:
                 await self.gateway.finish(FINISH_S)
             raise Left(run.leaving.result())
         finally:

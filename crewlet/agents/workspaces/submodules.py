@@ -23,8 +23,14 @@ from crewlet.errors import SeatBlocked
 MAX_DEPTH: Final = 8
 
 _ERRORS: Final = (GitFailed, Damaged, SeatBlocked, OSError)
-_MOVED: Final = "it was moved to another commit in an earlier turn"
 _UPDATE: Final = "git submodule update --init --recursive"
+
+
+class _Failure(Struct, frozen=True):
+    """Why a submodule is not at its commit. With `is_of_source`, another source may have it."""
+
+    reason: str
+    is_of_source: bool = True
 
 
 class Submodule(Struct, frozen=True):
@@ -66,15 +72,14 @@ async def fill(parent: Tree, private: Path, depth: int = 1) -> AsyncIterator[tup
         if one.tree is None:
             continue
         tree = one.tree
-        reason = await _fill_one(tree, one.commit, parent, private)
-        if reason and (folder := _users_folder(parent, one)):
-            if (folder / ".git").exists() and reason != _MOVED:
-                tree = structs.replace(tree, url=str(folder))
-                reason = await _fill_one(tree, one.commit, parent, private)
-            if reason and reason != _MOVED:
-                reason += f"; a person can run `{_UPDATE}` in {parent.url}"
-        if reason:
-            yield one.path, reason
+        failure = await _fill_one(tree, one.commit, parent, private)
+        folder = _users_folder(parent, one) if failure else None
+        if failure and failure.is_of_source and folder and (folder / ".git").exists():
+            tree = structs.replace(tree, url=str(folder))
+            failure = await _fill_one(tree, one.commit, parent, private)
+        if failure:
+            advice = f"; a person can run `{_UPDATE}` in {parent.url}"
+            yield one.path, failure.reason + (advice if folder and failure.is_of_source else "")
             continue
         try:
             async for failed in fill(tree, private, depth + 1):
@@ -83,14 +88,16 @@ async def fill(parent: Tree, private: Path, depth: int = 1) -> AsyncIterator[tup
             yield one.path, str(error)
 
 
-async def _fill_one(tree: Tree, commit: str, parent: Tree, private: Path) -> str:
-    """Return why the submodule is not at its commit, or ''."""
+async def _fill_one(tree: Tree, commit: str, parent: Tree, private: Path) -> _Failure | None:
+    """Return why the submodule is not at its commit, or None if it is."""
     if parent.one_host and _host(tree.url) != _host(parent.url):
-        return "it is on another host, which `workspace.network` leaves to the turn"
+        return _Failure("it is on another host, which `workspace.network` leaves to the turn")
     try:
-        return "" if await _update(_with_protocols(tree, parent, private), commit) else _MOVED
+        if await _update(_with_protocols(tree, parent, private), commit):
+            return None
     except _ERRORS as error:
-        return str(error)
+        return _Failure(str(error))
+    return _Failure("it was moved to another commit in an earlier turn", is_of_source=False)
 
 
 def _users_folder(parent: Tree, submodule: Submodule) -> Path | None:

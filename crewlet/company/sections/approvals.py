@@ -52,7 +52,7 @@ APPROVAL_KEYS: Final = {
         minimum=0,
         maximum=30 * DAY_S,
         example="3600",
-        about="Seconds after which an item that nothing will move is chased. 0 turns it off.",
+        about="Seconds until the agent of a stalled item is reminded. 0 turns it off.",
     ),
 }
 

@@ -5,10 +5,9 @@ from datetime import datetime
 from typing import Final
 
 import msgspec
-from msgspec import Struct, structs
+from msgspec import Struct
 
 from crewlet.company import Company
-from crewlet.node.revisions.upgrade import upgraded
 
 SHORT: Final = 12
 """The number of digest digits shown to users."""
@@ -58,8 +57,5 @@ def encoded(revision: Revision) -> bytes:
 
 
 def decoded(value: bytes) -> Revision:
-    """Decode a stored revision and upgrade its text. Raises MsgspecError."""
-    stored = msgspec.json.decode(value, type=Revision)
-    if (text := upgraded(stored.source_text)) == stored.source_text:
-        return stored
-    return structs.replace(stored, source_text=text, digest=digest_of(text))
+    """Raises MsgspecError."""
+    return msgspec.json.decode(value, type=Revision)

@@ -3,9 +3,17 @@
 from datetime import UTC, datetime
 
 import pytest
+from msgspec.structs import replace
 
+from actors.system import SystemClock, run_virtual
+from crewlet.broker import StreamSettings
+from crewlet.broker.coordination.store import CONFIG
+from crewlet.broker.memory import MemoryBroker
+from crewlet.broker.upgrade import Upgrade
 from crewlet.company import parse_company
-from crewlet.node.revisions.revision import Revision, decoded, digest_of, encoded
+from crewlet.node.revisions.revision import Revision, digest_of, encoded
+from crewlet.node.revisions.store import Revisions
+from crewlet.node.revisions.upgrade import REPLACE_SANDBOX_AUTO
 
 STORED = """\
 name: Käse
@@ -33,7 +41,18 @@ def test_a_revision_with_sandbox_auto_opens_under_the_default(line_end):
     text = STORED.replace("\n", line_end)
     at = datetime(2026, 1, 1, tzinfo=UTC)
     stored = Revision(number=1, company="Käse", digest="d", by="ada", at=at, source_text=text)
-    revision = decoded(encoded(stored))
+
+    async def migrated():
+        broker = MemoryBroker().client("n")
+        await broker.start()
+        await broker.store.put(CONFIG, "past.1", encoded(stored))
+        await broker.store.put(CONFIG, "past.2", b"damaged")
+        await broker.store.put(CONFIG, "active", encoded(replace(stored, number=3)))
+        await REPLACE_SANDBOX_AUTO.run(Upgrade(broker, SystemClock(), StreamSettings()))
+        return await Revisions(broker.store).get(1), await Revisions(broker.store).get(3)
+
+    revision, active = run_virtual(migrated)
+    assert active == replace(revision, number=3)
 
     company = parse_company(revision.source_text)
     modes = {handle: spec.sandbox for handle, spec in company.workspaces.items()}

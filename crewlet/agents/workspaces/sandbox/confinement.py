@@ -35,7 +35,6 @@ _ISOLATION: Final = (
 _EVERYTHING: Final = ("--ro-bind", "/", "/")
 _SYSTEM: Final = ("bin", "etc", "lib", "lib32", "lib64", "nix", "opt", "sbin", "sys", "usr")
 
-_MISSING: Final = "bwrap is not on the PATH"
 _REMEDIES: Final = {
     "missing": "install bubblewrap",
     "refused": (
@@ -55,7 +54,9 @@ def require(otherwise: str = "") -> None:
     """
     if not (problem := why_unavailable()):
         return
-    fix = _REMEDIES["macos" if syscalls.MACOS else "missing" if problem == _MISSING else "refused"]
+    fix = _REMEDIES[
+        "macos" if syscalls.MACOS else "refused" if shutil.which("bwrap") else "missing"
+    ]
     if otherwise:
         fix += f"; or, to give agents all files and the network of the node's user, {otherwise}"
     raise SeatBlocked(f"the sandbox is required, but {problem}", fix=fix)
@@ -307,7 +308,7 @@ def _packages() -> list[Path]:
 @functools.cache
 def _problem(program: str | None) -> str:
     """Return why there is no sandbox on this machine, or ''. It is tried and logged once."""
-    problem = _MISSING
+    problem = "bwrap is not on the PATH"
     if program is not None:
         probe = seatbelt.probe() if syscalls.MACOS else [program, *_EVERYTHING, *_ISOLATION, "true"]
         error = _error_of(probe)

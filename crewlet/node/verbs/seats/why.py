@@ -70,7 +70,6 @@ async def _facts(node: NodeParts, seat: Seat) -> Facts:
         stopping=node.stopping.is_set(),
         draining=node.stopping.is_set() or node.edge.draining,
         behind=node.current.facts().get(BEHIND, ""),
-        protocol_conflict=node.fleet.protocol_conflict(),
         connected=node.broker.connected,
         trouble=node.trouble(),
         box=next((box for box in boxes if box.box == INBOX), None),

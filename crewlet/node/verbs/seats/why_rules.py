@@ -71,7 +71,6 @@ class Facts(Struct, frozen=True, kw_only=True):
     - `barred` is empty if any node may run the seat. Otherwise it says for each node why not.
     - `draining` is true if this node starts no turns.
     - `behind` says why this node runs an older revision, or is empty.
-    - `protocol_conflict` says that this node acquires no seat because of an older node, or is ''.
     - `running` counts the turns of all seats on this node. With `full`, no further turn can start.
 
     About the seat's inbox:
@@ -101,7 +100,6 @@ class Facts(Struct, frozen=True, kw_only=True):
     stopping: bool = False
     draining: bool = False
     behind: str = ""
-    protocol_conflict: str = ""
     connected: bool = True
     trouble: Trouble | None = None
     box: BoxState | None = None
@@ -171,11 +169,6 @@ def _node(facts: Facts) -> Iterator[Reason]:
             "the broker does not answer; a cluster needs most of its members "
             "(`crewlet node ls`); the seat resumes when the broker is back",
         )
-
-
-def _protocol(facts: Facts) -> Iterator[Reason]:
-    if facts.protocol_conflict:
-        yield Reason("older_node", facts.protocol_conflict)
 
 
 def _revision(facts: Facts) -> Iterator[Reason]:
@@ -482,7 +475,6 @@ def _unreflected(facts: Facts) -> Iterator[Reason]:
 
 RULES: Final[tuple[Rule, ...]] = (
     _node,
-    _protocol,
     _revision,
     _owner,
     _attachment,
