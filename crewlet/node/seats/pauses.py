@@ -57,7 +57,8 @@ class SeatHolds:
 class Pause(Struct, frozen=True):
     """The last pause or resume of a seat: by whom and when.
 
-    `stopped_by` is the user who also stopped the running turn, or empty."""
+    `stopped_by` is the user who also stopped the running turn, or empty. `by_seat` and
+    `stopped_by_seat` are those users' own seats, if they have any."""
 
     paused: bool
     by: str
@@ -65,6 +66,7 @@ class Pause(Struct, frozen=True):
     stopped_by: str = ""
     reason: str = ""
     stopped_by_seat: str = ""
+    by_seat: str = ""
 
 
 LATEST: Final = StoreTable(PAUSES, "paused.{handle}", Pause, until="for good", erasure="no_text")
@@ -91,7 +93,8 @@ class Pauses:
         """
 
         def paused(known: Pause | None) -> Pause | None:
-            amended = known if known and known.paused else Pause(True, by, self._clock.now())
+            new = Pause(True, by, self._clock.now(), by_seat=seat)
+            amended = known if known and known.paused else new
             amended = structs.replace(amended, reason=reason or amended.reason)
             if stop_running and not amended.stopped_by:
                 amended = structs.replace(amended, stopped_by=by, stopped_by_seat=seat)

@@ -13,7 +13,7 @@ _KINDS = {
     "wire name": "|".join(re.escape(one) for one in _NAMES if one in _WIRE or not one.isalpha()),
     "key": r"CREWLET_\w+_LOG|(?:tracker|chat|event|operator|pages):\w+|\w+__\w+|item\.\w+",
     "subject": r"crewlet(?:\.\w+)+",
-    "command": r"crewlet [a-z]+",
+    "command": r"crewlet (?!backup)[a-z]+",  # a backup has no button
     "id": r"turn-\w+|[0-9a-f]{8}-[0-9a-f]{4}|[0-9a-f]{16,}|[a-z]+:\d{8,}",
     # The dashboard says agent or person, message, failed message, and item.
     "second name": r"(?i:seats?|mail|mailbox|tasks?|dead letters?|work items?|nodes? answered)",

@@ -105,6 +105,7 @@ async def show(node: NodeParts, args: OfSeat, caller: Caller) -> Rows:
         "running": boxes[INBOX].running if INBOX in boxes else None,
         "holds": boxes[INBOX].holds if INBOX in boxes else (),
         "paused_by": pause.by if pause else None,
+        "paused_by_seat": pause.by_seat if pause else None,
         "paused_at": pause.at if pause else None,
         "pause_reason": pause.reason if pause else None,
         **{name: box_state(box, turn=has_turn) for name, box in boxes.items()},

@@ -13,6 +13,9 @@ export function toolName(name) {
   return name.replace("__", ": ").replaceAll("_", " ");
 }
 
+/** A request for approval is recorded as the tool's name and its arguments. */
+export const callText = (text) => text.replace(/^\w+__\w+/, toolName);
+
 export function capital(text) {
   return text.charAt(0).toUpperCase() + text.slice(1);
 }

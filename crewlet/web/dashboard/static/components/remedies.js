@@ -20,6 +20,15 @@ const PAGES = new Map(
   }),
 );
 
+/** The node's note on a replay names the broker's subject. */
+const DONE = { "dlq.replay": ({ replayed }) => replayed && "The message is sent again" };
+
+/** Leave out the clauses of a sentence of the node that have a command. */
+function withoutCommands(text) {
+  const clauses = text.replaceAll(/ \(`crewlet [^`]+`\)/g, "").split(/(?=; |, or )/);
+  return clauses.filter((one) => !one.includes("`crewlet ")).join("").replace(/^(; |, or )/, "");
+}
+
 /** The name of the key whose dialog is open. */
 const keyToSet = store("");
 const close = () => keyToSet.set("");
@@ -50,16 +59,14 @@ function Remedy({ remedy: { label, verb, args } }) {
   if (verb === "secret.set") return html`<${SetKey} label=${label} name=${args.name} />`;
   const link = PAGES.get(verb)?.(args);
   if (link) return html`<a class="button" href=${link}>${label}</a>`;
+  const done = ([row]) => DONE[verb]?.(row) || `${label}: ${withoutCommands(row?.note ?? "") || "done"}`;
   const asks = verb === "dlq.drop" && { confirm: "Dismiss this message for good?", danger: true };
-  return html`<${ActButton} verb=${verb} args=${args} label=${label} ...${asks} />`;
+  return html`<${ActButton} verb=${verb} args=${args} label=${label} done=${done} ...${asks} />`;
 }
 
-/** The node's advice, for a place with the buttons of its `remedies`. They stand for its commands,
- *  so the clauses with one are left out. */
+/** The node's advice, for a place with the buttons of its `remedies`. They stand for its commands. */
 export function Advice({ text, remedies = [], ...rest }) {
-  const clauses = (text ?? "").replaceAll(/ \(`crewlet [^`]+`\)/g, "").split(/(?=; |, or )/);
-  const plain = clauses.filter((one) => !one.includes("`crewlet ")).join("").replace(/^(; |, or )/, "");
-  const shown = remedies.length ? plain : text;
+  const shown = remedies.length ? withoutCommands(text ?? "") : text;
   return shown && html`<p ...${rest}><${Prose} text=${capital(shown).replace(/\.?$/, ".")} /></p>`;
 }
 

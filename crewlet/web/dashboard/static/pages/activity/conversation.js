@@ -7,7 +7,7 @@ import { html, useEffect, useState } from "../../lib.js";
 import { nameOf } from "../../roster.js";
 import { href } from "../../router.js";
 import { useTitle } from "../../titles.js";
-import { capital, word } from "../../words.js";
+import { callText, capital, word } from "../../words.js";
 import { NoRows, Said, SourceLink, costOf, subjectFact, textOf } from "../parts/bits.js";
 import { coverageOf } from "../parts/paging.js";
 import { conversationName, placeOf } from "../parts/subject.js";
@@ -19,7 +19,7 @@ const REFRESH = { every: 10 };
 const SEATS_SEARCHED = 8;
 const ANSWER_WITHIN_MS = 3_600_000; // a channel is closed after an idle hour
 const HIDDEN = new Set([
-  ...["turn_completed", "sandbox_run_started", "notifications_coalesced"],
+  ...["turn_completed", "agent_turn_stopped", "sandbox_run_started", "notifications_coalesced"],
   ...["agent_phase_started", "agent_phase_completed", "prompt.size"], // the turn's page has them
 ]);
 
@@ -61,7 +61,7 @@ const ENTRIES = new Map([
   ["agent_turn_completed", ended],
   ["agent_turn_started", ({ row }) => seatSays(row, "has started, and no end is recorded")],
   ["a2a_message_sent", ({ row, event }) => seatSays(row, `to ${nameOf(textOf(event.recipient))}`, event.text)],
-  ["sandbox_clarification_requested", ({ row, event }) => seatSays(row, "asks a person", event.question)],
+  ["sandbox_clarification_requested", ({ row, event }) => seatSays(row, "asks a person", callText(textOf(event.question)))],
 ]);
 
 function Entry({ row, event }) {

@@ -88,7 +88,7 @@ function preview(text) {
 
 /** An input begins with lines that place it for the model. */
 function gist(text) {
-  const own = text.slice(0, 4000).replace(/^(Conversation \S+|## .*)$/gm, "");
+  const own = text.slice(0, 4000).replace(/^(Conversation \S+|## .*|(addressed|reason): \S+)$/gm, "");
   return own.replace("Subject: ", "").trim().slice(0, PREVIEW_CHARS);
 }
 

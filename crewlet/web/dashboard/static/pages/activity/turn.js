@@ -19,7 +19,8 @@ const RUNNING_EVERY_S = 3;
 
 const cachedShare = (spend) => Math.floor((100 * spend.cached_tokens) / spend.input_tokens);
 
-function Summary({ turn, traceback }) {
+/** With `hasWaits`, the steps say what the turn waits for. */
+function Summary({ turn, traceback, hasWaits }) {
   const facts = [
     ["Outcome", html`<${Outcome} outcome=${turn.outcome} failed=${turn.failed} />`],
     ["Agent", html`<${Person} handle=${turn.seat} />`],
@@ -29,7 +30,7 @@ function Summary({ turn, traceback }) {
     ["Attempts", number(turn.attempts)],
     turn.tokens > 0 && ["Tokens", number(turn.tokens)],
     ["Cost", costOf(turn.spend)],
-    turn.spend.input_tokens > 0 && ["From the cache", `${cachedShare(turn.spend)} % of the input`],
+    turn.spend.cached_tokens > 0 && ["From the cache", `${cachedShare(turn.spend)} % of the input`],
     ["Started by", wokenBy(turn)],
     turn.conversation &&
       ["Conversation", html`<a href=${href("conversations", turn.conversation)}>The whole conversation</a>`],
@@ -37,7 +38,7 @@ function Summary({ turn, traceback }) {
   ];
   return html`<${Card}>
     <${Facts} items=${facts} />
-    ${turn.reason &&
+    ${turn.reason && !hasWaits &&
     html`<div class="banner ${turn.failed ? "bad" : "warn"}">
       <${turn.failed ? Said : Prose} text=${turn.reason} />
     </div>`}
@@ -62,10 +63,13 @@ function useProgress({ id, seat, outcome }) {
   return useGet(path || null, query, { every: RUNNING_EVERY_S }).data?.rows[0].progress;
 }
 
+const waitingOf = ({ summary, input }) => (summary.outcome === "suspend" ? input.filter((one) => one.task_id) : []);
+
 /** The steps of the turn's tasks. Their values may hold secrets, so the node shows none. */
-function Steps({ turn: { steps = [], summary, input } }) {
+function Steps({ turn }) {
+  const { steps = [], summary } = turn;
   const progress = useProgress(summary);
-  const waiting = summary.outcome === "suspend" ? input.filter((one) => one.task_id) : [];
+  const waiting = waitingOf(turn);
   const ranIn = ({ turn_id: id }) =>
     id === summary.id ? "This turn" : id && html`<a href=${href("turns", id)}>Another turn</a>`;
   const named = ({ name, kind }) =>
@@ -79,7 +83,7 @@ function Steps({ turn: { steps = [], summary, input } }) {
   if (!steps.length && !progress && !waiting.length) return null;
   return html`<${Card} title="Steps">
     ${steps.length > 0 && html`<${Table} label="Steps" columns=${columns} rows=${steps} />`}
-    ${progress && html`<p class="status info busy" role="status">Now: <bdi>${progress}</bdi></p>`}
+    ${progress && html`<p class="status info busy" role="status"><bdi>Now: ${progress}</bdi></p>`}
     ${waiting.map(({ task_id: id }) => html`<${TaskWaits} key=${id} handle=${summary.seat} id=${id} />`)}
   <//>`;
 }
@@ -109,7 +113,7 @@ function Answer({ turn }) {
 const TABS = { input: "Input", answer: "Answer" };
 
 function Details({ turn, tab }) {
-  return html`<${Summary} turn=${turn.summary} traceback=${turn.traceback} />
+  return html`<${Summary} turn=${turn.summary} traceback=${turn.traceback} hasWaits=${waitingOf(turn).length > 0} />
     ${useOperator() &&
     html`<${Card} title="Transcript"><${Transcript} turn=${turn.summary} whole /><//>`}
     <${TurnLessons} turn=${turn} />

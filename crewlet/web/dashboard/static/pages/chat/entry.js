@@ -3,9 +3,11 @@
 import { Name, Prose } from "../../components.js";
 import { Markdown } from "../../components/markdown.js";
 import { html } from "../../lib.js";
+import { callText, capital } from "../../words.js";
 import { Said } from "../parts/bits.js";
 import { Change, Message, RequestEntry, TurnEntry, Typed, useTurnTexts } from "../parts/thread.js";
 import { TaskWaits } from "../team/waits.js";
+import { Sentence } from "../work/sentence.js";
 import { MakeItem } from "./make-item.js";
 import { WordsSoFar } from "./words-so-far.js";
 
@@ -29,11 +31,14 @@ function Turn({ chat, turn, exchanges, isLatest }) {
   const texts = answered ? textsOf(answered, reading.data) : reading.data;
   const answer = texts?.answer ?? "";
   const action = html`<${MakeItem} chat=${chat} source=${turn.id} exchanges=${exchanges} answer=${answer} />`;
-  const waiting = turn.outcome === "suspend" && exchanges.find(({ id, state }) => id && state === "running");
+  const waits = turn.outcome === "suspend";
+  // Only a task with an id takes a signal. Of any other, the turn says what it waits for.
+  const task = waits && exchanges.find(({ id, state }) => id && state === "running");
   return html`<${TurnEntry} turn=${turn} answer=${answer} texts=${texts} reading=${reading}
       retry=${isLatest && chat.retry} action=${action} />
-    ${waiting &&
-    html`<li class="entry"><span class="pip" /><${TaskWaits} handle=${chat.handle} id=${waiting.id} /></li>`}
+    ${task && html`<li class="entry"><span /><${TaskWaits} handle=${chat.handle} id=${task.id} /></li>`}
+    ${waits && !task && turn.reason &&
+    html`<li class="entry"><span /><p class="muted"><${Sentence} text=${capital(turn.reason)} /></p></li>`}
     <${WordsSoFar} turn=${turn} answer=${answer} />`;
 }
 
@@ -60,9 +65,9 @@ function Settled({ request: { question: { handle, id, since, text: asked }, by, 
   const isCall = id.startsWith("approval-");
   const end = text
     ? html`<${Message} by=${by} at=${at} about=" answered"><${Typed} text=${text} /><//>`
-    : html`<${Change} at=${at}><${Prose} text=${outcome} /><//>`;
+    : html`<${Change} at=${at}><${Sentence} text=${outcome} /><//>`;
   return html`<${Message} by=${handle} at=${since} about=${isCall ? " asked for approval" : " asked"}>
-      <${isCall ? Said : Markdown} text=${asked} />
+      <${isCall ? Said : Markdown} text=${isCall ? callText(asked) : asked} />
     <//>
     ${end}`;
 }

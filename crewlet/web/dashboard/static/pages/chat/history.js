@@ -15,6 +15,8 @@ const NOTHING = { exchanges: [], turns: [], events: [], before: "", complete: tr
 
 export const isOpen = ({ state }) => state === "waiting" || state === "running";
 
+const timeOf = ({ at }) => Date.parse(at);
+
 /** Of two rows with one id, the later counts, in the place of the earlier. */
 const unique = (rows, idOf) => [...new Map(rows.map((row) => [idOf(row), row])).values()];
 
@@ -55,7 +57,7 @@ async function readAll(path, query) {
 /** Add the turns and the requests from the part's first message `until` that time. */
 async function withTurns({ handle, conversation }, part, known, until = null) {
   if (!part.exchanges.length) return part;
-  const period = { since: new Date(Date.parse(part.exchanges[0].at) - SKEW_MS).toISOString(), until };
+  const period = { since: new Date(timeOf(part.exchanges[0]) - SKEW_MS).toISOString(), until };
   const turns = await readAll("/turns", { seat: handle, conversation, ...period });
   // A colleague's turn is in no conversation, but it has the trace of the turn that asked.
   const isRead = ({ id }) => known.turns.some((turn) => turn.id === id && turn.ended_at);
@@ -74,15 +76,18 @@ async function withTurns({ handle, conversation }, part, known, until = null) {
 async function withLatest(chat, known) {
   const placeOf = ({ event_id: id }) => known.exchanges.findIndex((one) => one.event_id === id);
   function isEnough(oldest) {
-    if (isOpen(oldest) || !known.exchanges.length) return !isOpen(oldest);
+    if (isOpen(oldest)) return false;
+    if (!known.exchanges.length || timeOf(oldest) < timeOf(known.exchanges[0])) return true;
     return placeOf(oldest) >= 0 && !known.exchanges.slice(0, placeOf(oldest)).some(isOpen);
   }
   const latest = await withTurns(chat, await readExchanges(chat, "", isEnough), known);
-  const meets = latest.exchanges.length ? placeOf(latest.exchanges[0]) : -1;
-  if (meets < 0) return latest;
-  const hasEarlier = meets > 0 && latest.before;
-  const earlier = hasEarlier ? { ...known, exchanges: known.exchanges.slice(0, meets) } : null;
-  return joined(earlier ?? { ...latest, events: known.events }, latest);
+  const [first] = latest.exchanges;
+  if (!first) return latest;
+  if (placeOf(first) > 0 && latest.before) {
+    return joined({ ...known, exchanges: known.exchanges.slice(0, placeOf(first)) }, latest);
+  }
+  // The requests of colleagues are not read a second time.
+  return joined({ ...latest, events: known.events.filter(({ row }) => timeOf(row) >= timeOf(first)) }, latest);
 }
 
 async function withEarlier(chat, known) {
@@ -94,7 +99,7 @@ async function withEarlier(chat, known) {
 /** Returns what `useLoad` does, with the `record` in place of its data. `news` reads it again.
  *  `more()` reads the earlier part, and `add(exchange)` shows a sent message until it is read. */
 export function useChat(handle, conversation, news) {
-  const state = useRef({ record: NOTHING, sent: [], queue: Promise.resolve(), asked: 0 }).current;
+  const state = useRef({ record: NOTHING, sent: [], queue: Promise.resolve(), asked: 0, anew: false }).current;
   /** @type {State<Attempt>} */
   const [earlier, setEarlier] = useState({});
   const [, setAdded] = useState(null);
@@ -106,10 +111,11 @@ export function useChat(handle, conversation, news) {
   }
   async function load() {
     const [own, began] = [++state.asked, Date.now()];
-    await change((chat, known) => (own === state.asked ? withLatest(chat, known) : known));
+    await change((chat, known) => (own === state.asked ? withLatest(chat, state.anew ? NOTHING : known) : known));
+    if (own !== state.asked) return false;
+    state.anew = false;
     const ids = new Set(state.record.exchanges.map((one) => one.event_id));
-    const isDue = ({ at }) => own === state.asked && Date.parse(at) < began - SKEW_MS;
-    state.sent = state.sent.filter((one) => !ids.has(one.event_id) && !isDue(one));
+    state.sent = state.sent.filter((one) => !ids.has(one.event_id) && timeOf(one) > began - SKEW_MS);
     return true;
   }
   const latest = useLoad(conversation, load, { every: EVERY_S, variant: news });
@@ -118,7 +124,7 @@ export function useChat(handle, conversation, news) {
     change(withEarlier).then(() => setEarlier({}), (error) => setEarlier({ error }));
   }
   function reload() {
-    change(() => NOTHING);
+    state.anew = !state.record.complete;
     latest.reload();
   }
   function add(message) {

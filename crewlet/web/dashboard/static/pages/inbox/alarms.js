@@ -1,13 +1,14 @@
 // What is wrong now, and the way out of each.
 
 import { useGet, useOperator } from "../../api.js";
-import { Advice, Empty, Icon, Loaded, Page, Person, Prose, Remedies, Rows, Time } from "../../components.js";
+import { Advice, Empty, Icon, Loaded, Page, Person, Remedies, Rows, Time } from "../../components.js";
 import { isFleet } from "../../domains.js";
 import { number } from "../../format.js";
 import { html } from "../../lib.js";
 import { coverage } from "../../live.js";
 import { href } from "../../router.js";
 import { capital, word } from "../../words.js";
+import { Sentence } from "../work/sentence.js";
 
 export function Alarm({ alarm: { code, since, seat, node, count, text, fix, remedies } }) {
   const [isOperator, hasOthers] = [useOperator(), isFleet.use()];
@@ -21,7 +22,7 @@ export function Alarm({ alarm: { code, since, seat, node, count, text, fix, reme
         <span><b>${capital(word("alarm", code))}</b>${where && [" · ", where]}</span>
         <${Time} at=${since} ago />
       </p>
-      <p><${Prose} text=${capital(text)} /></p>
+      <p><${Sentence} text=${capital(text)} /></p>
       <${Advice} class="muted" text=${fix} remedies=${remedies} />
       <${Remedies} of=${remedies}>
         ${code === "dead_letters" && count > 1 && isOperator &&

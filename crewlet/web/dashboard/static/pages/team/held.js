@@ -10,7 +10,8 @@ const REFRESH = { every: 5 };
 
 function Paused({ handle }) {
   const row = useGet(`/seats/${encodeURIComponent(handle)}`, null, REFRESH).data?.rows[0];
-  const who = row?.paused_by ? `${nameOf(row.paused_by)} has paused ${nameOf(handle)}` : `${nameOf(handle)} is paused`;
+  const by = row?.paused_by_seat || row?.paused_by;
+  const who = by ? `${nameOf(by)} has paused ${nameOf(handle)}` : `${nameOf(handle)} is paused`;
   return html`<b>${who}, so messages wait</b>
     ${row?.pause_reason && html`<p dir="auto">Reason: ${row.pause_reason}</p>`}`;
 }

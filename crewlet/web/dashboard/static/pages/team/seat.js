@@ -62,7 +62,7 @@ function Pause({ seat: { handle, name, paused_at } }) {
   }
   const args = ({ stop, reason }) => ({ handle, reason, stop_running: Boolean(stop) });
   return html`<${ActButton} verb="seat.pause" args=${args} label="Pause" confirm="Pause ${name}"
-    undoable>
+    undoable done=${() => `${name} is paused`}>
     <p>${name} begins no new work until you click Resume, also after a restart. Its messages wait.</p>
     <${TextField} label="Why (optional)" name="reason" maxlength="200" />
     <${CheckField} label="Also stop its running turn" name="stop" />
@@ -88,7 +88,8 @@ function Acts({ seat, working }) {
   return html`${seat.holds.filter((hold) => !NOT_RELEASED.includes(hold)).map(release)}
     <${Pause} seat=${seat} />
     <${ActButton} verb="seat.hold" args=${({ reason }) => ({ handle, reason })} label="Hold"
-      confirm="Hold ${name}" undoable form=${{ initial: { reason: "operator" } }}>
+      confirm="Hold ${name}" undoable done=${() => `${name} is held`}
+      form=${{ initial: { reason: "operator" } }}>
       <p>Like Pause, but a restart ends it, and each reason is released by itself. For a plain break, use Pause.</p>
       <${TextField} label="Reason" name="reason" required maxlength="60" />
     <//>
@@ -207,13 +208,15 @@ function Spend({ handle }) {
 function Summary({ handle, seat }) {
   const now = live.use()?.seats.get(handle);
   const dead = html`<a href=${href("dead-letters", { seat: handle })}>${counted(now?.dead, "message")}</a>`;
+  // As on the page Team: an agent whose request is open has no turn, but is not idle.
+  const isAsking = useRequests(handle).length > 0;
   const open = seat.waiting == null ? null : seat.waiting + seat.in_flight;
   return html`<div class="links summary">
     <${Facts} items=${[
-      ["State", now ? html`<${State} state=${now.state} />` : seat.state],
+      ["State", now ? html`<${State} state=${now.state === "idle" && isAsking ? "run" : now.state} />` : seat.state],
       ["Since", now?.since && html`<${Time} at=${now.since} ago />`],
       ["Node", isFleet.use() && seat.owner ? html`<a href="#/fleet">${seat.owner}</a>` : null],
-      ["Messages", open == null ? null : `${number(open)} open`],
+      ["To read", open ? counted(open, "message") : null],
       ["Failed", now?.dead ? dead : null],
       ["Last worked", seat.last_turn && html`<${Time} at=${seat.last_turn} ago />`],
     ]} />
