@@ -25,7 +25,7 @@ WORDS: Final[Mapping[str, Mapping[str, str]]] = {
         "ack": "worked",
         "nak": "failed",
         "defer": "put it off",
-        "suspend": "paused to wait",
+        "suspend": "began to wait",
         "stopped": "was stopped",
         "abandon": "gave up",
         "unavailable": "could not reach its provider",

@@ -37,7 +37,12 @@ def test_old_history_reads_as_it_did_at_the_time(node, tab):
     main = tab.go(send(node, "old", "Take your time"))
     button(main, "Stop").click()
     shows(main, "was stopped")
-    node.call("seat.pause", handle="support", reason="We move offices")
+    other = tab.beside()
+    button(other.go("/seats/support"), "Pause").click()
+    other.page.get_by_label("Why (optional)").fill("We move offices")
+    button(other.page.get_by_role("dialog"), "Pause").click()
+    shows(other.page, "Ada has paused Support")
+    other.page.close()
     for text in ("Go on with the first half", "Go on with the second half"):
         send(node, "old", text)
     shows(main.get_by_role("status"), "Reason: We move offices")
@@ -69,17 +74,19 @@ def test_old_history_reads_as_it_did_at_the_time(node, tab):
 @pytest.mark.certifies(4204)
 def test_more_waiting_messages_than_a_page_have_one_answer(node, tab):
     node.answers["part 22"] = "All parts are read."
-    main = tab.go(say(node, "many", "Hello"))
+    main = tab.go(say(node, "many", *(f"Hello {number}" for number in range(45))))
+    shows(main, "Hello 44")
     node.call("seat.pause", handle="support")
     for number in range(23):
         send(node, "many", f"part {number}")
     main.get_by_text("not read yet").nth(22).wait_for()
     button(main, "Resume").click()
-    has_answered(node, "many", 24)
+    has_answered(node, "many", 68)
     shows(main, "All parts are read.")
     main.get_by_text("not read yet").first.wait_for(state="detached")
     assert main.locator(".thread").inner_text().count("All parts are read.") == 1
     assert len(re.findall(r"part \d", main.locator(".thread").inner_text())) == 23
+    assert "Hello 0" not in main.inner_text()
 
 
 @pytest.mark.certifies(4203, 4205)
@@ -157,7 +164,9 @@ def test_a_waiting_task_says_what_for_and_takes_a_signal(node, tab):
     shows(main, "signal received")
     shows(tab.go(route), "The manager said {'approved': True}.")
 
-    button(tab.go("/seats/billing"), "Send the signal manager").click()
+    shows(tab.go("/seats/billing"), "refund-813")
+    tab.shot("agent-waits")
+    button(main, "Send the signal manager").click()
     dialog.get_by_role("textbox").fill("only half")
     node.call("task.signal", handle="billing", id="refund-813", name="manager", value="no")
     main.get_by_text("Begun and waiting").wait_for(state="detached")
@@ -184,8 +193,10 @@ def test_each_page_and_command_marks_a_guessed_cost(node, tab):
     until(lambda: node.call("history.usage")[0]["total"]["requests"], 90)
     turn = node.call("history.turns", seat="support")[0]["rows"][0]["id"]
     pages = ("/team", "/spend", "/activity", "/conversations", "/seats/support?tab=spend")
-    for route in (chat, f"/turns/{turn}", *pages, "/overview"):
+    for route in (chat, f"/turns/{turn}", f"/work/{key}", "/", *pages, "/overview"):
         shows(tab.go(route), "(a guess)")
+    shows(tab.go("/spend"), "The cost is a guess")
+    tab.shot("spend-guess")
     for words, mark in {
         ("spend",): "~",
         ("usage",): "~",

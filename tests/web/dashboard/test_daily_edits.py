@@ -20,6 +20,7 @@ def test_a_schedule_is_edited_and_removed_in_its_row(node, open_tab):
     tab = open_tab(node)
     main, dialog = tab.go("/schedules"), tab.page.get_by_role("dialog")
     shows(main, "Weekdays at 09:00")
+    tab.shot("schedules")
     button(main, "Edit summary").click()
     dialog.get_by_label("When (cron)").fill("30 7 * * FRI")
     dialog.get_by_label("Message").fill("Sum up the week")

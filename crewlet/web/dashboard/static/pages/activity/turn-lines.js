@@ -8,7 +8,7 @@ import { href } from "../../router.js";
 import { capital, word } from "../../words.js";
 import { costOf } from "../parts/bits.js";
 import { Subject } from "../parts/subject.js";
-import { toneOfTurn, withoutRetries } from "./turns-table.js";
+import { outcomeOf, toneOfTurn, withoutRetries } from "./turns-table.js";
 
 const DAY = new Intl.DateTimeFormat("en-GB", { weekday: "long", day: "numeric", month: "long" });
 
@@ -47,7 +47,7 @@ function Line({ turn, unnamed }) {
     </div>
     <span class="muted">${facts.filter(Boolean).join(" · ")}</span>
     <a class="outcome" href=${href("turns", turn.id)} title="Open the turn">
-      <${Badge} tone=${toneOfTurn(turn)}>${capital(word("outcome", turn.outcome))}<//>
+      <${Badge} tone=${toneOfTurn(turn)}>${capital(outcomeOf(turn.outcome))}<//>
     </a>
     <${Time} at=${turn.started_at} short="clock" />
   </li>`;

@@ -42,8 +42,11 @@ export function withoutRetries(turns) {
   });
 }
 
+/** Beside an item's title, "done" would be read as the state of the item. */
+export const outcomeOf = (outcome) => word(outcome === "ack" ? "did" : "outcome", outcome);
+
 export function Outcome({ outcome, failed }) {
-  return html`<${Badge} tone=${toneOfTurn({ outcome, failed })}>${word("outcome", outcome)}<//>`;
+  return html`<${Badge} tone=${toneOfTurn({ outcome, failed })}>${outcomeOf(outcome)}<//>`;
 }
 
 export function wokenBy({ woken_by: by, woken_as: as }) {

@@ -131,7 +131,7 @@ export default function Store({ params: { store }, query }) {
   const columns = useRef({});
   columns.current = head?.columns ?? columns.current;
   const controls = html`<${Filters}>
-    <${TextFilter} name="where" label="Filter" placeholder="A word, or a condition" />
+    <${TextFilter} name="where" label="Filter" placeholder="A word" />
     <${Order} columns=${columns.current} />
     <span class="muted small">A word is searched in all columns. Conditions look like <code>city=Oslo; score>3</code>.</span>
   <//>`;

@@ -22,7 +22,7 @@ export function Alarm({ alarm: { code, since, seat, node, count, text, fix, reme
         <span><b>${capital(word("alarm", code))}</b>${where && [" · ", where]}</span>
         <${Time} at=${since} ago />
       </p>
-      <p><${Sentence} text=${capital(text)} /></p>
+      <p><${Sentence} text=${capital(text.replace("dead letter", "failed message"))} /></p>
       <${Advice} class="muted" text=${fix} remedies=${remedies} />
       <${Remedies} of=${remedies}>
         ${code === "dead_letters" && count > 1 && isOperator &&
