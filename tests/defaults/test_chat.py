@@ -79,7 +79,7 @@ def test_a_chat_that_is_reopened_after_a_restart_goes_on(folder, vendor, open_ch
         chat = open_chat(acme)
         chat.until(f"{seat} asks: Which colour?")
         chat.say("cyan")
-        assert "lead paused to wait;" not in chat.until("It is cyan.")
+        assert "lead began to wait;" not in chat.until("It is cyan.")
 
 
 @pytest.mark.certifies(1981)
