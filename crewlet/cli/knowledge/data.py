@@ -25,6 +25,7 @@ from crewlet.common import disk
 from crewlet.common.wording import counted
 
 if TYPE_CHECKING:
+    from crewlet.cli.knowledge.import_review import ImportReview
     from crewlet.features.artifacts.tables.reading import Sheet
 
 KINDS: Final = ("text", "integer", "number", "boolean", "date")
@@ -201,32 +202,25 @@ def import_file(
     The delimiter and the types of new columns are recognised. The whole file is
     checked before the first row is written. In a terminal, it asks before
     it overwrites cells. `-` is standard input."""
+    from crewlet.cli.knowledge.import_review import ImportReview, summary_of
     from crewlet.features.artifacts.tables import importing
 
-    stores = {one["store"]: one for one in call.read("data.ls")["stores"]}
-    present = stores.get(store.lower(), {"columns": {}, "row_count": 0})
+    present = summary_of(call, store)
     sheet = _sheet(file, present["columns"], given(options))
-    stored_rows = {}
-    if present["row_count"] and any(row.id for row in sheet.rows):
-        reader = StateCall(call.data, False, {})
-        stored_rows = {
-            row["id"]: row["values"] for row in _selected(reader, {"store": store})["rows"]
-        }
-    importing.keep_held_ids(sheet, stored_rows)
+    review = ImportReview(call, store, sheet, present)
     for line in (*sheet.notes, f"columns: {_described(sheet.columns)}"):
         note(visible(line))
-    if overwritten := importing.count_overwritten(sheet, stored_rows):
-        note(f"this overwrites {counted(overwritten, 'row')} of {store}; --no-key appends instead")
+    review.warn()
     if dry_run:
         Output("jsonl").rows((encode({"id": r.id or None, **r.values}) for r in sheet.rows), ())
         return
     why = importing.lack_of_room(sheet, store, present["row_count"])
     if why and "op_id" not in call.options:
         raise Failed(f"{why}\nnothing was imported", REFUSED)
-    must_confirm = overwritten and not yes and sys.stdin.isatty()
-    if must_confirm and not click.confirm("Overwrite them?", err=True):
-        raise Failed("nothing was imported", REFUSED)
-    reply = _write_rows(call, store, sheet)
+    asks = not yes and sys.stdin.isatty()
+    if asks:
+        review.confirm()
+    reply = _write_rows(call, store, sheet, review if asks else None)
     reply = {name: reply.get(name) for name in ("store", "row_count", "outcome", "position")}
     columns = columns_of("store imported row_count:rows outcome")
     out.written({**reply, "imported": len(sheet.rows)}, columns)
@@ -255,12 +249,13 @@ def _sheet(file: BinaryIO, present: Json, options: Json) -> Sheet:
         raise Failed(f"{file.name}: {error}\nnothing was imported", USAGE) from None
 
 
-def _write_rows(call: StateCall, store: str, sheet: Sheet) -> Json:
+def _write_rows(call: StateCall, store: str, sheet: Sheet, review: ImportReview | None) -> Json:
     """Write the sheet's rows in batches, and return the last reply.
 
     Each batch's operation id derives from one id, so a repeat with `--op-id` adds no row twice.
+    The `review` writes the rows that have an id, which a repeat only sets again.
     """
-    from crewlet.features.artifacts.tables.importing import batches
+    from crewlet.features.artifacts.tables.importing import batches, sets_rows
     from crewlet.storage.statelog.operation_id import new_op_id
 
     op_id = str(call.options.get("op_id") or new_op_id(datetime.now(UTC), SystemRandom()))
@@ -268,8 +263,9 @@ def _write_rows(call: StateCall, store: str, sheet: Sheet) -> Json:
     reply = {}
     for number, ops in enumerate(batches(sheet)):
         step = replace(call, options={"op_id": f"{op_id.partition('.')[0]}.{number}"})
+        write = {"store": store, "ops": ops, "columns": sheet.columns}
         try:
-            reply = step("data.put", {"store": store, "ops": ops, "columns": sheet.columns})
+            reply = review.put(write) if review and sets_rows(ops) else step("data.put", write)
         except Failed as error:
             if not done:
                 raise

@@ -167,3 +167,40 @@ def test_an_import_in_a_terminal_asks_before_it_overwrites(tmp_path, monkeypatch
         assert imported("1,new", "n\n") == (3, ["old", "filled"])
         assert "this overwrites 1 row of a" in capsys.readouterr().err
         assert imported("1,new", "y\n") == (0, ["new", "filled"])
+
+
+@pytest.mark.certifies(4154)
+@pytest.mark.parametrize(
+    ("added", "answers", "code", "notes"),
+    [
+        ("3", [True, False], 3, ["old", "theirs"]),
+        ("3", [True, True], 0, ["new", "new", "appended"]),
+        ("9", [True], 0, ["new", "theirs", "new", "appended"]),
+    ],
+)
+def test_an_import_asks_again_if_it_would_overwrite_a_row_that_came_meanwhile(
+    tmp_path, monkeypatch, added, answers, code, notes
+):
+    def put(id, note):
+        args = {"store": "a", "columns": {"note": "text"}}
+        ops = [{"set": id, "values": {"note": note}}]
+        node.call("state.write", verb="data.put", args={**args, "ops": ops})
+
+    def confirm(question, err):
+        if not asked:
+            put(added, "theirs")
+        asked.append(question)
+        return answers[len(asked) - 1]
+
+    asked = []
+    (tmp_path / "a.csv").write_text("id,note\n1,new\n3,new\n,appended\n")
+    terminal = io.StringIO()
+    terminal.isatty = lambda: True
+    monkeypatch.setattr("sys.stdin", terminal)
+    monkeypatch.setattr("click.confirm", confirm)
+    with site.running(f"{site.QUIET}artifacts: true\n") as node:
+        put("1", "old")
+        ended = run(["data", "import", "a", str(tmp_path / "a.csv"), "--data", str(node.data)])
+        rows = node.call("state.read", verb="data.get", args={"store": "a"})[0]["rows"]
+    assert (ended, len(asked)) == (code, len(answers))
+    assert [row["values"]["note"] for row in rows] == notes

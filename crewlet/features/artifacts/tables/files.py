@@ -2,6 +2,7 @@
 
 import asyncio
 import dataclasses
+import hashlib
 from random import SystemRandom
 from typing import Annotated, Any, Final, Literal
 
@@ -37,7 +38,8 @@ SHOWN_ROWS: Final = 5
 class DataImport(OfStore, frozen=True, kw_only=True):
     """A CSV or JSON lines file, with the options of `crewlet data import`.
 
-    With `is_new`, the import is refused if the store exists."""
+    With `is_new`, the import is refused if the store exists. A dry run answers the store's
+    `version`. With that as `if_match`, no row is set once another write has changed the store."""
 
     base64: Annotated[bytes, Meta(max_length=MAX_IMPORT_BYTES)]
     key: Name = ""
@@ -49,6 +51,7 @@ class DataImport(OfStore, frozen=True, kw_only=True):
     encoding: Name = "utf-8"
     is_new: bool = False
     dry_run: bool = False
+    if_match: int | None = None
 
 
 class DataExport(OfStore, frozen=True, kw_only=True):
@@ -79,8 +82,8 @@ async def export_file(access: Access, args: DataExport) -> Answer[Any]:
     return structs.replace(answer, value=Exported(data.decode(), len(rows)))
 
 
-async def _sheet(access: Access, store: str, args: DataImport) -> tuple[Sheet, int]:
-    """Parse the file. Return it as a `Sheet`, and the number of stored rows that it overwrites."""
+async def _sheet(access: Access, store: str, args: DataImport) -> tuple[Sheet, importing.Rows, int]:
+    """Parse the file. Also return the stored rows that it overwrites, and the store's version."""
     stores = (await access.read(questions.LIST, Arguments())).value.stores
     present = next((one for one in stores if one.store == store), None)
     options = Options(
@@ -104,7 +107,7 @@ async def _sheet(access: Access, store: str, args: DataImport) -> tuple[Sheet, i
         raise Rejected("version_mismatch", f"there is a table {store} already")
     if present and is_first and (why := importing.lack_of_room(sheet, store, present.row_count)):
         raise Rejected("too_many", why)
-    return sheet, importing.count_overwritten(sheet, held)
+    return sheet, importing.overwritten(sheet, held), present.version if present else 0
 
 
 async def import_file(access: Access, args: DataImport) -> Written:
@@ -113,19 +116,25 @@ async def import_file(access: Access, args: DataImport) -> Written:
     Their operation ids all derive from one, so a repeat of the import adds no row twice.
     """
     store = store_name(args.store)
-    sheet, overwritten = await _sheet(access, store, args)
+    sheet, overwritten, version = await _sheet(access, store, args)
     op_id = access.op_id or new_op_id(access.clock.now(), SystemRandom())
     read = {"imported": len(sheet.rows), "columns": sheet.columns, "notes": sheet.notes}
     if args.dry_run:
-        read |= {"first_rows": sheet.rows[:SHOWN_ROWS], "overwritten": overwritten}
+        # The `listing` differs if other rows would be overwritten, or other values in them.
+        listing = hashlib.sha256(msgspec.json.encode(overwritten)).hexdigest()[:16]
+        read |= {"first_rows": sheet.rows[:SHOWN_ROWS], "overwritten": len(overwritten)}
+        read |= {"version": version, "listing": listing}
         return Written(outcome="unchanged", position=None, op_id=op_id, result=read)
     for number, ops in enumerate(importing.batches(sheet)):
         step = dataclasses.replace(access, op_id=f"{op_id.partition('.')[0]}.{number}")
+        # Each write raises the version by one.
+        is_guarded = args.if_match is not None and importing.sets_rows(ops)
+        expected = (args.if_match or 0) + number if is_guarded else None
         write = DataWrite(
             store=store,
             ops=msgspec.convert(ops, tuple[DataOp, ...]),
             columns=sheet.columns,
-            if_match=0 if args.is_new and number == 0 else None,
+            if_match=0 if args.is_new and number == 0 else expected,
         )
         written = await step.write(domain.WRITE, write)
         if written.outcome == "unknown":

@@ -9,6 +9,9 @@ from crewlet.common.wording import counted
 from crewlet.features.artifacts.tables.columns import MAX_OPS, MAX_ROWS, MAX_WRITE_BYTES, Cell
 from crewlet.features.artifacts.tables.reading import Sheet
 
+type Rows = Mapping[str, Mapping[str, Cell]]
+"""The values of stored rows, by their ids."""
+
 
 def keep_held_ids(sheet: Sheet, held: Collection[str]) -> None:
     """Give a row the file's own spelling of its id, if that is among the table's `held` ids.
@@ -19,13 +22,14 @@ def keep_held_ids(sheet: Sheet, held: Collection[str]) -> None:
             row.id = sheet.respelled[row.id]
 
 
-def count_overwritten(sheet: Sheet, held: Mapping[str, Mapping[str, Cell]]) -> int:
-    """Count the `held` rows, given by id, in which the import changes a filled cell."""
-    return sum(
-        any(held[row.id].get(name) not in (None, "", cell) for name, cell in row.values.items())
+def overwritten(sheet: Sheet, held: Rows) -> Rows:
+    """Return those of the `held` rows in which the import changes a filled cell."""
+    return {
+        row.id: held[row.id]
         for row in sheet.rows
         if row.id in held
-    )
+        if any(held[row.id].get(name) not in (None, "", cell) for name, cell in row.values.items())
+    }
 
 
 def lack_of_room(sheet: Sheet, store: str, held: int) -> str:
@@ -37,14 +41,23 @@ def lack_of_room(sheet: Sheet, store: str, held: int) -> str:
     return f"{sizes}, but a store has at most {MAX_ROWS}"
 
 
+def sets_rows(ops: list[dict[str, Any]]) -> bool:
+    """Whether this batch has rows with an id."""
+    return bool(ops) and "set" in ops[0]
+
+
 def batches(sheet: Sheet) -> Iterator[list[dict[str, Any]]]:
-    """Yield the `ops` of each write, within the limits of one write."""
+    """Yield the `ops` of each write, within the limits of one write.
+
+    A write has either rows with an id, which may overwrite others, or rows that it appends.
+    """
     batch: list[dict[str, Any]] = []
     size = 0
     # Rows with an id go first. Otherwise an appended row could get an id that a later line names.
     for row in sorted(sheet.rows, key=lambda row: not row.id):
         op = {"set": row.id, "values": row.values} if row.id else {"append": row.values}
-        if len(batch) == MAX_OPS or size > MAX_WRITE_BYTES * 3 // 4:
+        is_full = len(batch) == MAX_OPS or size > MAX_WRITE_BYTES * 3 // 4
+        if is_full or (sets_rows(batch) and not row.id):
             yield batch
             batch = []
             size = 0

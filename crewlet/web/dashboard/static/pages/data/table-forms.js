@@ -1,12 +1,13 @@
 // Makes and deletes a shared table, adds columns to one, and imports and exports its rows.
 
-import { request, useGet, useOperator } from "../../api.js";
-import { CheckField, Confirm, FileField, Icon, IconButton, Prose } from "../../components.js";
+import { request, useGet, useLoad, useOperator } from "../../api.js";
+import { CheckField, Confirm, Failure, FileField, Icon, IconButton, Prose } from "../../components.js";
 import { SelectField, Table, TextField, notify, notifyFailure, useForm } from "../../components.js";
-import { read } from "../../domains.js";
+import { read, readLatest } from "../../domains.js";
 import { base64Of, saveFile } from "../../files.js";
 import { counted } from "../../format.js";
 import { html, useState } from "../../lib.js";
+import { nameOf } from "../../roster.js";
 import { href, navigate } from "../../router.js";
 import { Fold } from "../inbox/requests.js";
 
@@ -148,7 +149,8 @@ function ImportForm({ store, onClose }) {
     const args = { ...(await argsOf(values)), ...(isRepeat && { is_new: false }) };
     return request("POST", path(values), { ...args, dry_run: true }).catch(beside);
   }
-  const run = async (values, { write }) => write("POST", path(values), await argsOf(values));
+  const run = async (values, { write, preview: shown }) =>
+    write("POST", path(values), await argsOf(values), shown.version);
   function done({ store: name, imported }) {
     notify(`Imported ${counted(imported, "row")}`);
     navigate(href("data", name));
@@ -173,10 +175,21 @@ function ImportForm({ store, onClose }) {
   <//>`;
 }
 
+/** The deletion takes no version, so the form reads the table just before it. */
 function DropForm({ store, onClose }) {
-  return html`<${Confirm} title="Delete the table ${store}?" label="Delete" danger onClose=${onClose}
-    run=${(_values, { write }) => write("DELETE", pathOf(store))} onDone=${() => navigate(href("data"))}>
-    <p>All its rows are deleted. This cannot be undone.</p>
+  const first = useLoad(store, () => readLatest(pathOf(store), { limit: 1 }), { final: true });
+  const [now, setNow] = useState(null);
+  const shown = now ?? first.data;
+  async function run(_values, { write, isRepeat }) {
+    const latest = isRepeat ? shown : await readLatest(pathOf(store), { limit: 1 });
+    if (latest.version === shown.version) return write("DELETE", pathOf(store));
+    setNow(latest);
+    throw new Error(`Not deleted: ${nameOf(latest.by)} has changed the table meanwhile. Delete it all the same?`);
+  }
+  return html`<${Confirm} title="Delete the table ${store}?" label="Delete" danger disabled=${!shown}
+    run=${run} onDone=${() => navigate(href("data"))} onClose=${onClose}>
+    <${Failure} error=${first.error} retry=${first.reload} />
+    <p>All its rows${shown && ` (${shown.row_count})`} are deleted. This cannot be undone.</p>
   <//>`;
 }
 
