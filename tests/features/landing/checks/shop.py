@@ -17,7 +17,7 @@ from collections import defaultdict
 from functools import partial
 from pathlib import Path
 
-from crewlet.features.landing.checks.machine.sentences import DISCUSSED
+from crewlet.features.landing.checks.machine.sentences import DISCUSSED, EDITED, MOVED
 from tests.agents.workspaces.conftest import sh
 from tests.doubles import Answer, Vendor
 from tests.end_to_end.harness import until
@@ -71,6 +71,12 @@ def finished(command):
 
 def unclaimed(command):
     return [run(command), PUSH, "Pushed."]
+
+
+def is_only_objection(why):
+    """Whether a person's text, move or edit is the one reason for asking."""
+    has_objection = any(one in why for one in (DISCUSSED, MOVED, EDITED))
+    return has_objection and why.count("a person decides") == 1
 
 
 def make_repository(path, check):
@@ -181,7 +187,7 @@ class Shop(Site):
     def despite_words(self, key):
         """Say yes if `auto` asks only because a person has written, and wait for the merge."""
         reasons = [row.get("check", "") for row in self.waiting(key)]
-        if any(DISCUSSED in why and why.count("so a person decides") == 1 for why in reasons):
+        if any(map(is_only_objection, reasons)):
             self.say(key, "yes")
             self.reaches(key, "done")
         return self.item(key)

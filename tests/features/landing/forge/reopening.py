@@ -4,8 +4,7 @@ import threading
 
 import httpx2
 
-from crewlet.features.landing.checks.machine.sentences import DISCUSSED
-from tests.features.landing.checks.shop import PUSH, call, claim, run, work
+from tests.features.landing.checks.shop import PUSH, call, claim, is_only_objection, run, work
 
 SETTINGS = "printf 'timeout=5\\n\\n\\n\\nretries=1\\n\\n\\n\\nlevel=info\\n' > app.txt"
 
@@ -59,7 +58,7 @@ def correct(team, key, issue, script):
     assert "lost" not in team.work(key)["check"]["text"]
     team.ci(key)
     (request,) = team.wait(lambda: team.waiting(key))
-    assert DISCUSSED in request["check"] and request["check"].count("a person decides") == 1
+    assert is_only_objection(request["check"])
     team.say(key, "yes")
     team.landing(key, "merged")
 

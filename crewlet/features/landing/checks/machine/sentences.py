@@ -56,6 +56,8 @@ HAS_WITHDRAWN_WORK: Final = "It has the work of an item that was closed, so a pe
 MANY_CONVERSATIONS: Final = "It has the work of over 20 conversations, so a person decides."
 FOREIGN: Final = "It has commits of a person, so a person decides."
 DISCUSSED: Final = "has written about this work, so a person decides."
+MOVED: Final = "has moved the item on the board, so a person decides."
+EDITED: Final = "has edited the item, so a person decides."
 DONE_BY: Final = {
     "no": "has said no to this work, so a person decides.",
     "off": "has turned automerge off, so a person decides.",
@@ -141,7 +143,7 @@ def words_stand(words: Sequence[Act]) -> str:
         return ""
     last = words[-1]
     where = f"{last.where[0].upper()}{last.where[1:]} at {_when(last)}"
-    done = UNDID if last.field == UNDO else DONE_BY.get(last.effect, DISCUSSED)
+    done = UNDID if last.field == UNDO else DONE_BY.get(last.effect) or _what_they_did(words)
     text = f"{where}, {last.by} {done}"
     if others := [*dict.fromkeys(one.by for one in words if one.by != last.by)]:
         text += f" Before that, {listed(others)} wrote too."
@@ -151,6 +153,14 @@ def words_stand(words: Sequence[Act]) -> str:
     ):
         text += f" An approver's comment `{APPROVE}` on {last.goal} ends that for all its parts."
     return text
+
+
+def _what_they_did(words: Sequence[Act]) -> str:
+    """Say what the person of the last objection has done. A text weighs most."""
+    fields = {one.field for one in words if one.by == words[-1].by}
+    if fields & {"", "comment"}:
+        return DISCUSSED
+    return MOVED if fields == {"state"} else EDITED
 
 
 def unused(automerge: Act | None) -> str:
