@@ -79,7 +79,7 @@ function pointed({ target }) {
 function step(row, by) {
   const rows = allRows();
   const from = row ?? (chosen && rowOf(chosen.subject));
-  if (from) return rows[rows.indexOf(from) + by];
+  if (from) return rows[rows.indexOf(from) + by] ?? from;
   const nearest = (subjects = []) => subjects.map(rowOf).find(Boolean);
   const previous = nearest(chosen?.before);
   return by < 0 ? previous : nearest(chosen?.after) ?? rows[rows.indexOf(previous) + 1];
