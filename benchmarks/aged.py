@@ -37,7 +37,7 @@ from crewlet.broker.coordination.store import FOLLOWERS, LEDGER
 from crewlet.broker.factory import EmbeddedBroker
 from crewlet.broker.jetstream import names
 from crewlet.broker.jetstream.batch_write import TTL
-from crewlet.broker.memory.store import MemoryStore, Shelves
+from crewlet.broker.memory.store import MemoryBuckets, MemoryStore
 from crewlet.broker.server import embedded
 from crewlet.broker.server.embedded import EmbeddedServer
 from crewlet.broker.settings import StreamSettings
@@ -175,7 +175,7 @@ async def _segment(chance: random.Random) -> bytes:
         rows.append(Said(message={"role": "assistant", "content": None, "tool_calls": [call]}))
         rows.append(Said(message={"role": "tool", "tool_call_id": call["id"], "content": text()}))
     rows += [Said(message={"role": "assistant", "content": (answer := text())}), End(answer=answer)]
-    store = MemoryStore(Shelves(), lambda: True)
+    store = MemoryStore(MemoryBuckets(), lambda: True)
     keeping = Keeping(store, SystemClock(), timedelta(days=30))
     log = Transcript(keeping, "dev", "github:acme/app#1")
     await log.append(*rows)

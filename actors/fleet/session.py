@@ -78,7 +78,7 @@ class _Wake(Struct, frozen=True):
     pass
 
 
-class _Wrote(Struct, frozen=True):
+class _WriteTag(Struct, frozen=True):
     """The tag of the effect that writes the session's row. `sent` is when, in monotonic time."""
 
     sent: float
@@ -143,7 +143,7 @@ class SessionKeeper(Actor):
                 known=expected,
             )
             self._step(machine.Unanswered())
-        elif isinstance(ended.tag, _Wrote):
+        elif isinstance(ended.tag, _WriteTag):
             assert isinstance(value, Lease)
             self._step(machine.Written(value, ended.tag.sent))
         else:
@@ -167,7 +167,7 @@ class SessionKeeper(Actor):
             case machine.Look():
                 self.effect(self._store.read(self._resource), tag=None)
             case machine.Write(lease=lease):
-                self.effect(self._store.write(lease), tag=_Wrote(now))
+                self.effect(self._store.write(lease), tag=_WriteTag(now))
             case machine.Wake(at=at):
                 if at == float("inf"):
                     self.cancel_timer(WAKE)

@@ -45,7 +45,7 @@ class SingletonState(Struct):
     drainer: Address | None = None
 
 
-class _Again(Struct, frozen=True):
+class _RestartDue(Struct, frozen=True):
     pass
 
 
@@ -61,7 +61,7 @@ class SingletonActor(Actor):
         if self._desired.drainer is not None:
             self._report()
         elif self._desired.lease is not None:
-            self.timer("again", AGAIN_S, _Again())
+            self.timer("again", AGAIN_S, _RestartDue())
 
     @handles(StartConsumer)
     def on_establish(self, wanted: StartConsumer, sender: Address) -> None:
@@ -69,8 +69,8 @@ class SingletonActor(Actor):
         self.tell(sender, ConsumerStarted(self._desired.spec.name))
         self._begin()
 
-    @handles(_Again)
-    def on_again(self, _: _Again, sender: Address) -> None:
+    @handles(_RestartDue)
+    def on_again(self, _: _RestartDue, sender: Address) -> None:
         self._begin()
 
     def _begin(self) -> None:
@@ -88,7 +88,7 @@ class SingletonActor(Actor):
         if ended.error is not None:
             level, error = level_of(ended.error, logging.ERROR), repr(ended.error)[:200]
             log.log(level, "singleton_failed", name=self._desired.spec.name, error=error)
-        self.timer("again", AGAIN_S, _Again())
+        self.timer("again", AGAIN_S, _RestartDue())
 
     @handles(DrainConsumer, urgent=True)
     def on_drain(self, _: DrainConsumer, sender: Address) -> None:

@@ -16,7 +16,7 @@ from actors.simulation.loop import Call, SimulatedLoop, close_tasks, enter
 from actors.system.virtual import Deadlock
 
 
-class Taker(Protocol):
+class TimerReceiver(Protocol):
     """A loop, as it receives the callbacks of its timers when they are due."""
 
     def take(self, call: Call) -> None: ...
@@ -39,7 +39,7 @@ class World(SimulatedLoop):
         super().__init__(Random(seed))  # noqa: S311 - a simulation, not a secret
         self.now = 0.0
         self.step = 0
-        self._heap: list[tuple[float, int, Taker, Call]] = []
+        self._heap: list[tuple[float, int, TimerReceiver, Call]] = []
         self._count = 0  # numbers the heap's entries, so that those of equal time keep their order
         self._calls: deque[Call] = deque()
         self._ready: deque[Runner] = deque()
@@ -71,7 +71,7 @@ class World(SimulatedLoop):
         self.due(when, self, call)
         return call
 
-    def due(self, when: float, taker: Taker, call: Call) -> None:
+    def due(self, when: float, taker: TimerReceiver, call: Call) -> None:
         """Hand `call` to `taker` at that time."""
         self._count += 1
         heappush(self._heap, (when, self._count, taker, call))

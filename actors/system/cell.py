@@ -1,7 +1,6 @@
 """The cell: the state that the system keeps for one actor across restarts.
 
-An "incarnation" is one instance of the actor's class; a restart replaces it, and keeps the address
-and the mailbox. An "effect" is a coroutine that the actor has started.
+A restart replaces the actor's instance, and keeps its address and its mailbox.
 """
 
 import enum

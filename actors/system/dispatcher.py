@@ -1,7 +1,7 @@
 """The dispatcher: runs system work and ready actors in slices, with the loop's I/O in between.
 
-A "cell" is the runtime's wrapper of one actor and its mailbox. In one "turn", a cell handles a few
-of its messages. A "slice" is one callback of the event loop, which runs many turns.
+Each callback of the event loop runs one time slice. In it, the ready actors take turns, and each
+handles a few of its messages.
 """
 
 import asyncio

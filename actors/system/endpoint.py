@@ -7,7 +7,7 @@ from actors.system.address import Address, Watcher
 from actors.system.dispatcher import Dispatcher
 
 
-class _Unwatched:
+class _NonActorTarget:
     """Base of targets that are not actors. They never stop, so watching them does nothing."""
 
     __slots__ = ()
@@ -19,7 +19,7 @@ class _Unwatched:
         """Do nothing."""
 
 
-class StoppedActor(_Unwatched):
+class StoppedActor(_NonActorTarget):
     """The target of an address whose actor has stopped."""
 
     __slots__ = ("address", "base", "reason")
@@ -36,7 +36,7 @@ class StoppedActor(_Unwatched):
         watch.gone(self.reason)
 
 
-class NoSender(_Unwatched):
+class NoSender(_NonActorTarget):
     """The sender of messages from outside the system. Replies to it become dead letters."""
 
     __slots__ = ("address", "base")
@@ -49,7 +49,7 @@ class NoSender(_Unwatched):
         self.base.dead_letter(self.address, message, sender, "no_actor")
 
 
-class PendingReply(_Unwatched):
+class PendingReply(_NonActorTarget):
     """The reply target of one `aask`. The first message is the reply."""
 
     __slots__ = ("address", "base", "future")
@@ -66,7 +66,7 @@ class PendingReply(_Unwatched):
             self.future.set_result(message)
 
 
-class External(_Unwatched):
+class External(_NonActorTarget):
     """The mailbox of another thread, for Thespian's blocking `ask` and `listen`."""
 
     __slots__ = ("address", "base", "mail")

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from typing import Final, Literal, assert_never
 
 from crewlet.agents.models.answers.finish import broken_off, finish_of, fix_for
-from crewlet.agents.models.ending import Ending
+from crewlet.agents.models.ending import RequestEnd
 from crewlet.turns.contract.outcomes import raised
 
 type Kind = Literal["blocked", "declined", "limit", "mistake", "broken"]
@@ -29,7 +29,7 @@ class NoAnswer(Exception):
     If the error has ended a model request, `request` has the usage to charge for that.
     """
 
-    def __init__(self, kind: Kind, reason: str, request: Ending | None = None) -> None:
+    def __init__(self, kind: Kind, reason: str, request: RequestEnd | None = None) -> None:
         super().__init__(reason)
         self.kind = kind
         self.reason = reason
@@ -54,7 +54,7 @@ def check_answer(reason: str | None, *, has_calls: bool) -> None:
             assert_never(finish)
 
 
-def check_last(reason: str | None, request: Ending | None = None) -> None:
+def check_last(reason: str | None, request: RequestEnd | None = None) -> None:
     """Raise NoAnswer unless an answer with this finish reason may be the run's output."""
     match finish := finish_of(reason):
         case "broken":
@@ -69,12 +69,12 @@ def check_last(reason: str | None, request: Ending | None = None) -> None:
             assert_never(finish)
 
 
-def broken(reason: str | None, request: Ending | None = None) -> NoAnswer:
+def broken(reason: str | None, request: RequestEnd | None = None) -> NoAnswer:
     text = "; ".join(filter(None, (broken_off(reason), fix_for(reason))))
     return NoAnswer("broken", text, request)
 
 
-def declined(reason: str | None, request: Ending | None = None) -> NoAnswer:
+def declined(reason: str | None, request: RequestEnd | None = None) -> NoAnswer:
     return NoAnswer("declined", f"the model declined to answer: {reason}", request)
 
 

@@ -25,7 +25,7 @@ MADE: Final = "This turn was interrupted after it had made these calls. Do not r
 UNKNOWN: Final = "outcome unknown, it may have taken effect"
 
 
-class _Noted(Struct, frozen=True):
+class _StoredNote(Struct, frozen=True):
     """`start` is the position of the turn in the log, because a note outlasts its turn."""
 
     start: int
@@ -60,7 +60,7 @@ class InnerCalls:
         """Turn what an earlier run of this turn has noted into a message."""
         if not (note := self._log.note(NOTE)):
             return
-        noted = msgspec.json.decode(note, type=_Noted)
+        noted = msgspec.json.decode(note, type=_StoredNote)
         if noted.start == self._log.start and noted.lines:
             gap = [f"[{noted.omitted} earlier calls are not listed.]", self._log.writes_text()]
             text = "\n".join([*noted.lines, *(gap if noted.omitted else ())])
@@ -72,5 +72,5 @@ class InnerCalls:
     async def _save(self) -> None:
         lines = [f"- {call}: {result}" for call, result in list(self._calls.values())[-KEPT:]]
         lines = [line.encode(errors="replace").decode() for line in lines]
-        noted = _Noted(self._log.start, lines, len(self._calls) - len(lines))
+        noted = _StoredNote(self._log.start, lines, len(self._calls) - len(lines))
         await self._log.write(Note(key=NOTE, text=msgspec.json.encode(noted).decode()))

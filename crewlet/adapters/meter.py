@@ -7,7 +7,7 @@ import structlog
 
 from crewlet.adapters.endings import NoAnswer
 from crewlet.adapters.watch import Watch
-from crewlet.agents.models.ending import Ending, was_sent
+from crewlet.agents.models.ending import RequestEnd, was_sent
 from crewlet.agents.models.exceptions import has_stop_body, safety_stop_in
 from crewlet.agents.models.model import OUTPUT_TOKENS
 from crewlet.agents.models.payment import Payment, Request
@@ -89,7 +89,7 @@ class Meter:
             if not usage.input_tokens:
                 size = max(size, self.watch.take_uncounted_bytes())
                 self._warn_of_estimate()
-            await payment.end(Ending(usage=usage, output_bytes=size, stop_reason=stop_reason))
+            await payment.end(RequestEnd(usage=usage, output_bytes=size, stop_reason=stop_reason))
 
     def _warn_of_estimate(self) -> None:
         if not self._has_warned:
@@ -108,7 +108,7 @@ class Meter:
             is_cut = size > 0 or was_sent(error)
             ending = error.request if isinstance(error, NoAnswer) else None
             await payment.end(
-                ending or Ending(output_bytes=size, is_cut=is_cut, error_kind="exception")
+                ending or RequestEnd(output_bytes=size, is_cut=is_cut, error_kind="exception")
             )
 
     async def close(self) -> None:
@@ -116,7 +116,7 @@ class Meter:
         self._closed = True
         while self._open:
             _, payment = self._open.popitem()
-            await payment.end(Ending(is_cut=True, error_kind="cancelled"))
+            await payment.end(RequestEnd(is_cut=True, error_kind="cancelled"))
 
     def add_rest(self, model: str, input_tokens: int, output_tokens: int) -> None:
         """Charge the part of the framework's token totals that no metered request accounts for.

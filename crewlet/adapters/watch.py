@@ -33,7 +33,7 @@ from crewlet.agents.models.answers.finish import (
     reason_in,
 )
 from crewlet.agents.models.answers.streams import EventReader, Listener, mended, object_in
-from crewlet.agents.models.ending import Arrival
+from crewlet.agents.models.ending import ReceivedAnswer
 from crewlet.agents.models.openai import responses, wire
 from crewlet.agents.models.reply import Failed, Json, ModelError
 
@@ -60,7 +60,7 @@ class Watch:
         self.reason = ""
         self._uncounted_bytes = 0
 
-    def add(self, reason: str, arrival: Arrival) -> None:
+    def add(self, reason: str, arrival: ReceivedAnswer) -> None:
         """Note an answer's finish reason, and its size if the server has sent no token counts."""
         self.reason = reason
         if not arrival.usage.input_tokens:
@@ -202,7 +202,7 @@ class _Answer:
         self._watch = watch
         self._events = EventReader()
         self._assembly = api.assembly(Listener())
-        self._arrival = Arrival()
+        self._arrival = ReceivedAnswer()
         self._is_judged = False
         self._is_hidden = False  # a router has put a good finish reason in place of a bad one
 

@@ -13,7 +13,7 @@ from actors.ports import BrokerError
 type Silence = Literal["not_connected", "nobody_listens", "broker_failed", "timed_out"]
 
 
-class Asking(Protocol):
+class RequestBroker(Protocol):
     """What `ask_node` needs of a `CompanyBroker`."""
 
     @property
@@ -37,7 +37,7 @@ class NoReply(Exception):
         return self.reason not in ("not_connected", "nobody_listens")
 
 
-async def ask_node(broker: Asking, subject: str, body: bytes, within_s: float) -> bytes:
+async def ask_node(broker: RequestBroker, subject: str, body: bytes, within_s: float) -> bytes:
     """Send the request once, and return the reply. Raises NoReply."""
     if not broker.connected:
         raise NoReply("not_connected", "there is no connection to the broker")

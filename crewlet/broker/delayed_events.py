@@ -42,7 +42,7 @@ async def has_lost_since(store: Store, since: datetime) -> bool:
 class LossRecord:
     """Remembers across a crash that events were waiting in memory, and reports a loss.
 
-    It is "open" while its file exists. The file is empty, so a full disk can still take it.
+    It is open while its file exists. The file is empty, so a full disk can still take it.
     """
 
     def __init__(self, file: Path, store: Callable[[], Store]) -> None:

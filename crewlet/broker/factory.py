@@ -50,7 +50,7 @@ log = structlog.get_logger(__name__)
 class EmbeddedBroker(JetStreamBroker):
     """A client together with its embedded server, which may be a member of a cluster.
 
-    Implements `crewlet.broker.health.Supervising`."""
+    Implements `crewlet.broker.health.HasOwnServer`."""
 
     def __init__(
         self,

@@ -33,7 +33,7 @@ class Damage(Struct, frozen=True):
 
 
 @runtime_checkable
-class Supervising(Protocol):
+class HasOwnServer(Protocol):
     """A broker with a server of its own.
 
     `on_failure(reason)` is called once if the server cannot be restarted. `linger_s` is how long

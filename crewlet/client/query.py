@@ -13,8 +13,8 @@ import msgspec
 from msgspec import structs
 
 from crewlet import topics
-from crewlet.client.transport import Cause, Miss, Verb
-from crewlet.client.tries import FIRST_REPLY_S, Steps, Target, Tries
+from crewlet.client.transport import Cause, FailedTry, Verb
+from crewlet.client.tries import FIRST_REPLY_S, RetryingCall, Steps, Target
 from crewlet.common.task_arguments import (
     check_conversation,
     check_delay,
@@ -29,7 +29,7 @@ from crewlet.errors import NodeRefused
 from crewlet.events.ids import new_id
 
 
-class Query(Tries):
+class Query(RetryingCall):
     """One call that reads or changes stored tasks. Each is safe to repeat."""
 
     def __init__(
@@ -100,7 +100,7 @@ class Query(Tries):
             (result,) = yield from self._rows("task.erase", args | {"id": result.id}, list[Erasure])
         return result
 
-    def _missed(self, target: Target, miss: Miss) -> None:
+    def _missed(self, target: Target, miss: FailedTry) -> None:
         """Note a failed try. If time ran out during it, report the node's previous reason.
 
         A node may take seconds to fail, so a last try that is cut short says nothing new.

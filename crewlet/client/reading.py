@@ -11,15 +11,15 @@ from typing import Any
 import msgspec
 
 from crewlet.client.query import check_named
-from crewlet.client.transport import Cause, Miss
-from crewlet.client.tries import GRACE_S, Ask, Steps, Target, Tries
+from crewlet.client.transport import Cause, FailedTry
+from crewlet.client.tries import GRACE_S, Ask, RetryingCall, Steps, Target
 from crewlet.common.task_arguments import LONGEST_STREAM_S, checked_cursor, seconds
 from crewlet.common.task_status import Piece
 from crewlet.common.wording import stream_timeout
 from crewlet.errors import CrewletError, TaskTimeout
 
 
-class Reading(Tries):
+class StreamCall(RetryingCall):
     """One call of `stream`. It does no I/O. Raises NodeRefused for a wrong argument."""
 
     def __init__(
@@ -43,7 +43,7 @@ class Reading(Tries):
         """Return the next connection to make. Raises if the call's time is up."""
         if self._target is not None and self._left_s() > 0:
             # The last stream ended early and without an error.
-            self._missed(self._target, Miss(Cause.FAILING, "the node is stopping"))
+            self._missed(self._target, FailedTry(Cause.FAILING, "the node is stopping"))
         if self._has_tried and self._left_s() <= 0:
             raise self._with_id(self._timeout())
         self._has_tried = True
@@ -65,10 +65,10 @@ class Reading(Tries):
         if (target := self._target) is None:
             return None
         try:
-            piece = row if isinstance(row, Miss | None) else msgspec.convert(row, Piece)
+            piece = row if isinstance(row, FailedTry | None) else msgspec.convert(row, Piece)
         except msgspec.ValidationError as error:
-            piece = Miss(Cause.UNFIT, f"not a reply of a node: {error}")
-        if isinstance(piece, Miss):
+            piece = FailedTry(Cause.UNFIT, f"not a reply of a node: {error}")
+        if isinstance(piece, FailedTry):
             self._target = None
             self._missed(target, piece)
             return None

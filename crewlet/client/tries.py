@@ -3,8 +3,8 @@
 Nothing here does I/O. A call is a generator that yields `Ask` and `Pause`, and `Client` and
 `AsyncClient` carry those out. So each rule is written once for both, and tests need no node.
 
-Every verb of a client is safe to repeat, so a try that fails (a `Miss`) is simply made again. A
-call ends within its limit and GRACE_S, whatever the nodes do.
+Every verb of a client is safe to repeat, so a try that fails (a `FailedTry`) is simply made again.
+A call ends within its limit and GRACE_S, whatever the nodes do.
 """
 
 import math
@@ -16,7 +16,7 @@ from typing import Any, Final
 import msgspec
 from msgspec import Struct
 
-from crewlet.client.transport import Cause, Miss, Reply, Transport, Verb
+from crewlet.client.transport import Cause, FailedTry, Reply, Transport, Verb
 from crewlet.errors import CrewletError, NodeRefused, StorageFull
 
 FIRST_REPLY_S: Final = 7.0
@@ -77,7 +77,7 @@ type Steps[T] = Generator[Ask | Pause, Reply | None, T]
 """An `Ask` is answered with its reply, and a `Pause` with None."""
 
 
-class Tries:
+class RetryingCall:
     """The base of each kind of call. It asks `targets` in turn for `limit_s`, by the clock `now`.
 
     Its errors carry the task's `id`, with which the caller can repeat the call."""
@@ -127,8 +127,8 @@ class Tries:
         """Return the rows of one try as `shape`, or None if the call may try again."""
         reply = _decoded((yield Ask(target.transport, verb, args, within_s)), shape)
         if not reply and verb not in _MAY_BE_EMPTY:
-            reply = Miss(Cause.FAILING, "the node is stopping")
-        if isinstance(reply, Miss):
+            reply = FailedTry(Cause.FAILING, "the node is stopping")
+        if isinstance(reply, FailedTry):
             self._missed(target, reply)
             return None
         self._replied(target)
@@ -140,7 +140,7 @@ class Tries:
         if target.retry_at <= self._now():
             target.trouble = ""
 
-    def _missed(self, target: Target, miss: Miss) -> None:
+    def _missed(self, target: Target, miss: FailedTry) -> None:
         """Note a failed try, and let the node rest. Raises if no further try can succeed."""
         if miss.cause not in (Cause.DOWN, Cause.SILENT, Cause.UNFIT):
             target.has_replied = True
@@ -155,7 +155,7 @@ class Tries:
             if not self._waited_at:
                 raise self._refusal(NodeRefused, self._troubles())
 
-    def _rest(self, target: Target, miss: Miss) -> None:
+    def _rest(self, target: Target, miss: FailedTry) -> None:
         target.trouble = miss.reason
         rest_s = min(max(RETRY_S, miss.retry_after_s), MAX_RETRY_AFTER_S)
         target.retry_at = max(target.retry_at, self._now() + rest_s)
@@ -201,10 +201,10 @@ class Tries:
         return "; ".join(f"{target.transport.name}: {target.trouble}" for target in troubled)
 
 
-def _decoded[T](reply: Reply | None, shape: type[list[T]]) -> list[T] | Miss:
-    if isinstance(reply, Miss):
+def _decoded[T](reply: Reply | None, shape: type[list[T]]) -> list[T] | FailedTry:
+    if isinstance(reply, FailedTry):
         return reply
     try:
         return msgspec.convert(reply, shape)
     except msgspec.ValidationError as error:
-        return Miss(Cause.UNFIT, f"not a reply of a node: {error}")
+        return FailedTry(Cause.UNFIT, f"not a reply of a node: {error}")

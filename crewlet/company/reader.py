@@ -107,7 +107,7 @@ class SectionValues:
 
     def named(self, key: str) -> Mapping[str, SectionValues]:
         value = self.values.get(key)
-        return value if isinstance(value, _Named) else {}
+        return value if isinstance(value, _NamedSections) else {}
 
     def onto[S: Struct](self, defaults: S, **fields: object) -> S:
         """Return a copy of `defaults` in which each key of the file sets the field of the same
@@ -131,7 +131,7 @@ class SectionValues:
         return shown(self.typed.get(key, ""))
 
 
-class _Named(dict[str, SectionValues]):
+class _NamedSections(dict[str, SectionValues]):
     """Sections under user-chosen names."""
 
 
@@ -291,8 +291,8 @@ class SectionReader:
                 )
         return records
 
-    def _named(self, node: Table, key: Key, path: str) -> _Named:
-        named = _Named()
+    def _named(self, node: Table, key: Key, path: str) -> _NamedSections:
+        named = _NamedSections()
         for word, item in node.entries:
             inner = joined(path, _segment(word.text))
             if _NAME.fullmatch(word.text) is None:

@@ -77,7 +77,7 @@ class Table(Struct, frozen=True):
 type Node = Text | Items | Table
 
 
-class _Sized(Struct, frozen=True):
+class _SizedNode(Struct, frozen=True):
     """A node with its value count and depth after alias expansion."""
 
     node: Node
@@ -234,7 +234,7 @@ class _Builder:
         self._events = _events(text)
         self._next = self._events.__next__
         self._report = report
-        self._anchors: dict[str, _Sized] = {}
+        self._anchors: dict[str, _SizedNode] = {}
         self._aliased = 0
 
     def document(self, may_be_empty: bool) -> Table:
@@ -258,14 +258,14 @@ class _Builder:
             raise _Refused
         return top
 
-    def _node(self, event: yaml.Event, depth: int) -> _Sized:
+    def _node(self, event: yaml.Event, depth: int) -> _SizedNode:
         if isinstance(event, yaml.AliasEvent):
             return self._alias(event, depth)
         self._check_tag(event)
         if depth > MAX_DEPTH:
             self._refuse(event, f"the nesting is deeper than {MAX_DEPTH} levels")
         if isinstance(event, yaml.ScalarEvent):
-            made = _Sized(self._value(event), 1, 1)
+            made = _SizedNode(self._value(event), 1, 1)
         elif isinstance(event, yaml.SequenceStartEvent):
             made = self._items(event, depth)
         else:
@@ -290,21 +290,21 @@ class _Builder:
         advice = typos.bracket(self._source, _span(start)[0]) if flow else ""
         return advice and f"; {advice}"
 
-    def _remember(self, event: yaml.Event, made: _Sized) -> None:
+    def _remember(self, event: yaml.Event, made: _SizedNode) -> None:
         """Store the node under its anchor (`&name`), if it has one, for later aliases."""
         if isinstance(event, NodeEvent) and event.anchor:
             self._anchors[event.anchor] = made
 
-    def _items(self, start: yaml.Event, depth: int) -> _Sized:
-        made: list[_Sized] = []
+    def _items(self, start: yaml.Event, depth: int) -> _SizedNode:
+        made: list[_SizedNode] = []
         while not isinstance(event := self._next(), yaml.SequenceEndEvent):
             made.append(self._node(event, depth + 1))
         return _sized(
             Items(tuple(each.node for each in made), _position(start), self._advice(start)), made
         )
 
-    def _table(self, start: yaml.Event, depth: int) -> _Sized:
-        made: list[_Sized] = []
+    def _table(self, start: yaml.Event, depth: int) -> _SizedNode:
+        made: list[_SizedNode] = []
         entries: dict[str, tuple[Text, Node]] = {}
         while not isinstance(event := self._next(), yaml.MappingEndEvent):
             key = self._key(event)
@@ -326,12 +326,12 @@ class _Builder:
             problem = "a key must be a plain word, not a list, a mapping or an alias"
             self._refuse(event, problem + self._advice(event))
         self._check_tag(event)
-        self._remember(event, _Sized(_text(event), 1, 1))
+        self._remember(event, _SizedNode(_text(event), 1, 1))
         if event.value == "<<" and not event.style:
             self._refuse(event, "merge keys (`<<`) are not supported; write the keys out")
         return _text(event)
 
-    def _alias(self, event: yaml.AliasEvent, depth: int) -> _Sized:
+    def _alias(self, event: yaml.AliasEvent, depth: int) -> _SizedNode:
         """Return the node that `*name` refers to, unless it makes the tree too large or deep."""
         name = event.anchor or ""
         target = self._anchors.get(name)
@@ -360,8 +360,8 @@ class _Builder:
         raise _Refused
 
 
-def _sized(node: Node, inside: list[_Sized]) -> _Sized:
-    return _Sized(
+def _sized(node: Node, inside: list[_SizedNode]) -> _SizedNode:
+    return _SizedNode(
         node,
         1 + sum(each.values for each in inside),
         1 + max((each.depth for each in inside), default=0),

@@ -22,7 +22,7 @@ CSS: Final = "signup.css"
 TEST: Final = "tests/signup.test.js"
 
 
-class Seen(Struct, frozen=True):
+class DemoState(Struct, frozen=True):
     """The latest mail, the demo's issue and pull request, the file just read, and the tools."""
 
     mail: str
@@ -61,10 +61,10 @@ def next_step(messages: Sequence[Json], offered: Sequence[str]) -> Step:
     )
     if issue is None or handle not in _ROLES or not _is_for_script(handle, mail, result["items"]):
         return reply(_off_script(mail, result["items"]))
-    return _ROLES[handle](Seen(mail, issue, pull, result.get("content", ""), offered))
+    return _ROLES[handle](DemoState(mail, issue, pull, result.get("content", ""), offered))
 
 
-def _triage(seen: Seen) -> Step:
+def _triage(seen: DemoState) -> Step:
     """Ask writer about the docs, label and assign the issue, and thank its author at the end."""
     issue = seen.issue
     number = seen.issue["number"]
@@ -88,14 +88,14 @@ def _triage(seen: Seen) -> Step:
     return reply(f"#{number} is a bug, and dev has it.")
 
 
-def _writer(seen: Seen) -> Step:
+def _writer(seen: DemoState) -> Step:
     """Answer triage's question with a quotation from the docs."""
     if not seen.content:
         return _board("get_file", path="docs/devices.md")
     return reply(f'Yes. docs/devices.md says "{seen.content}"')
 
 
-def _dev(seen: Seen) -> Step:
+def _dev(seen: DemoState) -> Step:
     """Open a pull request with the fix, and add a test when the review asks for one."""
     pull = seen.pull
     if not seen.issue["assignee"]:
@@ -123,7 +123,7 @@ def _after_merge(mail: str, issue: Json, pull: Json) -> str:
     return f"My work on #{issue['number']} has ended."
 
 
-def _qa(seen: Seen) -> Step:
+def _qa(seen: DemoState) -> Step:
     """Review the pull request, approve it once it has a test, and merge it when told to."""
     if (pull := seen.pull) is None:
         return reply("There is nothing to review.")
@@ -141,7 +141,7 @@ def _qa(seen: Seen) -> Step:
     return reply(f"#{number} stays open. `crewlet send qa merge` makes me ask for its merge.")
 
 
-_ROLES: Final[dict[str, Callable[[Seen], Step]]] = {
+_ROLES: Final[dict[str, Callable[[DemoState], Step]]] = {
     "triage": _triage,
     "writer": _writer,
     "dev": _dev,

@@ -16,7 +16,7 @@ from actors.fleet.lease import SeatLease
 from actors.fleet.singleton import AGAIN_S
 from actors.machines.placement import Demand
 from actors.ports import Clock
-from crewlet.agents.ports import Approver, CallCheck, Spending
+from crewlet.agents.ports import Approver, BudgetService, CallCheck
 from crewlet.agents.prompt import Told
 from crewlet.agents.services import AgentServices
 from crewlet.agents.tools.caller import Scope
@@ -43,7 +43,7 @@ from crewlet.inbound.router import ReadRetained
 from crewlet.storage.event_store.store import EventStore
 from crewlet.storage.history.reader import FleetHistory
 from crewlet.storage.statelog.service import StateLogService
-from crewlet.turns.context import Asks
+from crewlet.turns.context import QuestionSender
 from crewlet.turns.contract.tool_source import ToolSource
 from crewlet.turns.contract.turn import Turn
 from crewlet.turns.hooks import Outbox, TurnHooks, TurnTracer
@@ -151,9 +151,9 @@ class Parts:
     """Objects that later features find with `Host.use`, and the `DomainSpec` of a derived log."""
 
     # What the core calls. Each has one provider.
-    spending: Spending | None = None
+    spending: BudgetService | None = None
     approver: Approver | None = None
-    asks: Asks | None = None
+    asks: QuestionSender | None = None
     people: People | None = None
     reveal: Callable[[Secret], Awaitable[str]] | None = None
     """Returns a secret's text, with the current value of any token in it that is renewed."""

@@ -37,7 +37,7 @@ from crewlet.node.fleet import FleetService
 from crewlet.node.reconcile import RevisionReconciler
 from crewlet.node.revisions import retirement
 from crewlet.node.revisions.retirement import Retire, SeatRecord, next_step
-from crewlet.node.revisions.roster import WORK_S, Known
+from crewlet.node.revisions.roster import WORK_S, RosterEntry
 from crewlet.turns.runs.runs import Runs
 
 SWEEP_S: Final = 900.0
@@ -144,7 +144,7 @@ class Retirement:
     async def _check_seat(
         self,
         handle: str,
-        known: Mapping[str, Known | None],
+        known: Mapping[str, RosterEntry | None],
         mail: Mapping[str, int],
         wanted: frozenset[str],
         own_lease: SeatLease,
@@ -189,7 +189,7 @@ class Retirement:
         await self._core.queue.record(Event.new(body.TYPE, at=now, trace=Trace.root(), body=body))
 
     async def _retire(
-        self, handle: str, known: Known, own_lease: SeatLease, *, is_ordered: bool
+        self, handle: str, known: RosterEntry, own_lease: SeatLease, *, is_ordered: bool
     ) -> None:
         """End the seat's tasks and delete the seat, under its lease. Do nothing if it has an owner.
 
@@ -211,7 +211,7 @@ class Retirement:
         return wanted is not None and handle not in wanted
 
     async def _delete(
-        self, handle: str, known: Known, own_lease: SeatLease, *, is_ordered: bool
+        self, handle: str, known: RosterEntry, own_lease: SeatLease, *, is_ordered: bool
     ) -> None:
         """Delete the seat within WORK_S, unless it holds something and `is_ordered` is false."""
         try:
@@ -240,7 +240,9 @@ class Retirement:
             log.info("absent_seat_not_acquired", seat=handle, error=str(error))
             return None
 
-    async def _destroy(self, handle: str, known: Known, mail: int, own_lease: SeatLease) -> None:
+    async def _destroy(
+        self, handle: str, known: RosterEntry, mail: int, own_lease: SeatLease
+    ) -> None:
         """Delete the seat's mailboxes. Raises Conflict if the seat was added again meanwhile."""
         roster = self._roster
         clock = self._core.clock

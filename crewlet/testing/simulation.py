@@ -35,7 +35,7 @@ from crewlet.testing.simulated.campaign import Campaign, Summary
 from crewlet.testing.simulated.company import Answer
 from crewlet.testing.simulated.failures import added
 from crewlet.testing.simulated.invariants import Invariant, check_invariants
-from crewlet.testing.simulated.player import Made, NeedsNodes, Played, Player
+from crewlet.testing.simulated.player import Made, NeedsNodes, PlayedRun, Player
 from crewlet.testing.simulated.workload import RESULTS, TEXTS, Signals, Workload
 
 __all__ = [
@@ -226,7 +226,7 @@ def _checked_made(made: object) -> Made:
     return handler, check_invariants(invariants)
 
 
-def _compare(seed: int, one: Played, other: Played) -> None:
+def _compare(seed: int, one: PlayedRun, other: PlayedRun) -> None:
     """Raise Different if two runs of one seed differ, naming the first record that does."""
     if one.outcome.digest == other.outcome.digest:
         return
@@ -313,7 +313,7 @@ def play(
     return player.run(this).outcome
 
 
-def _smallest(failed: Played, this: Player) -> Played:
+def _smallest(failed: PlayedRun, this: Player) -> PlayedRun:
     """The run of the smallest plan that first breaks the same invariant."""
     broken = failed.outcome.violations[0].invariant
 

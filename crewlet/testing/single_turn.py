@@ -9,9 +9,9 @@ from msgspec.structs import replace
 
 from crewlet.common.json_values import as_json, from_json
 from crewlet.events import types
-from crewlet.turns.contract.step import NONE, Begun, Steps, Undo
+from crewlet.turns.contract.step import NONE, BegunStep, Steps, Undo
 from crewlet.turns.contract.turn import Conversation, SeatView, Turn, TurnEvent
-from crewlet.turns.contract.waits import Wanted
+from crewlet.turns.contract.waits import WaitRequest
 
 type Answers = Mapping[str, str | Callable[[str], str | None] | None]
 
@@ -36,21 +36,21 @@ class _GivenSteps(Steps):
         self._signals = signals
         self._answers = answers
 
-    async def begin(self, name: str, event: str, undo: Undo | None = None) -> Begun:
+    async def begin(self, name: str, event: str, undo: Undo | None = None) -> BegunStep:
         step = await super().begin(name, event, undo)
         return replace(step, stored=self._stored(name))
 
-    async def finish(self, step: Begun, value: bytes) -> bytes:
+    async def finish(self, step: BegunStep, value: bytes) -> bytes:
         return self._keep(step.name, value)
 
-    async def wait(self, wanted: Wanted) -> Mapping[str, bytes]:
+    async def wait(self, wanted: WaitRequest) -> Mapping[str, bytes]:
         self._claim_wait(wanted)
         value = self._stored(wanted.name) or self._keep(wanted.name, self._given(wanted))
         if wanted.kind == "consult":
             return {handle: as_json(answer) for handle, answer in from_json(value).items()}
         return {"": value}
 
-    def _given(self, wanted: Wanted) -> bytes:
+    def _given(self, wanted: WaitRequest) -> bytes:
         if wanted.kind == "consult":
             return as_json({it: self._answer(it, text) for it, text in wanted.questions.items()})
         if wanted.kind == "signal" and (value := self._signals.get(wanted.name)) is not None:

@@ -13,7 +13,7 @@ from crewlet.agents.conversation.transcripts.service import Transcripts
 from crewlet.agents.models.reply import Call
 from crewlet.agents.services import AgentServices
 from crewlet.broker.coordination.store import LEASES
-from crewlet.broker.memory.store import MemoryStore, Shelves
+from crewlet.broker.memory.store import MemoryBuckets, MemoryStore
 from crewlet.company import parse_company
 from crewlet.events import Trace, types
 from crewlet.turn import Conversation, SeatView, Turn, TurnEvent
@@ -101,7 +101,7 @@ class Seat:
     """The seat `dev`. Each `open` is a new attempt that shares only the store with the others."""
 
     def __init__(self, store=None, *, format_2=False):
-        self.shelves = Shelves()
+        self.shelves = MemoryBuckets()
         self.store = store or MemoryStore(self.shelves, lambda: True)
         self.board = Board()
         self.fence = None

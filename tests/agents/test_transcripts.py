@@ -117,7 +117,7 @@ async def test_a_turn_of_one_answer_takes_two_fenced_writes(seat):
     log = (await seat.open("a")).log
     await log.append(said("hello"), with_next=True)
     await log.end("hello")
-    assert [type(rows).__name__ for rows in written] == ["Unwritten"] * 2
+    assert [type(rows).__name__ for rows in written] == ["NewRows"] * 2
     assert (await seat.open("a")).log.messages == log.messages
 
 

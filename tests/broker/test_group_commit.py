@@ -15,7 +15,7 @@ from crewlet.broker.coordination.store import (
     LEDGER,
     TASKS,
     Conflict,
-    Unwritten,
+    NewRows,
     lease_key,
 )
 from crewlet.broker.jetstream import names
@@ -103,7 +103,7 @@ def test_a_former_owner_is_fenced_inside_a_batch(tmp_path, slow):
                 fences.append(Fence(resource=f"seat:s{number}", epoch=1, revision=revision))
 
             def record_all(name):
-                rows = (Unwritten({f"s{at}.{name}": b"done"}) for at in range(10))
+                rows = (NewRows({f"s{at}.{name}": b"done"}) for at in range(10))
                 records = map(store.record, [LEDGER] * 10, rows, fences, strict=True)
                 return asyncio.gather(*records, return_exceptions=True)
 

@@ -66,7 +66,9 @@ def test_a_lost_update_makes_the_watch_report_all_entries_again(
             deliver = JetStreamWatch._deliver
             lost: list[bytes] = []
 
-            def lossy(self: JetStreamWatch, one: watch._Pass, message: watch.NatsMessage) -> None:
+            def lossy(
+                self: JetStreamWatch, one: watch._WatchConsumer, message: watch.NatsMessage
+            ) -> None:
                 if message.data in (b"2", b"5") and message.data not in lost:
                     lost.append(message.data)
                 else:

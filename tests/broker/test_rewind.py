@@ -10,7 +10,7 @@ from actors.system import run_virtual
 from crewlet.broker import JetStreamBroker
 from crewlet.broker.coordination.store import LEASES, LEDGER, Conflict
 from crewlet.broker.jetstream.pull import ID_HEADER
-from crewlet.broker.jetstream.rewind import Seen, is_lost
+from crewlet.broker.jetstream.rewind import KnownMessages, is_lost
 from crewlet.broker.jetstream.wire.api import STREAM_MISSING, ApiError, Stored
 from crewlet.broker.jetstream.wire.dial import Address
 from crewlet.errors import StoreUnavailable
@@ -65,7 +65,7 @@ CASES = {
 @pytest.mark.parametrize("case", CASES)
 def test_only_a_lost_history_counts_as_a_rewind(case):
     stream, lost = CASES[case]
-    seen = Seen()
+    seen = KnownMessages()
     seen.delivered, seen.receipt = 5, f"$JS.ACK.stream.watch.1.5.1.{50 * 10**9}.0"
     seen.written, seen.write_id = 6, "mine"
 
@@ -81,7 +81,7 @@ def test_only_a_lost_history_counts_as_a_rewind(case):
 @pytest.mark.certifies(2160)
 def test_what_arrives_during_a_check_does_not_change_its_result(case, news, answers):
     stream, lost = CASES[case]
-    seen = Seen()
+    seen = KnownMessages()
     seen.delivered, seen.receipt = 5, f"$JS.ACK.stream.watch.1.5.1.{50 * 10**9}.0"
     seen.written, seen.write_id = 6, "mine"
     asked = []

@@ -10,7 +10,7 @@ from crewlet.agents.workspaces.sandbox.confinement import why_unavailable
 from crewlet.cli.common.exits import Failed
 from crewlet.cli.evaluation.company import Candidate
 from crewlet.cli.evaluation.result import verdict
-from crewlet.cli.evaluation.tasks import FILES, ITEMS, PAGE, TASKS, Found
+from crewlet.cli.evaluation.tasks import FILES, ITEMS, PAGE, TASKS, FinalState
 from crewlet.company import load_company, parse_company
 from tests.doubles import Vendor
 from tests.doubles.common import Answer, Failure
@@ -55,7 +55,7 @@ def found(answer="", files=None, states=None, questions=()):
         for key, title in titles.items()
     }
     branches = [FILES | files] if files else []
-    return Found(answer=answer, branches=branches, items=items, questions=questions, page=PAGE)
+    return FinalState(answer=answer, branches=branches, items=items, questions=questions, page=PAGE)
 
 
 @pytest.fixture

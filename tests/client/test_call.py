@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from crewlet.client.call import Call, Task
 from crewlet.client.query import Query
-from crewlet.client.transport import Cause, Miss, miss_of
+from crewlet.client.transport import Cause, FailedTry, miss_of
 from crewlet.client.tries import GRACE_S, Pause, Target
 from crewlet.errors import CrewletError, NodeRefused, PublishUnknown, StorageFull, TaskFailed
 
@@ -18,12 +18,12 @@ STORED = [{"event_id": "e", "repeated": False}]
 REPEATED = [{"event_id": "e", "repeated": True}]
 ANSWER = [{"outcome": "ack", "final": True, "answer": "done"}]
 WAITING = [{"outcome": "timeout", "final": True}]
-DOWN = Miss(Cause.DOWN, "down")
-SILENT = Miss(Cause.SILENT, "silent")
+DOWN = FailedTry(Cause.DOWN, "down")
+SILENT = FailedTry(Cause.SILENT, "silent")
 BUSY = miss_of("busy", "busy", temporary=True)
 STOPPING = miss_of("stopping", "stopping", temporary=False)
 LIMITED = miss_of("too_many", "too many", temporary=True, retry_after_s=1)
-UNFIT = Miss(Cause.UNFIT, "another protocol")
+UNFIT = FailedTry(Cause.UNFIT, "another protocol")
 REVOKED = miss_of("unauthorized", "no valid login", temporary=False)
 
 

@@ -30,7 +30,7 @@ def synced(monkeypatch):
 
 async def copy_of(member, folder, finding=""):
     own = SimpleNamespace(finding=finding, error="it does not fit")
-    scratch = files.Scratch(None, NAME)
+    scratch = files.SnapshotFolder(None, NAME)
     keeper = SimpleNamespace(replica=member.replica, position=lambda: own, scratch=scratch)
     backup.make_folder(folder)
     return await backup.copy_of(keeper, folder)

@@ -7,7 +7,7 @@ import pytest
 
 from actors.delivery import Fence
 from actors.fleet.lease import SeatLease, Session
-from crewlet.broker.coordination.store import Conflict, Unwritten
+from crewlet.broker.coordination.store import Conflict, NewRows
 from crewlet.errors import StoreUnavailable
 from crewlet.events.ids import named_id
 from crewlet.turns.ledger.store import Ledger, Result, message_key, resumed_key
@@ -36,7 +36,7 @@ class Rows:
         await self.record(bucket, {key: row}, None)
 
     async def record(self, bucket, rows, fence):
-        self.was_checked = not isinstance(rows, Unwritten)
+        self.was_checked = not isinstance(rows, NewRows)
         if self.was_checked and (there := self.rows.keys() & rows.keys()):
             raise conflict(*there)
         self.rows |= rows

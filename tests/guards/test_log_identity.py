@@ -3,7 +3,7 @@
 import pytest
 
 from crewlet.storage.statelog.barrier import Flights
-from crewlet.storage.statelog.identity import Checkpoint, Observed, judge
+from crewlet.storage.statelog.identity import Checkpoint, ObservedLog, judge
 from crewlet.storage.statelog.trim import Floor
 
 
@@ -24,7 +24,7 @@ from crewlet.storage.statelog.trim import Floor
 )
 def test_a_copy_skips_no_record_and_follows_no_other_log(log, floor, verdict):
     own = Checkpoint(identity="log", generation=1, seq=5, at_us=50)
-    observed = Observed(**{"identity": "log", "first": 1, "last": 9, "at_us": 50} | log)
+    observed = ObservedLog(**{"identity": "log", "first": 1, "last": 9, "at_us": 50} | log)
     found = judge(own, observed, Floor(**{"generation": 1} | floor))
     assert f"{found.action} {found.finding}".strip() == verdict
 

@@ -7,8 +7,8 @@ import pytest
 from msgspec.structs import replace
 
 from crewlet.agents.models import payment
-from crewlet.agents.models.ending import Ending
-from crewlet.agents.models.parts import Parts
+from crewlet.agents.models.ending import RequestEnd
+from crewlet.agents.models.parts import RequestSizes
 from crewlet.agents.models.payment import MAX_COUNT, Payment, Request
 from crewlet.agents.models.prices import PriceList
 from crewlet.agents.models.reply import Usage
@@ -103,18 +103,18 @@ async def test_an_answer_cannot_be_longer_than_the_budget_has_granted(till, room
 @pytest.mark.parametrize(
     ("changes", "ending", "cost"),
     [
-        ({}, Ending(usage=USED), (25, 70)),
-        ({}, Ending(usage=USED, cost_usd=0.001), (25, 1000)),
-        ({}, Ending(usage=USED, cost_usd=0.0), (25, 70)),
-        ({}, Ending(usage=Usage(20, 5, cached_tokens=99)), (25, 60)),
-        ({}, Ending(usage=USED, model="dear"), (25, 2500)),
-        ({}, Ending(usage=USED, model="unknown", side_work=(("dear", USED),)), (50, 2570)),
-        ({}, Ending(usage=Usage(10**30)), (MAX_COUNT, MAX_COUNT)),
-        ({}, Ending(error_kind="refused"), (0, 0)),
-        ({}, Ending(is_cut=True), (30, 30)),
-        ({"approx_tokens": 500}, Ending(is_cut=True, output_bytes=10**6), (9100, 90_100)),
-        ({"output_limit": 1}, Ending(usage=USED), (25, 70)),
-        ({"output_limit": 0}, Ending(usage=USED, is_cut=True), (25, 70)),
+        ({}, RequestEnd(usage=USED), (25, 70)),
+        ({}, RequestEnd(usage=USED, cost_usd=0.001), (25, 1000)),
+        ({}, RequestEnd(usage=USED, cost_usd=0.0), (25, 70)),
+        ({}, RequestEnd(usage=Usage(20, 5, cached_tokens=99)), (25, 60)),
+        ({}, RequestEnd(usage=USED, model="dear"), (25, 2500)),
+        ({}, RequestEnd(usage=USED, model="unknown", side_work=(("dear", USED),)), (50, 2570)),
+        ({}, RequestEnd(usage=Usage(10**30)), (MAX_COUNT, MAX_COUNT)),
+        ({}, RequestEnd(error_kind="refused"), (0, 0)),
+        ({}, RequestEnd(is_cut=True), (30, 30)),
+        ({"approx_tokens": 500}, RequestEnd(is_cut=True, output_bytes=10**6), (9100, 90_100)),
+        ({"output_limit": 1}, RequestEnd(usage=USED), (25, 70)),
+        ({"output_limit": 0}, RequestEnd(usage=USED, is_cut=True), (25, 70)),
     ],
 )
 @virtual
@@ -122,7 +122,7 @@ async def test_a_request_is_booked_once_at_its_cost(till, changes, ending, cost)
     made = await till.reserved(**changes)
     await asyncio.sleep(2)
     await made.end(ending)
-    await made.end(Ending(is_cut=True))
+    await made.end(RequestEnd(is_cut=True))
     (one,) = till.rounds
     assert till.booked == [Amount(*cost)] == [amount_of(one.tokens, one.cost_usd)]
     assert (one.model, one.ms) == ("dear" if ending.model == "dear" else "m", 2000)
@@ -132,7 +132,7 @@ async def test_a_request_is_booked_once_at_its_cost(till, changes, ending, cost)
 @virtual
 async def test_a_failed_look_at_a_price_loses_no_cost(till):
     with pytest.raises(OSError):
-        await (await till.reserved()).end(Ending(usage=USED, model="unreadable"))
+        await (await till.reserved()).end(RequestEnd(usage=USED, model="unreadable"))
     assert till.booked == [Amount(25, 70)]
 
 
@@ -140,7 +140,7 @@ async def test_a_failed_look_at_a_price_loses_no_cost(till):
 async def test_a_request_that_got_no_room_is_not_booked(till):
     made = till.payment()
     assert made.input_usd == 0.00003
-    await made.end(Ending(error_kind="budget"))
+    await made.end(RequestEnd(error_kind="budget"))
     assert till.booked == []
 
 
@@ -149,7 +149,7 @@ async def test_a_request_that_got_no_room_is_not_booked(till):
 async def test_a_budget_in_tokens_invents_no_price(till, reported):
     till.in_money = False
     made = await till.reserved(prices=PriceList())
-    await made.end(Ending(usage=USED, cost_usd=reported))
+    await made.end(RequestEnd(usage=USED, cost_usd=reported))
     assert (made.input_usd, till.rounds[0].cost_usd, till.booked) == (0, reported, [Amount(25)])
 
 
@@ -157,7 +157,7 @@ async def test_a_budget_in_tokens_invents_no_price(till, reported):
 @pytest.mark.parametrize("size", [10, 50_000])
 @virtual
 async def test_a_long_message_and_a_dear_cache_are_reserved_in_full(till, ttl, rate, size):
-    parts = Parts({"system": {"ttl": ttl}, "messages": ["x" * size]})
+    parts = RequestSizes({"system": {"ttl": ttl}, "messages": ["x" * size]})
     await till.reserved(parts=parts, output_limit=1)
     most = parts.most_tokens(None)
     assert till.asked == Amount(most + 1, most * rate + 10)
@@ -168,10 +168,10 @@ async def test_a_long_message_and_a_dear_cache_are_reserved_in_full(till, ttl, r
 @virtual
 async def test_only_a_recent_count_of_the_same_seat_lowers_a_reservation(till, monkeypatch):
     monkeypatch.setattr(payment, "MAX_REMEMBERED", 2)
-    parts = Parts({"messages": ["x" * 50_000]})
+    parts = RequestSizes({"messages": ["x" * 50_000]})
     lowered = ""
     for seat in "ababcba--":
         made = await till.reserved(seat, parts=parts)
         lowered += seat if till.asked.tokens < 50_000 else "."
-        await made.end(Ending(is_cut=True) if seat == "-" else Ending(usage=USED))
+        await made.end(RequestEnd(is_cut=True) if seat == "-" else RequestEnd(usage=USED))
     assert lowered == "..ab.b..."

@@ -8,8 +8,8 @@ import pytest
 from crewlet.agents.gateway import meter
 from crewlet.agents.gateway.meter import Allowance, Meter, RunStopped
 from crewlet.agents.models import payment
-from crewlet.agents.models.ending import Ending
-from crewlet.agents.models.parts import Parts
+from crewlet.agents.models.ending import RequestEnd
+from crewlet.agents.models.parts import RequestSizes
 from crewlet.agents.models.prices import PriceList
 from crewlet.agents.models.reply import Usage
 from crewlet.errors import BudgetExhausted
@@ -20,7 +20,7 @@ from tests.guards.test_payment import PRICES
 from tests.guards.virtual import now, virtual
 from tests.inbound.inbound_bench import START
 
-PARTS = Parts({"messages": ["hi"], "tools": ["read"]})
+PARTS = RequestSizes({"messages": ["hi"], "tools": ["read"]})
 
 
 @pytest.fixture
@@ -65,7 +65,7 @@ async def test_requests_side_by_side_do_not_pass_an_allowance_together(cost, sav
 async def test_a_program_that_was_refused_gets_no_smaller_request(start, max_usd, why):
     run, books = await start(max_usd)
     await run.admit(9999)
-    await (await run.begin("m", PARTS, 500)).end(Ending(usage=Usage(7), cost_usd=0.01))
+    await (await run.begin("m", PARTS, 500)).end(RequestEnd(usage=Usage(7), cost_usd=0.01))
     for output_tokens in (500, 1):
         with pytest.raises(RunStopped, match=why):
             await run.begin("m", PARTS, output_tokens)
@@ -85,7 +85,7 @@ async def test_requests_that_cost_nothing_are_bounded_too(start, monkeypatch):
     await run.admit(1)
     assert await run.room_usd(1) == 1
     for limit in ("1 models", "2 requests"):
-        await (await run.begin("local", Parts({}), 0)).end(Ending(usage=Usage(1)))
+        await (await run.begin("local", RequestSizes({}), 0)).end(RequestEnd(usage=Usage(1)))
         with pytest.raises(RunStopped, match=limit):
             await run.begin("other", PARTS, 1)
     assert run.inputs == []
@@ -155,7 +155,7 @@ async def test_without_a_budget_no_price_is_invented(start, reported):
 @virtual
 async def test_a_cut_or_refused_request_is_not_taken_for_a_compaction(start):
     run, _ = await start()
-    for ending in (Ending(is_cut=True), Ending(error_kind="refused")):
+    for ending in (RequestEnd(is_cut=True), RequestEnd(error_kind="refused")):
         await (await run.begin("m", PARTS, 1)).end(ending)
     assert (len(run.rounds), run.inputs) == (2, [])
 
@@ -171,5 +171,5 @@ async def test_a_cut_or_refused_request_is_not_taken_for_a_compaction(start):
 @virtual
 async def test_only_a_local_model_without_a_price_is_free_of_max_cost_usd(start, model, url, usd):
     run, *_ = await start(has_budget=False)
-    await (await run.begin(model, PARTS, 1, url=url)).end(Ending(usage=Usage(1000)))
+    await (await run.begin(model, PARTS, 1, url=url)).end(RequestEnd(usage=Usage(1000)))
     assert run.allowance.spent_usd == pytest.approx(usd)

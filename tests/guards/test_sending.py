@@ -8,7 +8,7 @@ import pytest
 from actors.ports import NotLive
 from crewlet.client import call
 from crewlet.client.call import Call, Sent, Task
-from crewlet.client.transport import Cause, Miss
+from crewlet.client.transport import Cause, FailedTry
 from crewlet.client.tries import GRACE_S, Pause
 from crewlet.company import parse_company
 from crewlet.errors import NodeRefused, PublishUnknown, StoreUnavailable, TaskTimeout
@@ -100,7 +100,7 @@ def test_a_stored_task_is_waited_for_until_the_limit_and_never_sent_again():
 
 @pytest.mark.parametrize(("asked_s", "wait_s"), [(0, 0.2), (5, 5), (9999, 60)])
 def test_a_repeat_comes_neither_at_once_nor_too_late(asked_s, wait_s):
-    nodes = Nodes(a=[Miss(Cause.LIMITED, "too many", asked_s), None])
+    nodes = Nodes(a=[FailedTry(Cause.LIMITED, "too many", asked_s), None])
     nodes.call("send")
     assert wait_s <= nodes.now <= wait_s + 0.21
 
@@ -117,7 +117,7 @@ def test_a_call_that_cannot_succeed_is_not_sent(monkeypatch):
 
 
 def test_a_rate_limit_keeps_no_call_from_another_node_or_past_its_limit():
-    long = Miss(Cause.LIMITED, "too many", 50)
+    long = FailedTry(Cause.LIMITED, "too many", 50)
     nodes = Nodes(a=[long], b=[None, long])
     nodes.call("send")
     assert (nodes.asked, nodes.now) == (["a send", "b send"], 0)
@@ -133,7 +133,7 @@ def test_a_late_reply_to_another_call_does_not_lift_a_rate_limit():
     )
     for steps in (limited, failed, stored):
         next(steps)
-    pauses = limited.send(Miss(Cause.LIMITED, "too many", 50)), failed.send(BUSY)
+    pauses = limited.send(FailedTry(Cause.LIMITED, "too many", 50)), failed.send(BUSY)
     assert all(isinstance(one, Pause) and one.seconds >= 50 for one in pauses)
     with pytest.raises(StopIteration):
         stored.send(REPEATED)

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from crewlet.company import Company, Contact, Route, Seat
-from crewlet.inbound.recipients import Dropped, Recipient, Routing, recipients
+from crewlet.inbound.recipients import Recipient, Routing, SkippedRecipient, recipients
 from crewlet.sources import Notification
 from crewlet.sources.skip_reasons import NO_SEAT, RECIPIENT_IS_HUMAN
 
@@ -136,7 +136,7 @@ def test_the_unknown_sender_is_none_of_our_seats() -> None:
 def test_a_human_is_skipped_and_never_woken() -> None:
     routing = recipients(notification("the-boss", "octo-dev"), company(route("boss")), ["boss"])
     assert woken(routing) == [("dev", "addressed")]
-    assert routing.skips == (Dropped("boss", RECIPIENT_IS_HUMAN, "as addressed"),)
+    assert routing.skips == (SkippedRecipient("boss", RECIPIENT_IS_HUMAN, "as addressed"),)
 
 
 @pytest.mark.certifies(127, 129)

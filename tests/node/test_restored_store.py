@@ -9,7 +9,7 @@ from actors.machines.timing import Timing
 from actors.system import run_virtual
 from crewlet import topics
 from crewlet.broker.coordination.leases import BucketLeases
-from crewlet.broker.memory.store import Shelves
+from crewlet.broker.memory.store import MemoryBuckets
 from tests.broker.coordination.restorable import Restorable
 from tests.node.revised import DEV, FIRST, OPS, QA, Fleet, text
 from tests.upgrade.steps import mark_as_old
@@ -72,7 +72,7 @@ def play(test):
 @pytest.mark.parametrize("late_s", [12, 40])
 def test_seats_get_one_owner_again_and_their_epochs_continue(empty, late, late_s):
     async def test(fleet):
-        backup = Shelves() if empty else fleet.store.backup()
+        backup = MemoryBuckets() if empty else fleet.store.backup()
         await fleet.add("b")
         await asyncio.sleep(30)
         assert set((await fleet.owned(*SEATS)).values()) == {"a", "b"}
@@ -133,7 +133,7 @@ def test_a_node_stops_if_its_broker_is_restored_to_data_that_needs_the_migration
         node = fleet["a"].node
         if is_old:
             await mark_as_old(node.broker.store)
-        fleet.store.restore(fleet.store.backup() if is_old else Shelves())
+        fleet.store.restore(fleet.store.backup() if is_old else MemoryBuckets())
         fleet.store.notices("a")
         await asyncio.sleep(1)
         assert node.stopping.is_set() == ("start the node again" in node.failure) == is_old
@@ -146,7 +146,7 @@ def test_an_empty_broker_gets_the_running_company_and_its_inboxes():
     async def test(fleet):
         node = fleet["a"].node
         await node.broker.delete(topics.inbox_of("dev"))
-        fleet.store.restore(Shelves())
+        fleet.store.restore(MemoryBuckets())
         fleet.store.notices("a")
         await asyncio.sleep(1)
         assert (await node.reconcile.revisions.active()).revision.source_text == FIRST

@@ -17,7 +17,7 @@ from crewlet.broker.port import DeadLetter, Waiting
 from crewlet.framework.todo import Todo
 from crewlet.node.erasure.row import Progress
 from crewlet.node.seats.pauses import PAUSED, Pause
-from crewlet.node.verbs.seats.why_rules import Facts, Reflecting, reasons
+from crewlet.node.verbs.seats.why_rules import Facts, ReflectMailboxState, reasons
 from crewlet.turns.context import OpenQuestion
 from crewlet.turns.outages.provider_health import PROVIDER
 from crewlet.turns.outages.rules import Outage
@@ -95,7 +95,9 @@ SITUATIONS = (
     seen(box=HELD, pause=Pause(paused=True, by="ann", at=AT), outage=OUTAGE),
     seen(erasures=(Progress(id="e1", handle="dev", conversation="chat:ada", at=AT),)),
     seen(turn=STUCK),
-    seen(reflecting=Reflecting(running=REFLECTION, running_s=2000, turns=3, oldest_s=2000)),
+    seen(
+        reflecting=ReflectMailboxState(running=REFLECTION, running_s=2000, turns=3, oldest_s=2000)
+    ),
     seen(
         dead=1,
         last_dead=head_of(DeadLetter("1", topics.inbox_of("dev"), "no", 25, AT, "m1", b"")),

@@ -8,7 +8,7 @@ import pytest
 
 from actors import syscalls
 from crewlet.agents.workspaces import durable
-from crewlet.agents.workspaces.unflushed import Unflushed
+from crewlet.agents.workspaces.unflushed import UnflushedCheckouts
 from crewlet.common import disk
 from crewlet.errors import SeatBlocked
 from tests.agents.workspaces.conftest import origin, sh  # noqa: F401 - a fixture
@@ -27,7 +27,7 @@ def node_of(tmp_path, monkeypatch):
         monkeypatch.setattr(syscalls, "boot_id", lambda: boot)
         return Machine(tmp_path / "1", tmp_path / "origin.git")
 
-    monkeypatch.setattr(Unflushed, "end", lambda self: asyncio.sleep(0))
+    monkeypatch.setattr(UnflushedCheckouts, "end", lambda self: asyncio.sleep(0))
     return node_of
 
 

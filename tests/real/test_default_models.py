@@ -8,7 +8,7 @@ import httpx2
 import pytest
 from structlog.testing import capture_logs
 
-from crewlet.agents.models.parts import Parts
+from crewlet.agents.models.parts import RequestSizes
 from crewlet.agents.models.prices import price_list_by_name
 from tests.agents.programs.company import Company, running
 from tests.agents.workspaces.conftest import origin  # noqa: F401
@@ -46,7 +46,7 @@ async def test_a_plain_task_has_a_price_and_raises_no_warning(start, model, name
     assert not [one for one in logs if one["log_level"] not in ("debug", "info")]
     for made in (one for phase in phases for one in phase.value("rounds", list, [])):
         assert made["cost_usd"] and not (await price_list_by_name(made["model"])).is_guess
-    assert [Parts(json.loads(body)).has_tools for body in model.requests] == [True, True]
+    assert [RequestSizes(json.loads(body)).has_tools for body in model.requests] == [True, True]
 
 
 @in_loop

@@ -6,7 +6,7 @@ import pytest
 
 from crewlet.node.tasks.rows import TaskRow
 from crewlet.node.tasks.upgrade.returned import Evidence, Verdict, verdict_of
-from crewlet.node.tasks.upgrade.scheduler import Tenure, awake_until, ran_until
+from crewlet.node.tasks.upgrade.scheduler import LeasePeriod, awake_until, ran_until
 
 AT = datetime(2027, 3, 1, tzinfo=UTC)
 WAITS, ENDED, LOST = Verdict.WAITS, Verdict.ENDED, Verdict.LOST_SEND
@@ -104,7 +104,7 @@ def test_the_verdict_on_a_timer(kind, facts, verdict):
     ],
 )
 def test_a_brief_owner_after_a_long_absence_has_not_worked_off_the_backlog(tenures, until):
-    found = ran_until([Tenure(after(days=since), after(days=end)) for since, end in tenures])
+    found = ran_until([LeasePeriod(after(days=since), after(days=end)) for since, end in tenures])
     assert found == (until and after(days=until))
 
 

@@ -4,7 +4,14 @@ from collections.abc import Sequence
 
 from actors.simulation.checkers.attempts import DeliveryCounts
 from actors.simulation.checkers.backlogs import Backlogs
-from actors.simulation.checkers.checker import Audit, Checker, Fail, Retained, Rules, Violation
+from actors.simulation.checkers.checker import (
+    Audit,
+    Checker,
+    Fail,
+    RemainingMessage,
+    Rules,
+    Violation,
+)
 from actors.simulation.checkers.choices import Choices
 from actors.simulation.checkers.control import Control
 from actors.simulation.checkers.handoffs import Handoffs
@@ -32,7 +39,7 @@ __all__ = [
     "Order",
     "Ownership",
     "Reflections",
-    "Retained",
+    "RemainingMessage",
     "Rules",
     "Starvation",
     "StaysSettled",

@@ -16,7 +16,7 @@ SLACK_S: Final = 0.5
 """Added to each deadline for network latency and the interval of `tick`."""
 
 
-class Awaited(Struct):
+class ExpectedEvent(Struct):
     """An event that has to happen by `until`."""
 
     invariant: str
@@ -54,7 +54,7 @@ class Liveness(Checker):
         self.graceful: list[float] = []
         self.takeovers: list[float] = []
         self._excused = 0
-        self._awaited: dict[tuple[str, str], Awaited] = {}
+        self._awaited: dict[tuple[str, str], ExpectedEvent] = {}
         self._holders: dict[str, _Holder] = {}
         self._waiting: dict[str, set[int]] = {}
         self._released: dict[str, float] = {}
@@ -189,7 +189,7 @@ class Liveness(Checker):
 
     def _await(self, what: str, invariant: str, record: Record, until: float) -> None:
         text = f"{record.seat}: no delivery within {until - record.t:.1f} s of the {record.code}"
-        self._awaited[what, record.seat] = Awaited(invariant, until, text)
+        self._awaited[what, record.seat] = ExpectedEvent(invariant, until, text)
 
     def _happened(self, what: str, record: Record) -> None:
         awaited = self._awaited.pop((what, record.seat), None)

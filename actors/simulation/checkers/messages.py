@@ -1,7 +1,6 @@
 """Checks what becomes of a message and of its mailbox: S6 to S10, S15, S20 and S25.
 
-docs/reference/simulation.md defines these invariants. The "ledger" records which messages were
-completed, so that a redelivered one gets no second turn.
+docs/reference/simulation.md defines these invariants.
 """
 
 from msgspec import Struct

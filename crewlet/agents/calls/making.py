@@ -1,7 +1,7 @@
 """Makes the tool calls in one answer of a model, in the model's order.
 
 Calls of `reply`, the tool with which a model gives its final answer, are only checked and are
-handled last. A call is "open" while the log has no result for it.
+handled last. A call stays open until the log has its result.
 """
 
 import asyncio

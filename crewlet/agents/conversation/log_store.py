@@ -17,7 +17,7 @@ from msgspec import Struct
 from actors.fleet.lease import Fence
 from actors.retry import retry_until_answered
 from crewlet.agents.conversation.rows import Row
-from crewlet.broker.coordination.store import Bucket, Conflict, Store, Unwritten
+from crewlet.broker.coordination.store import Bucket, Conflict, NewRows, Store
 from crewlet.broker.coordination.unreadable import DECODE_ERRORS, report
 from crewlet.errors import StoreUnavailable
 
@@ -114,7 +114,7 @@ class FencedValues:
                 await self.create(f"{key}-{digest_of(part)}", part)
             value = msgspec.json.encode(Parts(tuple(map(digest_of, parts))))
             free = False
-        rows = Unwritten({key: value}) if free else {key: value}
+        rows = NewRows({key: value}) if free else {key: value}
         await retry_until_answered(
             lambda: self._try_create(rows), StoreUnavailable, tries=TRIES, pause_s=AGAIN_S
         )

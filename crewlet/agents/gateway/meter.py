@@ -13,9 +13,9 @@ from typing import Final
 import structlog
 from msgspec import structs
 
-from crewlet.agents.gateway.requests import Parts
 from crewlet.agents.models import payment
 from crewlet.agents.models.model import REASONING_OUTPUT_TOKENS
+from crewlet.agents.models.parts import RequestSizes
 from crewlet.agents.models.prices import PriceList, price_list_of
 from crewlet.agents.ports import Quote, Reservation, Unfinished
 from crewlet.agents.services import agents_of, budgets_for
@@ -143,7 +143,12 @@ class Meter:
             self.phase.append_round(made, charged=True)
 
     async def begin(
-        self, model: str, parts: Parts, output_tokens: int, thinking_tokens: int = 0, url: str = ""
+        self,
+        model: str,
+        parts: RequestSizes,
+        output_tokens: int,
+        thinking_tokens: int = 0,
+        url: str = "",
     ) -> payment.Payment:
         """Reserve the most that a request to the server at `url` may cost. Raises RunStopped."""
         if parts.has_tools:
@@ -176,7 +181,7 @@ class Meter:
                 self._stop(str(error))
         raise RunStopped(self.stopped.result())
 
-    def record(self, made: Round, parts: Parts | None) -> None:
+    def record(self, made: Round, parts: RequestSizes | None) -> None:
         """Count a finished request. `parts` describes what it has sent, if that is known."""
         self.rounds.append(made)
         self._on_round(made)

@@ -19,7 +19,6 @@ from crewlet.agents.gateway.providers import Api
 from crewlet.agents.gateway.refusals import Refusals
 from crewlet.agents.gateway.requests import (
     REFUSED,
-    Parts,
     UsageReader,
     most_output,
     other_models_in,
@@ -31,7 +30,7 @@ from crewlet.agents.gateway.requests import (
 )
 from crewlet.agents.gateway.upstream import NotSent, Upstream, passed_on
 from crewlet.agents.models.errors import error_inside
-from crewlet.agents.models.parts import thinking_budget
+from crewlet.agents.models.parts import RequestSizes, thinking_budget
 from crewlet.agents.models.payment import Payment
 from crewlet.agents.models.reply import Json, ModelError, decoded
 from crewlet.common.redaction import redacted
@@ -128,7 +127,7 @@ class ModelRoute:
         if self._meter.has_budget and (field := unbounded_in(self._api, request)):
             raise Refusal(400, f"a budget cannot bound a request with `{field}`")
         limit = most_output(self._api, request)
-        parts = Parts(request)
+        parts = RequestSizes(request)
         try:
             thinking = thinking_budget(request)
             payment = await self._meter.begin(model, parts, limit, thinking, self._provider.url)

@@ -13,13 +13,12 @@ from msgspec import structs
 
 from crewlet.agents.gateway.providers import Api
 from crewlet.agents.models.answers.streams import EventReader, is_stream, object_in
-from crewlet.agents.models.ending import Arrival, Ending
+from crewlet.agents.models.ending import ReceivedAnswer, RequestEnd
 from crewlet.agents.models.errors import error_inside
-from crewlet.agents.models.parts import Parts as Parts
 from crewlet.agents.models.reply import Json, ModelError, Usage, count_at
 
 MAX_ANSWER_BYTES: Final = 64 * 1024 * 1024
-REFUSED: Final = Ending(stop_reason="error", error_kind="rejected")
+REFUSED: Final = RequestEnd(stop_reason="error", error_kind="rejected")
 """The ending of a request that failed before its answer began."""
 _SNIFFED_BYTES: Final = 16
 
@@ -84,7 +83,7 @@ class UsageReader:
         self.failed = False
         self.error: ModelError | None = None
         self._api = api
-        self._arrival = Arrival()
+        self._arrival = ReceivedAnswer()
         self._events: EventReader | None = None  # set once the answer proves to be a stream
         self._start = bytearray()  # what has arrived before that: all of an unstreamed answer
         self._left = MAX_ANSWER_BYTES
@@ -97,7 +96,7 @@ class UsageReader:
     def bad_reason(self) -> str:
         return self._arrival.bad_reason
 
-    def ending(self) -> Ending:
+    def ending(self) -> RequestEnd:
         """How the request has ended, if nothing more arrives."""
         if self.is_over and not self.failed:
             return self._arrival.whole("stop")

@@ -25,7 +25,7 @@ from crewlet.agents.processes.environment import child_environment
 from crewlet.agents.processes.owners import owned_by
 from crewlet.agents.processes.process import ChildProcess
 from crewlet.agents.processes.start_gate import start_error
-from crewlet.agents.processes.stderr import Lines
+from crewlet.agents.processes.stderr import LineSplitter
 from crewlet.agents.services import agents_of
 from crewlet.agents.turn_workspace import open_workspace, sandboxed, spec_of
 from crewlet.errors import ConfigError, SeatBlocked
@@ -136,7 +136,7 @@ class Command:
 
         `stop` takes the place of the turn's own request to stop.
         """
-        lines = Lines(lambda line: _log(turn, "handler_stderr", line=line))
+        lines = LineSplitter(lambda line: _log(turn, "handler_stderr", line=line))
         try:
             child = ChildProcess(launch.max_stdout, lines)
             await child.start(launch.argv, launch.variables, launch.folder)
@@ -365,7 +365,7 @@ def exit_reason(child: ChildProcess) -> str:
     return ended_how(child.exit_code, child.stderr)
 
 
-def ended_how(code: int | None, stderr: Lines) -> str:
+def ended_how(code: int | None, stderr: LineSplitter) -> str:
     last = stderr.summary()
     ended = _signal_name(-code) if code is not None and code < 0 else f"exit {code}"
     return f"{ended}: {last}" if last else ended

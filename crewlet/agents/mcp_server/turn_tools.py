@@ -35,7 +35,7 @@ PROGRAM_NAME: Final = LONGEST_NAME - len("mcp__crewlet__")
 _Failure = Fenced | StoreUnavailable | ToolsUnavailable | TurnStopped
 
 
-class _Waiting(Call, frozen=True):
+class _ParkedCall(Call, frozen=True):
     """A call that waits for a person. `told` is `AgentSession.told` at the time of the call:
     the writes whose outcome the process had been told.
     """
@@ -139,17 +139,17 @@ class TurnTools:
         result = await session.call(call, source=source, told=told)
         if isinstance(result, Parked):
             self._parked = result
-            waiting = _Waiting(call.id, call.name, call.arguments, told | session.told)
+            waiting = _ParkedCall(call.id, call.name, call.arguments, told | session.told)
             await self._keep(result.run_id, waiting)
             return ToolResult(ASKED)
         self._parked = self._parked or self._questions.parked
         return result
 
-    async def _waiting(self) -> dict[str, _Waiting]:
+    async def _waiting(self) -> dict[str, _ParkedCall]:
         note = (await agent_session(self._turn)).log.note(NOTE)
-        return msgspec.json.decode(note or "{}", type=dict[str, _Waiting])
+        return msgspec.json.decode(note or "{}", type=dict[str, _ParkedCall])
 
-    async def _keep(self, run_id: str, call: _Waiting) -> None:
+    async def _keep(self, run_id: str, call: _ParkedCall) -> None:
         """Add a waiting call to the log's note.
 
         Answered calls stay there too, because a rerun needs them, until newer ones push them out.

@@ -148,7 +148,7 @@ def _is_not_blank(block: Json) -> bool:
     return block.get("type") != "text" or bool(block["text"].strip())
 
 
-class _Assembly:
+class _MessageAssembler:
     """Builds a whole message from the events of a stream, and tells `listener` of each piece."""
 
     def __init__(self, listener: Listener) -> None:
@@ -197,8 +197,8 @@ class _Assembly:
         return self._message | {"content": blocks} if self._message else {}
 
 
-def assembly(listener: Listener) -> _Assembly:
-    return _Assembly(listener)
+def assembly(listener: Listener) -> _MessageAssembler:
+    return _MessageAssembler(listener)
 
 
 def read_completion(found: Json, settings: Collection[str] = ()) -> Completion | ModelError:

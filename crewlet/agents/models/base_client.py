@@ -16,9 +16,9 @@ import msgspec
 from msgspec import structs
 
 from crewlet.agents.models.answers.finish import STREAM_ENDED, apply_declared
-from crewlet.agents.models.answers.streams import Assembly, Listener, mended
+from crewlet.agents.models.answers.streams import Listener, StreamAssembler, mended
 from crewlet.agents.models.connections import Connections, too_large
-from crewlet.agents.models.ending import Arrival, was_sent
+from crewlet.agents.models.ending import ReceivedAnswer, was_sent
 from crewlet.agents.models.errors import FIX_KEY, FIX_WORKSPACE, naming_the_tool
 from crewlet.agents.models.exceptions import classified
 from crewlet.agents.models.openai.wire import Completion, normalised
@@ -53,7 +53,7 @@ class Wire(Protocol):
         final: bool = False,
     ) -> Json: ...
 
-    def assembly(self, listener: Listener) -> Assembly: ...
+    def assembly(self, listener: Listener) -> StreamAssembler: ...
 
     def read_completion(
         self, found: Json, settings: Mapping[str, str]
@@ -135,7 +135,7 @@ class BaseClient(ABC):
         *,
         max_tokens: int | None = None,
         final: bool = False,
-        arrival: Arrival | None = None,
+        arrival: ReceivedAnswer | None = None,
         audience: Audience | None = None,
     ) -> ModelReply | ModelError:
         """Request the model's next answer. A failure is returned, not raised.
@@ -188,7 +188,7 @@ class BaseClient(ABC):
         messages: Sequence[Json],
         tools: Sequence[Json],
         final: bool,
-        arrival: Arrival | None,
+        arrival: ReceivedAnswer | None,
         audience: Audience | None,
     ) -> Completion | ModelError:
         """Send one request and read its answer, streamed or not.

@@ -43,7 +43,7 @@ class Connections(httpx2.AsyncBaseTransport):
         request.extensions["timeout"] = httpx2.Timeout(None, connect=CONNECT_S).as_dict()
         response = await (self._given or self._pool(str(request.url))).handle_async_request(request)
         assert isinstance(response.stream, httpx2.AsyncByteStream)
-        response.stream = _Limited(response.stream)
+        response.stream = _LimitedStream(response.stream)
         return response
 
     async def aclose(self) -> None:
@@ -62,7 +62,7 @@ class Connections(httpx2.AsyncBaseTransport):
         return self._pools[loop]
 
 
-class _Limited(httpx2.AsyncByteStream):
+class _LimitedStream(httpx2.AsyncByteStream):
     def __init__(self, stream: httpx2.AsyncByteStream) -> None:
         self._stream = stream
 

@@ -26,7 +26,7 @@ _AFTER_SENDING: Final = ("ReadError", "ReadTimeout", "RemoteProtocolError", "Tim
 _BEFORE_SENDING: Final = ("ConnectError", "ConnectTimeout", "PoolTimeout", "ProxyError")
 
 
-class Ending(Struct, frozen=True, kw_only=True):
+class RequestEnd(Struct, frozen=True, kw_only=True):
     """What is known when a request is over.
 
     - `usage`, `cost_usd`: what the provider stated.
@@ -67,7 +67,7 @@ class Ending(Struct, frozen=True, kw_only=True):
         )
 
 
-class Arrival:
+class ReceivedAnswer:
     """What has arrived of an answer, in any of the APIs.
 
     `reply` is set if the request was cancelled while only the end of its stream was missing.
@@ -118,9 +118,9 @@ class Arrival:
             return usage_in(counts, "input_tokens", "output_tokens")
         return anthropic_wire.usage_in(counts)
 
-    def whole(self, stop_reason: str) -> Ending:
+    def whole(self, stop_reason: str) -> RequestEnd:
         """Return the Ending of an answer that has arrived in full."""
-        return Ending(
+        return RequestEnd(
             usage=self.usage,
             cost_usd=reported_cost(self._counts),
             output_bytes=self._output_bytes,
@@ -129,7 +129,7 @@ class Arrival:
             side_work=tuple(anthropic_wire.side_work_in(self._counts)),
         )
 
-    def cut(self, error_kind: str) -> Ending:
+    def cut(self, error_kind: str) -> RequestEnd:
         """Return the Ending of an answer that has broken off."""
         return structs.replace(self.whole(""), is_cut=True, error_kind=error_kind)
 

@@ -141,7 +141,7 @@ def _image(media_type: str, data: str) -> Json:
     return {"inlineData": {"mimeType": media_type, "data": data}}
 
 
-class _Assembly:
+class _ResponseAssembler:
     """Builds a whole response from the events of a stream, and tells `listener` of each piece.
 
     Pieces of text are joined. A part with a signature stays on its own, as Google asks.
@@ -182,8 +182,8 @@ class _Assembly:
         return self._response | ({"candidates": [candidate]} if self._candidate else {})
 
 
-def assembly(listener: Listener) -> _Assembly:
-    return _Assembly(listener)
+def assembly(listener: Listener) -> _ResponseAssembler:
+    return _ResponseAssembler(listener)
 
 
 def _blocked(response: Json) -> str:

@@ -29,7 +29,7 @@ In other places, such as a call's arguments, base64 is billed as text.
 _PAGE: Final = re.compile(rb"/Type\s*/Page\b")
 
 
-class Parts:
+class RequestSizes:
     """Measures each field, message and tool of a request, and identifies each by its hash.
 
     `standing_bytes` is the size of what each request of the seat has: its instructions and tools.
@@ -66,7 +66,7 @@ class Parts:
     def approx_tokens(self) -> int:
         return self._approx_bytes // BYTES_PER_TOKEN
 
-    def most_tokens(self, earlier: tuple[Parts, int] | None) -> int:
+    def most_tokens(self, earlier: tuple[RequestSizes, int] | None) -> int:
         """Return an upper bound of the input tokens, given that a token is at least one byte long.
 
         `earlier` is a request to the same model, with the provider's count of its tokens. That

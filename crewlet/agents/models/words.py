@@ -15,7 +15,7 @@ from typing import Final
 
 from crewlet.agents.models.answers.markup import begins_call
 from crewlet.agents.models.answers.streams import Listener
-from crewlet.agents.models.answers.thinking import Thinking
+from crewlet.agents.models.answers.thinking import ThinkingFilter
 from crewlet.agents.models.reply import REPLY_TOOL
 from crewlet.turns.contract.turn import Turn
 from crewlet.turns.messages.outsiders import serves_outsider
@@ -64,7 +64,7 @@ class Words(Listener):
         self._names = names
         self._shows_prose = not (has_tools and serves_outsider(audience.turn))
         thinks = model in untagged or bool(_OPENS_THINKING_ITSELF.search(model))
-        self._thinking = Thinking(is_expected=thinks)
+        self._thinking = ThinkingFilter(is_expected=thinks)
         self._prose = _Prose(names)
         self._has_text = False
         self._reply: _ReplyText | None = None

@@ -8,7 +8,7 @@ from pathlib import Path
 from msgspec import Struct
 
 from crewlet.agents.processes.process import TERM_GRACE_S, ChildProcess
-from crewlet.agents.processes.stderr import Lines
+from crewlet.agents.processes.stderr import LineSplitter
 
 
 class Ended(Struct, frozen=True, kw_only=True):
@@ -34,7 +34,7 @@ class KeptChild(ChildProcess):
 
     def __init__(self, head: int = 0, tail: int = 0) -> None:
         self._first_messages: list[str] = []
-        super().__init__(head, Lines(self._first_messages.append))
+        super().__init__(head, LineSplitter(self._first_messages.append))
         self.tail = bytearray()
         self.dropped = 0
         self._tail_bytes = tail

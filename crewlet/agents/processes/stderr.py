@@ -34,7 +34,7 @@ _WORD: Final = re.compile(r"[^\W\d_]")
 """Matches a letter. A line without one is decoration, such as a rule in an exception group."""
 
 
-class Lines:
+class LineSplitter:
     """Splits bytes into lines and calls `on_line` for the first MAX_LINES non-blank ones.
 
     `dropped` counts the further lines. `last` is the newest line, even if it was dropped. `tail`

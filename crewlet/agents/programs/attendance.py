@@ -31,12 +31,12 @@ from crewlet.agents.mcp_server.address import NAME as MCP_SOCKET
 from crewlet.agents.mcp_server.listener import McpSocket
 from crewlet.agents.mcp_server.turn_tools import TurnTools
 from crewlet.agents.processes.owners import owned_by
-from crewlet.agents.processes.stderr import Lines
+from crewlet.agents.processes.stderr import LineSplitter
 from crewlet.agents.programs import prompt, runner
 from crewlet.agents.programs.access import checkout_for_program
 from crewlet.agents.programs.output import Follower, call_rows
 from crewlet.agents.programs.preset import Preset
-from crewlet.agents.programs.run_folder import Attached
+from crewlet.agents.programs.run_folder import RunnerConnection
 from crewlet.agents.programs.start import Start
 from crewlet.agents.programs.turn_run import Left, TurnRun
 from crewlet.agents.turn_workspace import spec_of
@@ -89,7 +89,7 @@ class Attendance:
         # How many model requests the program had made when its hook last ran, after a tool.
         self._requests_at_hook: int | None = None
         rows = session.log if run.shows_entries else None
-        stderr = Lines(self._log_stderr)
+        stderr = LineSplitter(self._log_stderr)
         self.output = Follower(
             run.folder.path,
             start.id,
@@ -183,7 +183,7 @@ class Attendance:
                 run.progressed(is_over=True)
         return True
 
-    async def _wait(self, attached: Attached, stop: asyncio.Future[None] | None) -> None:
+    async def _wait(self, attached: RunnerConnection, stop: asyncio.Future[None] | None) -> None:
         run = self._run
         tasks = Tasks()
         run.progressed()
@@ -202,12 +202,12 @@ class Attendance:
         finally:
             await tasks.stop()
 
-    async def _stay(self, attached: Attached) -> None:
+    async def _stay(self, attached: RunnerConnection) -> None:
         """Record that this node attends the run, and leave the run when the node stops."""
         await self._run.note(pid=attached.pid, awaited_until=None)
         await self._run.leave_at_stop()
 
-    async def _follow(self, attached: Attached) -> None:
+    async def _follow(self, attached: RunnerConnection) -> None:
         await self._show()
         while await attached.news():
             await self._show()
@@ -287,6 +287,6 @@ class Attendance:
         return structs.replace(result, notice=notice)
 
 
-async def _stop_after(cause: Callable[[], Awaitable[None]], attached: Attached) -> None:
+async def _stop_after(cause: Callable[[], Awaitable[None]], attached: RunnerConnection) -> None:
     await cause()
     attached.stop()

@@ -13,7 +13,7 @@ from msgspec import structs
 from crewlet.agents.conversation.memory.conversation_log import ConversationLog
 from crewlet.agents.conversation.rows import Output
 from crewlet.agents.models.reply import decoded
-from crewlet.agents.processes.stderr import Lines
+from crewlet.agents.processes.stderr import LineSplitter
 from crewlet.agents.programs import runner
 from crewlet.agents.programs.preset import Preset, result_row
 from crewlet.common.redaction import redacted_for_storage
@@ -68,7 +68,7 @@ class Follower:
         start_id: str,
         preset: Preset,
         log: ConversationLog | None,
-        stderr: Lines,
+        stderr: LineSplitter,
         on_output: Callable[[], None],
         on_tool: Callable[[str, str], None] = lambda call, tool: None,
         on_result: Callable[[str], None] = lambda text: None,
@@ -76,8 +76,8 @@ class Follower:
         self._on_tool = on_tool
         self._on_result = on_result
         self.stderr = stderr
-        self._stdout = _Growing(folder / runner.STDOUT)
-        self._stderr = _Growing(folder / runner.STDERR)
+        self._stdout = _GrowingFile(folder / runner.STDOUT)
+        self._stderr = _GrowingFile(folder / runner.STDERR)
         self._start_id = start_id
         self._preset = preset
         self._log = log
@@ -107,7 +107,7 @@ class Follower:
         """After the program's end, return the first line and the end of its standard output."""
         await self.catch_up()
         await self._write([*self._rows_in(b"\n"), *self._flushed()])
-        self.stderr = Lines(lambda line: None)
+        self.stderr = LineSplitter(lambda line: None)
         self.stderr.feed(self._stderr.ends(runner.CHUNK_BYTES))  # the runner rewrites that part
         self.stderr.end()
         data = await asyncio.to_thread(self._stdout.ends, MAX_LINE_BYTES)
@@ -174,10 +174,10 @@ class Follower:
 
 
 def start_of_stdout(folder: Path) -> str:
-    return _Growing(folder / runner.STDOUT).read().decode("utf-8", "replace")
+    return _GrowingFile(folder / runner.STDOUT).read().decode("utf-8", "replace")
 
 
-class _Growing:
+class _GrowingFile:
     """A file that the runner appends to. It is read as empty if it is missing."""
 
     def __init__(self, path: Path) -> None:

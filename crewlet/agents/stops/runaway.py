@@ -25,7 +25,7 @@ from crewlet.agents.workspaces import written_files
 from crewlet.agents.workspaces.sandbox.seatbelt import temporary_folders
 from crewlet.agents.workspaces.sandbox.toolchains import search_path
 from crewlet.agents.workspaces.tree import remove_tree
-from crewlet.agents.workspaces.written_files import Kind, Written, size_of, written_since
+from crewlet.agents.workspaces.written_files import Kind, WrittenFile, size_of, written_since
 from crewlet.broker.server.space import MIB, RESERVE_BYTES, Space
 from crewlet.errors import SeatBlocked
 
@@ -45,7 +45,7 @@ _HISTORY: Final = re.compile(r"\.git/(.*/)?(index$|objects/.*[0-9a-f]{38})")
 log = structlog.get_logger(__name__)
 
 
-class Watched:
+class WatchedCommand:
     """One command. Its caller must end it when `stop` is done.
 
     After the block, `note` is empty, or tells the agent why the command was ended.
@@ -106,15 +106,15 @@ class _Commands:
     """The watched commands of one event loop."""
 
     def __init__(self) -> None:
-        self.running: set[Watched] = set()
+        self.running: set[WatchedCommand] = set()
         self._judging = asyncio.Lock()
 
-    async def guard(self, command: Watched) -> None:
+    async def guard(self, command: WatchedCommand) -> None:
         while not command.taken:
             await asyncio.sleep(LOOK_S)
             await self.judge(command)
 
-    async def judge(self, command: Watched) -> None:
+    async def judge(self, command: WatchedCommand) -> None:
         """If a disk is down to its reserve, end the commands that have written most to it."""
         if not command.is_short_of_space():
             return
@@ -139,7 +139,7 @@ def has_commands() -> bool:
 @asynccontextmanager
 async def watched(
     job: Job, home: Path, cache: Path | None = None, *, ends_turn: bool = False
-) -> AsyncIterator[Watched]:
+) -> AsyncIterator[WatchedCommand]:
     """Watch the command that runs in the block. It writes to `home`, `cache` and the checkout.
 
     With `ends_turn`, the command is the agent itself, which cannot read the note. The next turn in
@@ -152,7 +152,7 @@ async def watched(
 
     loop = asyncio.get_running_loop()
     commands = _commands.setdefault(loop, _Commands())
-    command = Watched(job, home, cache)
+    command = WatchedCommand(job, home, cache)
     commands.running.add(command)
     tasks = Tasks()
     tasks.start(commands.guard(command))
@@ -195,12 +195,12 @@ def _space(folder: Path) -> Space:
     return Space(disk.f_blocks * disk.f_frsize, free)
 
 
-async def _clean_up(command: Watched) -> str:
+async def _clean_up(command: WatchedCommand) -> str:
     """Free the space that the command has taken, and return the note for the agent."""
     tracked = await _listed(command.job, "--cached")
     ignored = await _listed(command.job, "-oi", "--exclude-standard", "--directory") or set()
 
-    def kind_of(file: Written) -> Kind:
+    def kind_of(file: WrittenFile) -> Kind:
         if file.root != command.checkout or _is_below(file.name, ignored):
             return "disposable"
         if _HISTORY.match(file.name):
@@ -213,12 +213,12 @@ async def _clean_up(command: Watched) -> str:
     return "; ".join([cause, *done, "make it write less before you run it again"])
 
 
-def _free_bulk(command: Watched, kind_of: Callable[[Written], Kind]) -> list[str]:
+def _free_bulk(command: WatchedCommand, kind_of: Callable[[WrittenFile], Kind]) -> list[str]:
     """Delete or shorten the files that take most of the space. Return what was done, in words."""
     files = written_since(command.since_ns, command.folders())
     bulk = written_files.bulk_of(files, kind_of, max(command.taken, size_of(files)))
-    cut: list[Written] = []
-    deleted: list[Written] = []
+    cut: list[WrittenFile] = []
+    deleted: list[WrittenFile] = []
     for file in sorted(bulk, key=lambda one: one.name, reverse=True):  # a folder comes last
         keep_head = file.is_large and kind_of(file) != "disposable"
         with suppress(OSError):
@@ -232,7 +232,7 @@ def _free_bulk(command: Watched, kind_of: Callable[[Written], Kind]) -> list[str
     return [f"{how}: {_named(some)}" for how, some in done.items() if some]
 
 
-def _named(files: Sequence[Written]) -> str:
+def _named(files: Sequence[WrittenFile]) -> str:
     largest = repr(max(files, key=lambda file: file.size).name[-100:])
     return largest if len(files) == 1 else f"{largest} and {len(files) - 1} more"
 

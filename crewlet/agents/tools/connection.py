@@ -22,7 +22,7 @@ from crewlet.agents.tools.limits import CallLost, Overdue, SessionExpired, Start
 from crewlet.agents.tools.listed import READ_RESOURCE, listed_tool
 from crewlet.agents.tools.listings import Listing, Listings
 from crewlet.agents.tools.logins import Logins
-from crewlet.agents.tools.offer import ListedTool, Offered
+from crewlet.agents.tools.offer import ListedTool, OfferedTool
 from crewlet.agents.tools.running_call import CURRENT, RunningCall
 from crewlet.agents.tools.stdio import StdioTransport
 from crewlet.common.redaction import redacted
@@ -175,7 +175,7 @@ class Connection:
         self._listings.put(self._spec.address, tuple(tools), min(ttls_s, default=None))
 
     async def call(
-        self, offered: Offered, arguments: Mapping[str, Any], caller: Caller
+        self, offered: OfferedTool, arguments: Mapping[str, Any], caller: Caller
     ) -> ToolResult | Form:
         """Make a call, or continue one that waits. Raises CallLost or SessionExpired.
 

@@ -138,7 +138,7 @@ class HttpTransport:
         kind = headers.get("content-type", "").lower()
         if plain and status < 400 and kind.startswith("text/event-stream"):
             if self._sse:
-                response.stream = _Watched(response.stream, self.ended)
+                response.stream = _WatchedBody(response.stream, self.ended)
             return response
         try:
             if status in (401, 403, 408, 429) or status >= 500:
@@ -210,7 +210,7 @@ class _Network(httpx2.AsyncBaseTransport):
             await route.aclose()
 
 
-class _Watched(httpx2.AsyncByteStream):
+class _WatchedBody(httpx2.AsyncByteStream):
     """The body of an answer. `ended` is set at its end."""
 
     def __init__(self, stream: Any, ended: asyncio.Event) -> None:

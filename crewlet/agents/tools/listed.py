@@ -28,7 +28,7 @@ def listed_tool(tool: types.Tool, instructions: str) -> ListedTool:
     """
     hints = tool.annotations or types.ToolAnnotations()
     size = len(msgspec.json.encode(tool.input_schema))
-    fitted = schemas.Fitted(tool.input_schema)
+    fitted = schemas.FittedSchema(tool.input_schema)
     withheld = ""
     try:
         if size <= MAX_SCHEMA_BYTES:

@@ -57,7 +57,7 @@ class ListedTool(Struct, frozen=True, kw_only=True):
     description_chars: int = 0
 
 
-class Offered(Struct, frozen=True):
+class OfferedTool(Struct, frozen=True):
     """A tool that a seat may use, with its server and the server's name for it."""
 
     tool: Tool
@@ -77,10 +77,10 @@ def within(name: str, longest: int, whole: str) -> str:
     return f"{name[: longest - 9]}_{hashlib.sha256(whole.encode()).hexdigest()[:8]}"
 
 
-def offered_by(server: ToolServerSpec, listing: Iterable[ListedTool]) -> list[Offered]:
+def offered_by(server: ToolServerSpec, listing: Iterable[ListedTool]) -> list[OfferedTool]:
     """Return the tools that `read` or `write` names, except those that are withheld."""
     return [
-        Offered(_tool(server, listed), server, listed)
+        OfferedTool(_tool(server, listed), server, listed)
         for listed in listing
         if _is_named(server, listed) and not _withheld(listed)
     ]
@@ -101,12 +101,12 @@ def check_rules(server: ToolServerSpec, listing: Sequence[ListedTool]) -> None:
             )
 
 
-def by_name(offers: Iterable[Sequence[Offered]]) -> dict[str, Offered]:
+def by_name(offers: Iterable[Sequence[OfferedTool]]) -> dict[str, OfferedTool]:
     """Join the offers of a seat's servers, sorted by name.
 
     Raises ToolsUnavailable if a server offers too many tools or two tools get the same name.
     """
-    found: dict[str, Offered] = {}
+    found: dict[str, OfferedTool] = {}
     for offer in offers:
         if offer and len(offer) > (server := offer[0].server).max_tools:
             raise ToolsUnavailable(

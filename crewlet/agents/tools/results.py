@@ -19,7 +19,7 @@ _Contents = types.TextResourceContents | types.BlobResourceContents
 
 def result_of(result: types.CallToolResult) -> ToolResult:
     """Convert a tool's result. Structured content is added as JSON unless the text has it."""
-    parts = _Parts()
+    parts = _ResultBuilder()
     texts = [parts.block(block) for block in result.content]
     data = result.structured_content
     own = [block.text for block in result.content if isinstance(block, types.TextContent)]
@@ -29,7 +29,7 @@ def result_of(result: types.CallToolResult) -> ToolResult:
 
 
 def resource_of(result: types.ReadResourceResult) -> ToolResult:
-    parts = _Parts()
+    parts = _ResultBuilder()
     named = len(result.contents) > 1
     return parts.result(parts.contents(each, named=named) for each in result.contents)
 
@@ -41,10 +41,10 @@ def index_of(resources: Sequence[types.Resource | types.ResourceTemplate], more:
         for each in resources
     ]
     lines += [f"[there are more: call again with cursor={json.dumps(more)}]"] if more else []
-    return _Parts().result(lines or ["The server lists no resources."])
+    return _ResultBuilder().result(lines or ["The server lists no resources."])
 
 
-class _Parts:
+class _ResultBuilder:
     """Collects the images of one result, and gives each block its text."""
 
     def __init__(self) -> None:

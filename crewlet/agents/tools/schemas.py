@@ -72,7 +72,7 @@ class TooDeep(ValueError):
     """The schema is nested more than MAX_DEPTH times."""
 
 
-class Fitted(Struct, frozen=True):
+class FittedSchema(Struct, frozen=True):
     """`changes` describes what was done. `renamed` maps new argument names to the server's."""
 
     schema: Schema
@@ -80,12 +80,12 @@ class Fitted(Struct, frozen=True):
     renamed: Mapping[str, str] = {}
 
 
-def fitted(schema: Mapping[str, Any]) -> Fitted:
+def fitted(schema: Mapping[str, Any]) -> FittedSchema:
     """Return the schema as providers accept it; unchanged if they already do. Raises TooDeep."""
     fitter = _Fitter(schema)
     top = fitter.top()
     renamed = fitter.rename(top)
-    return Fitted(top, tuple(dict.fromkeys(fitter.changes)), renamed)
+    return FittedSchema(top, tuple(dict.fromkeys(fitter.changes)), renamed)
 
 
 class _Fitter:

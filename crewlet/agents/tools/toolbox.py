@@ -13,7 +13,7 @@ from crewlet.agents.tools.folders import Folders
 from crewlet.agents.tools.forms import Form
 from crewlet.agents.tools.limits import CallLost, SessionExpired, StartFailed
 from crewlet.agents.tools.listings import Listings
-from crewlet.agents.tools.offer import ListedTool, Offered, by_name, check_rules, offered_by
+from crewlet.agents.tools.offer import ListedTool, OfferedTool, by_name, check_rules, offered_by
 from crewlet.agents.tools.pool import ServerPool, TurnState
 from crewlet.agents.tools.turn_call import TurnCall, scope_of
 from crewlet.broker.coordination.store import Store
@@ -108,12 +108,12 @@ class Toolbox:
         seat = self._company().seat(handle)
         return () if seat is None else seat.tools
 
-    async def offered(self, handle: str, scope: Scope = NO_TURN) -> Mapping[str, Offered]:
+    async def offered(self, handle: str, scope: Scope = NO_TURN) -> Mapping[str, OfferedTool]:
         """Return the seat's tools by full name. Raises ToolsUnavailable."""
         servers = self.servers_of(handle)
         return await self._offered(handle, servers, scope) if servers else {}
 
-    async def find(self, handle: str, name: str, scope: Scope = NO_TURN) -> Offered | None:
+    async def find(self, handle: str, name: str, scope: Scope = NO_TURN) -> OfferedTool | None:
         """Return the seat's tool with this full name. Raises ToolsUnavailable."""
         servers = [each for each in self.servers_of(handle) if name.startswith(f"{each.name}__")]
         return (await self._offered(handle, servers, scope)).get(name)
@@ -140,7 +140,7 @@ class Toolbox:
     async def call_offered(
         self,
         handle: str,
-        offered: Offered,
+        offered: OfferedTool,
         arguments: Mapping[str, Any],
         caller: Caller | None = None,
     ) -> ToolResult | Form:
@@ -177,7 +177,7 @@ class Toolbox:
 
     async def _offered(
         self, handle: str, servers: Sequence[ToolServerSpec], scope: Scope
-    ) -> dict[str, Offered]:
+    ) -> dict[str, OfferedTool]:
         used = [spec for spec in servers if spec.read or spec.write]
         listings = await asyncio.gather(
             *(self.listing(handle, spec, scope) for spec in used), return_exceptions=True
@@ -212,7 +212,7 @@ class Toolbox:
             return None
 
     async def _call(
-        self, handle: str, offered: Offered, arguments: Mapping[str, Any], caller: Caller
+        self, handle: str, offered: OfferedTool, arguments: Mapping[str, Any], caller: Caller
     ) -> ToolResult | Form:
         spec = offered.server
         async with self._pool.use(handle, spec, caller.scope) as server:

@@ -25,7 +25,7 @@ from crewlet.agents.services import agents_of
 from crewlet.agents.tools import forms
 from crewlet.agents.tools.caller import Caller, Scope
 from crewlet.agents.tools.forms import Form, Reply
-from crewlet.agents.tools.offer import Offered
+from crewlet.agents.tools.offer import OfferedTool
 from crewlet.agents.turn_workspace import sandboxed
 from crewlet.agents.workspaces.sandbox.own_home import with_own_home
 from crewlet.common.redaction import redacted
@@ -114,7 +114,7 @@ class TurnCall(Caller):
     Without a node there is no person to ask, and questions are cancelled.
     """
 
-    def __init__(self, turn: Turn, offered: Offered, arguments: Mapping[str, Any]) -> None:
+    def __init__(self, turn: Turn, offered: OfferedTool, arguments: Mapping[str, Any]) -> None:
         super().__init__(scope_of(turn))
         self._turn = turn
         self._offered = offered

@@ -22,8 +22,8 @@ from msgspec import Struct, structs
 from crewlet.agents.workspaces import attributes, refs, submodules
 from crewlet.agents.workspaces.branch import changes_between
 from crewlet.agents.workspaces.branches.follow import (
+    CheckoutState,
     Distance,
-    Found,
     Move,
     Upstream,
     move_of,
@@ -212,7 +212,7 @@ class Checkout:
         self.starts = tuple(filter(None, (*earlier, upstream.base)))
         names = {"branch": branch, "base": fetched.base, "default": fetched.default}
         await asyncio.to_thread(refs.lend, tree.git_dir, _lent(fetched, upstream), **names)
-        found = Found(head="", on=branch) if is_empty else await self._found(upstream, seen)
+        found = CheckoutState(head="", on=branch) if is_empty else await self._found(upstream, seen)
         work = self._merged_work(fetched)
         copy = ""
         if work and found.on == branch and await work.outdates(found.head):
@@ -651,14 +651,14 @@ class Checkout:
             return not await work.later_commits(pushed)
         return await self._contains(base, pushed)
 
-    async def _found(self, upstream: Upstream, seen: str) -> Found:
+    async def _found(self, upstream: Upstream, seen: str) -> CheckoutState:
         """Describe the checkout before it follows. `seen` is the remote branch at the last turn."""
         options = ("--branch", "--no-ahead-behind", "-uno", "--ignore-submodules=all")
         lines = (await self._tree.git("status", "--porcelain=v2", *options)).split("\n")
         facts = dict(line[2:].split(" ", 1) for line in lines if line.startswith("# "))
         head = "" if facts["branch.oid"] == "(initial)" else facts["branch.oid"]
         known = filter(None, (upstream.target, upstream.pushed, upstream.base))
-        return Found(
+        return CheckoutState(
             head=head,
             on=facts["branch.head"],
             changed=len(facts) < len(lines),
@@ -668,7 +668,7 @@ class Checkout:
             and not await self._contains(upstream.pushed, seen),
         )
 
-    async def _move_for(self, found: Found, upstream: Upstream) -> Move:
+    async def _move_for(self, found: CheckoutState, upstream: Upstream) -> Move:
         move = move_of(found, upstream)
         diverged = move == "fast-forward" and not await self._contains(upstream.target, found.head)
         return "stay" if diverged else move

@@ -20,7 +20,7 @@ LOG_OPTIONS: Final = (
 )
 
 
-class Logged(Struct, frozen=True, kw_only=True):
+class LogCommit(Struct, frozen=True, kw_only=True):
     """One commit of the log. `files` has the new object of each path that it changes.
 
     `authorship` is its author, time and subject, which a rebase keeps.
@@ -52,7 +52,7 @@ class Split(Struct, frozen=True, kw_only=True):
     left_out: str = ""
 
 
-def read_log(text: str) -> dict[str, Logged]:
+def read_log(text: str) -> dict[str, LogCommit]:
     """Read the output of `git log` with LOG_OPTIONS."""
     log = {}
     for entry in text.split("\0")[1:]:
@@ -60,7 +60,7 @@ def read_log(text: str) -> dict[str, Logged]:
         commit, *parents = ids.split()
         committer, _, trailer = signed.partition(" ")
         changes = (line.partition("\t") for line in lines if line.startswith(":"))
-        log[commit] = Logged(
+        log[commit] = LogCommit(
             parents=tuple(parents),
             authorship=authorship,
             files={path: facts.split()[3] for facts, _, path in changes},
@@ -70,7 +70,7 @@ def read_log(text: str) -> dict[str, Logged]:
 
 
 def split(
-    log: Mapping[str, Logged], head: str, starts: Collection[str], merged: Collection[str] = ()
+    log: Mapping[str, LogCommit], head: str, starts: Collection[str], merged: Collection[str] = ()
 ) -> Split:
     """Split the commits up to `head` into the branch's own and those that the base has lost.
 
@@ -83,7 +83,7 @@ def split(
     originals: dict[str, set[str]] = {}
     for one in taken_off.values():
         originals.setdefault(one.authorship, set()).update(one.files)
-    own: dict[str, Logged] = {}
+    own: dict[str, LogCommit] = {}
     lost = []
     for commit, one in _ancestors(log, [head]).items():
         # A rebase onto the new base copies the lost commits to the bottom of the branch.
@@ -106,11 +106,11 @@ def split(
     )
 
 
-def _paths(log: Mapping[str, Logged], commits: Collection[str]) -> set[str]:
+def _paths(log: Mapping[str, LogCommit], commits: Collection[str]) -> set[str]:
     return {path for commit in commits for path in log[commit].files}
 
 
-def _ancestors(log: Mapping[str, Logged], tips: Collection[str]) -> dict[str, Logged]:
+def _ancestors(log: Mapping[str, LogCommit], tips: Collection[str]) -> dict[str, LogCommit]:
     """Return the commits of `log` that `tips` contain, themselves included, oldest first."""
     found = set(tips)
     for commit in reversed(list(log)):

@@ -33,7 +33,7 @@ _LOSS: Final = (
 log = structlog.get_logger(__name__)
 
 
-class Unflushed:
+class UnflushedCheckouts:
     """Keeps the markers below `root`, the folder of the workspaces. Methods raise OSError.
 
     `is_busy` says whether a process may write to a checkout now.

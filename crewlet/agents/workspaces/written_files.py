@@ -38,7 +38,7 @@ the work, such as its objects.
 """
 
 
-class Written(Struct, frozen=True):
+class WrittenFile(Struct, frozen=True):
     """A file or a folder below `root`. `size` is what it takes of the disk."""
 
     root: Path
@@ -52,13 +52,13 @@ class Written(Struct, frozen=True):
         return self.size >= LARGE_BYTES
 
 
-def written_since(since_ns: int, roots: Iterable[Path]) -> list[Written]:
+def written_since(since_ns: int, roots: Iterable[Path]) -> list[WrittenFile]:
     """Return the files and folders below `roots` that have changed since the time `since_ns`."""
     found = (file for root in roots for file in _walk(root) if file.changed_ns >= since_ns)
     return list(islice(found, MAX_FILES))
 
 
-def size_of(files: Iterable[Written]) -> int:
+def size_of(files: Iterable[WrittenFile]) -> int:
     return sum(file.size for file in files)
 
 
@@ -76,14 +76,14 @@ def unlinked_bytes(roots: Iterable[Path]) -> int:
 
 
 def bulk_of(
-    files: Sequence[Written], kind_of: Callable[[Written], Kind], taken: int
-) -> list[Written]:
+    files: Sequence[WrittenFile], kind_of: Callable[[WrittenFile], Kind], taken: int
+) -> list[WrittenFile]:
     """Choose which of a command's `files` to free. `taken` is all the bytes that it has used.
 
     A runaway writes many files that are alike, or a few huge ones. So the files are grouped by
     root, kind and whether they are large. Only a group with a fifth of those bytes loses files.
     """
-    groups: defaultdict[tuple[Path, Kind, bool], list[Written]] = defaultdict(list)
+    groups: defaultdict[tuple[Path, Kind, bool], list[WrittenFile]] = defaultdict(list)
     for file in files:
         groups[file.root, kind_of(file), file.is_large].append(file)
     return [
@@ -94,7 +94,7 @@ def bulk_of(
     ]
 
 
-def _without_work(group: list[Written], kind: Kind) -> list[Written]:
+def _without_work(group: list[WrittenFile], kind: Kind) -> list[WrittenFile]:
     """Return the files of a group that are unlikely to be the agent's work.
 
     These are all large disposable files, the largest of other large files, and small new files
@@ -113,7 +113,7 @@ def _without_work(group: list[Written], kind: Kind) -> list[Written]:
     return []
 
 
-def free(file: Written, *, keep_head: bool) -> None:
+def free(file: WrittenFile, *, keep_head: bool) -> None:
     """Delete a file or an empty folder. With `keep_head`, cut a file to HEAD_BYTES instead.
 
     Raises OSError, also if the path has another inode by now: another command may have put a link
@@ -137,7 +137,7 @@ def free(file: Written, *, keep_head: bool) -> None:
         os.close(folder)
 
 
-def _walk(root: Path) -> Iterator[Written]:
+def _walk(root: Path) -> Iterator[WrittenFile]:
     left = [""]
     while left:
         folder = left.pop()
@@ -146,7 +146,7 @@ def _walk(root: Path) -> Iterator[Written]:
                 found = entry.stat(follow_symlinks=False)
                 name = folder + entry.name
                 size = max(found.st_blocks * 512, _LEAST_BYTES)
-                yield Written(root, name, size, found.st_ctime_ns, found.st_ino)
+                yield WrittenFile(root, name, size, found.st_ctime_ns, found.st_ino)
                 if stat.S_ISDIR(found.st_mode):
                     left.append(f"{name}/")
 

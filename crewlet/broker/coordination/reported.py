@@ -9,7 +9,7 @@ DELETED_KEPT: Final = 1000
 """The newest deletions are remembered, because a replica that lags may still send their values."""
 
 
-class Reported:
+class ReportedRevisions:
     """The last reported revision of each live key, and of the keys that were deleted last."""
 
     def __init__(self) -> None:

@@ -203,7 +203,7 @@ class Store(Protocol):
         """
 
 
-class Unwritten(dict[str, bytes]):
+class NewRows(dict[str, bytes]):
     """Rows for `Store.record` whose keys the caller knows to be free.
 
     The store then need not read them first. If the caller is wrong, an existing row that is older

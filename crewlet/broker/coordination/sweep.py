@@ -27,7 +27,7 @@ DELETED_KEPT: Final = timedelta(days=8)
 
 
 @runtime_checkable
-class Ordered(Protocol):
+class SupportsOrderedList(Protocol):
     """An optional part of `Store`, which spares a sweep the reading of the young rows."""
 
     def oldest_first(self, bucket: Bucket) -> AsyncGenerator[Entry]:
@@ -98,7 +98,7 @@ async def _old_rows(
 
 async def oldest_first(store: Store, bucket: Bucket) -> AsyncGenerator[Entry]:
     """Yield the values in the order of their writes, perhaps also replaced ones."""
-    if isinstance(store, Ordered):
+    if isinstance(store, SupportsOrderedList):
         async with aclosing(store.oldest_first(bucket)) as entries:
             async for entry in entries:
                 yield entry

@@ -55,7 +55,7 @@ class Row[T](Struct, frozen=True):
     revision: int
 
 
-class Changed[T](Struct, frozen=True):
+class ChangeResult[T](Struct, frozen=True):
     """The result of `change` or `claim`: the value `before` the call, and the `value` after it.
 
     `revision` is 0 if there is still no row.
@@ -219,13 +219,13 @@ class StoreTable[T]:
         except Conflict:
             return 0
 
-    async def claim(self, store: Store, key: str, value: T) -> Changed[T]:
+    async def claim(self, store: Store, key: str, value: T) -> ChangeResult[T]:
         """Create the row unless it exists. The result has the value that is stored."""
         if revision := await self.try_write(store, key, value):
-            return Changed(value, value, revision, written=True)
+            return ChangeResult(value, value, revision, written=True)
         if (row := await self.read(store, key)) is None:
             raise StoreUnavailable(f"{self._title(key)} has just changed; try again")
-        return Changed(row.value, row.value, row.revision, written=False)
+        return ChangeResult(row.value, row.value, row.revision, written=False)
 
     async def put(self, store: Store, key: str, value: T, *, check: bool = True) -> int:
         """Write the value whatever the row's revision is, and return the new revision.
@@ -246,7 +246,7 @@ class StoreTable[T]:
         *,
         known: Row[T] | UnsetType | None = UNSET,
         touch: bool = False,
-    ) -> Changed[T | A]:
+    ) -> ChangeResult[T | A]:
         """Read the row, change it and write it; start again if another write came first.
 
         `change` gets the value, or `absent` if there is no row, and may be called several times.
@@ -260,9 +260,9 @@ class StoreTable[T]:
             revision = 0 if row is None else row.revision
             after: Any = change(before)
             if after is None or (after == before and not touch):
-                return Changed(before, before, revision, written=False)
+                return ChangeResult(before, before, revision, written=False)
             if revision := await self.try_write(store, key, after, revision):
-                return Changed(before, after, revision, written=True)
+                return ChangeResult(before, after, revision, written=True)
         raise StoreUnavailable(f"{self._title(key)} has too many concurrent changes; try again")
 
     async def renew(self, store: Store, key: str) -> None:

@@ -1,8 +1,8 @@
 """Mailboxes of other groups on a seat's topic: each has a stream that JetStream copies into.
 
-The seat's owner deletes what it has settled, so another group cannot read the seats' stream
-itself. A durable source consumer feeds the copy, and its ack floor says how far the copy is stored.
-A `digest` here is the short hash of a mailbox from which the names of both are made.
+The seat's owner deletes what it has settled, so another group cannot read the seats' stream itself.
+A durable source consumer feeds the copy, and its ack floor says how far the copy is stored. The
+names of both are made from the mailbox's short hash, `digest`.
 """
 
 import asyncio

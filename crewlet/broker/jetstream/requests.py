@@ -27,11 +27,11 @@ class RequestReply:
 
     def __init__(self, connection: NatsConnection) -> None:
         self._connection = connection
-        self._served: set[Served] = set()
+        self._served: set[ServedSubject] = set()
 
-    async def serve(self, subject: str, answer: Answer) -> Served:
+    async def serve(self, subject: str, answer: Answer) -> ServedSubject:
         """Serve a subject, across reconnects. The server has the subscription when this returns."""
-        served = Served(self, RequestServer(subject, answer))
+        served = ServedSubject(self, RequestServer(subject, answer))
         served.route = self._connection.route(_wire_subject(subject), served.heard)
         try:
             if not await self._connection.confirm(SERVE_S):
@@ -88,13 +88,13 @@ class RequestReply:
             raise Unavailable("the broker is not connected")
         self._connection.send(inbox, answer)
 
-    def drop(self, served: Served) -> None:
+    def drop(self, served: ServedSubject) -> None:
         self._served.discard(served)
         if served.route is not None:
             self._connection.drop(served.route)
 
 
-class Served:
+class ServedSubject:
     """One subscription of `serve`."""
 
     def __init__(self, requests: RequestReply, server: RequestServer) -> None:

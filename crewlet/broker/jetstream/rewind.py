@@ -47,7 +47,7 @@ REFUSED_S: Final = 5.0
 log = structlog.get_logger(__name__)
 
 
-class Seen:
+class KnownMessages:
     """The newest messages that a client knows in the stream.
 
     - `delivered` is the sequence of the last message that a watch received. `receipt` is that
@@ -69,7 +69,7 @@ class Seen:
         return max(self.delivered, self.written)
 
 
-async def is_lost(api: Api, seen: Seen) -> bool:
+async def is_lost(api: Api, seen: KnownMessages) -> bool:
     """Whether the stream has lost what was `seen`. Raises Unavailable, NotLive or ApiError."""
     seen = copy.copy(seen)  # deliveries and late replies change the original during the awaits
     try:
@@ -151,7 +151,7 @@ class RewindDetector:
         if self._checking is not None:
             self._checking.cancel()
             self._checking = None
-        self.api.seen = Seen()
+        self.api.seen = KnownMessages()
         self.api.outdated = False
 
     async def wait(self, wait_s: float) -> None:
@@ -225,7 +225,7 @@ class CheckedApi(Api):
     def __init__(self, detector: RewindDetector, api: Api) -> None:
         super().__init__(api.connection, api.group)
         self._detector = detector
-        self.seen = Seen()
+        self.seen = KnownMessages()
         self.outdated = False
 
     def on_delivery(self, stream: str, sequence: int, receipt: str) -> None:

@@ -16,7 +16,7 @@ import structlog
 from actors.ports import NotLive, Unavailable
 from actors.retry import level_of
 from actors.tasks import cancel_and_wait
-from crewlet.broker.coordination.reported import Reported
+from crewlet.broker.coordination.reported import ReportedRevisions
 from crewlet.broker.coordination.store import Bucket, Entry, Heard
 from crewlet.broker.jetstream import names, receipts
 from crewlet.broker.jetstream.wire.api import Api, ApiError
@@ -46,7 +46,7 @@ Log = Callable[[Bucket], Awaitable[tuple[str, str]]]
 """Returns a bucket's stream and its creation time. A stream that is created again restarts at 1."""
 
 
-class _Pass:
+class _WatchConsumer:
     """One consumer, from its creation until it may have missed something."""
 
     def __init__(self, stream: str) -> None:
@@ -77,9 +77,9 @@ class JetStreamWatch:
         self._head = len(names.keys_of(bucket, ""))  # the length of a subject before its key
         self._open = True
         self._made = ""  # when the bucket's stream was created
-        self._reported = Reported()
-        self._pass: _Pass | None = None
-        self._left: list[_Pass] = []  # replaced consumers that are not deleted yet
+        self._reported = ReportedRevisions()
+        self._pass: _WatchConsumer | None = None
+        self._left: list[_WatchConsumer] = []  # replaced consumers that are not deleted yet
         self._task: asyncio.Task[None] | None = None
         self._trouble = ""  # the last error in creating a consumer
         self._caught_up = asyncio.Event()
@@ -168,7 +168,7 @@ class JetStreamWatch:
         if created_at != self._made:
             self._made = created_at
             self._all_gone()
-        one = self._pass = _Pass(stream)
+        one = self._pass = _WatchConsumer(stream)
         inbox = self._connection.new_inbox()
         one.route = self._connection.route(inbox, lambda message: self._deliver(one, message))
         self._last_s = asyncio.get_running_loop().time()
@@ -215,7 +215,7 @@ class JetStreamWatch:
 
     # -- what is heard ---------------------------------------------------------------------
 
-    def _deliver(self, one: _Pass, message: NatsMessage) -> None:
+    def _deliver(self, one: _WatchConsumer, message: NatsMessage) -> None:
         """Handle a message of the consumer `one`. A gap in the numbers replaces the consumer."""
         if self._pass is not one:
             return
@@ -232,7 +232,7 @@ class JetStreamWatch:
             self._hear(one, message, receipt.sequence)
             self._check_caught_up(one)
 
-    def _heartbeat(self, one: _Pass, message: NatsMessage) -> None:
+    def _heartbeat(self, one: _WatchConsumer, message: NatsMessage) -> None:
         """A heartbeat comes when there is nothing to deliver, with the last delivery's number."""
         last = message.headers.get("Nats-Last-Consumer", "0")
         if status(message) != HEARTBEAT or last != str(one.seen):
@@ -241,11 +241,11 @@ class JetStreamWatch:
         elif one.present is not None:
             self._tell_all(one)
 
-    def _check_caught_up(self, one: _Pass) -> None:
+    def _check_caught_up(self, one: _WatchConsumer) -> None:
         if one.present is not None and one.seen >= one.present:
             self._tell_all(one)
 
-    def _tell_all(self, one: _Pass) -> None:
+    def _tell_all(self, one: _WatchConsumer) -> None:
         """Pass on the initial values that were held back, and let `begin` return."""
         held = one.held
         one.held = None
@@ -256,11 +256,11 @@ class JetStreamWatch:
     def _all_gone(self) -> None:
         """The stream was deleted and created again: report every known key as deleted."""
         reported = self._reported.revisions
-        self._reported = Reported()
+        self._reported = ReportedRevisions()
         for key, revision in reported.items():
             self._say(Entry(key, b"", revision, gone=True))
 
-    def _hear(self, one: _Pass, message: NatsMessage, revision: int) -> None:
+    def _hear(self, one: _WatchConsumer, message: NatsMessage, revision: int) -> None:
         """Turn a delivery into an entry. Hold it back while the initial values are incomplete."""
         key = message.subject[self._head :]
         if not key.startswith(self._prefix):

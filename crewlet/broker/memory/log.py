@@ -27,7 +27,7 @@ _DEAD: Final = topics.namespace_of_pattern(topics.DEAD_LETTERS)
 
 
 @dataclass(frozen=True, slots=True)
-class Retained:
+class RetainedMessage:
     """A message that was published on a retained namespace."""
 
     topic: str
@@ -45,7 +45,7 @@ class Namespace:
     dedupe_s: float = DEDUPE_S
     _last: int = 0
     _seen: dict[str, tuple[int, float]] = field(default_factory=dict)
-    _retained: deque[Retained] = field(default_factory=lambda: deque(maxlen=HISTORY))
+    _retained: deque[RetainedMessage] = field(default_factory=lambda: deque(maxlen=HISTORY))
 
     def known(self, message_id: str, now: float) -> int | None:
         """Position of the message that was published under this id within the window, or None."""
@@ -63,7 +63,7 @@ class Namespace:
         if message_id:
             self._seen[message_id] = (self._last, now)
         if self.age_s is not None:
-            self._retained.append(Retained(topic, self._last, message_id, body, now))
+            self._retained.append(RetainedMessage(topic, self._last, message_id, body, now))
         return self._last
 
     def restarted(self, held: Set[int]) -> None:
@@ -75,7 +75,7 @@ class Namespace:
         kept = (one for one in self._retained if one.position not in positions)
         self._retained = deque(kept, maxlen=HISTORY)
 
-    def retained(self, now: float) -> list[Retained]:
+    def retained(self, now: float) -> list[RetainedMessage]:
         """The retained messages that have not expired, oldest first."""
         while self.age_s is not None and self._retained:
             if now - self._retained[0].at < self.age_s:

@@ -51,7 +51,7 @@ def _never() -> bool:
 
 
 @dataclass(slots=True)
-class Held:
+class UnsettledMessage:
     """A message that was delivered at least once and is not settled for good."""
 
     mail: Mail
@@ -106,7 +106,7 @@ class MemoryMailbox:
         """The epoch of the owner that may record attempts."""
         self._fresh: deque[Mail] = deque()  # not delivered yet
         self._again: deque[int] = deque()  # the redelivery queue, as positions
-        self._held: dict[int, Held] = {}  # delivered and not settled, by position
+        self._held: dict[int, UnsettledMessage] = {}  # delivered and not settled, by position
         self._waiters: deque[Waiter] = deque()
         self._forsaken = False  # whether JetStream would still know a fetch that has ended
 
@@ -300,7 +300,7 @@ class MemoryMailbox:
         self._held.clear()
         self._waiters.clear()
 
-    def _next(self) -> Held | None:
+    def _next(self) -> UnsettledMessage | None:
         """Take the next message to deliver: a requeued one, or else a new one."""
         while self._again:
             held = self._held[self._again.popleft()]
@@ -311,16 +311,16 @@ class MemoryMailbox:
         if not self._fresh:
             return None
         mail = self._fresh.popleft()
-        held = self._held[mail.position] = Held(mail)
+        held = self._held[mail.position] = UnsettledMessage(mail)
         return held
 
-    def _hand_out(self, held: Held) -> Delivery:
+    def _hand_out(self, held: UnsettledMessage) -> Delivery:
         held.count += 1
         inbound = self.mailbox.topic == topics.INBOUND
         self._arm(held, ROUTER_ACK_WINDOW_S if inbound else self._ack_window_s or ACK_WINDOW_S)
         return self._delivery(held)
 
-    def _delivery(self, held: Held) -> Delivery:
+    def _delivery(self, held: UnsettledMessage) -> Delivery:
         return Delivery(
             mailbox=self.mailbox,
             body=held.mail.body,
@@ -339,11 +339,11 @@ class MemoryMailbox:
         self._again.append(position)
         return True
 
-    def _arm(self, held: Held, after_s: float) -> None:
+    def _arm(self, held: UnsettledMessage, after_s: float) -> None:
         """Have the message redelivered after `after_s`, unless a verdict comes first."""
         self._arm_at(held, asyncio.get_running_loop().time() + after_s)
 
-    def _arm_at(self, held: Held, due: float) -> None:
+    def _arm_at(self, held: UnsettledMessage, due: float) -> None:
         held.disarm()
         held.due = held.until = due
         held.timer = asyncio.get_running_loop().call_at(due, self._expire)

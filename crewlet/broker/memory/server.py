@@ -11,11 +11,11 @@ from actors.ports import NoMailbox, Receipt, TooLarge
 from crewlet import topics
 from crewlet.broker.memory.blobs import StoredBlobs
 from crewlet.broker.memory.broadcast import MemoryBroadcasts
-from crewlet.broker.memory.log import HISTORY, MemoryLog, Retained
+from crewlet.broker.memory.log import HISTORY, MemoryLog, RetainedMessage
 from crewlet.broker.memory.mailbox import Mail, MemoryMailbox
 from crewlet.broker.memory.requests import MemoryRequestReply
 from crewlet.broker.memory.state_logs import MemoryLogs
-from crewlet.broker.memory.store import Shelves
+from crewlet.broker.memory.store import MemoryBuckets
 from crewlet.broker.port import DeadLetter
 from crewlet.broker.subjects import (
     checked_pattern,
@@ -56,7 +56,7 @@ class MemoryServer:
         self._ack_window_s = ack_window_s
         self.broadcast = MemoryBroadcasts()
         self.questions = MemoryRequestReply()
-        self.shelves = Shelves()
+        self.shelves = MemoryBuckets()
         self.listeners: list[SeatListener] = []
         """The clients that are told of new messages and of deleted mailboxes of seats."""
         self._now = now or _loop_time
@@ -174,7 +174,7 @@ class MemoryServer:
         found = [(one.topic, one.body) for one in kept if matches(pattern, one.topic)]
         return found[-most:] if most > 0 else []
 
-    def events(self) -> list[Retained]:
+    def events(self) -> list[RetainedMessage]:
         return self._log.of(_sample(topics.EVENTS)).retained(_loop_now())
 
     def erase_events(self, positions: set[int]) -> None:

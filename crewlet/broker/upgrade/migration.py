@@ -41,7 +41,7 @@ log = structlog.get_logger(__name__)
 
 
 @runtime_checkable
-class Versioned(Protocol):
+class HasStorageFormat(Protocol):
     """A broker whose data can outlive this version. Raises BrokerRefused and Unavailable."""
 
     async def has_older_format(self) -> bool:
@@ -93,7 +93,7 @@ class Migration:
     async def is_needed(self) -> bool:
         """Whether the data lacks a step. For a new fleet, it records all steps as done."""
         store = self.broker.store
-        if isinstance(self.broker, Versioned) and await self.broker.has_older_format():
+        if isinstance(self.broker, HasStorageFormat) and await self.broker.has_older_format():
             return True
         if (row := await MIGRATION.get(store)) is not None:
             return not set(self._names) <= set(row.done)
@@ -110,7 +110,7 @@ class Migration:
         """
         if not await self.is_needed():
             return await self._refuse_older_nodes()
-        if isinstance(self.broker, Versioned):
+        if isinstance(self.broker, HasStorageFormat):
             await self.broker.check_upgrade()
         await self._refuse_older_nodes()
         while await lock.take(self._names):
@@ -161,7 +161,7 @@ class Migration:
         await self._refuse_older_nodes()  # one may have passed its check of the format just before
 
     async def _upgrade_format(self) -> None:
-        if isinstance(self.broker, Versioned):
+        if isinstance(self.broker, HasStorageFormat):
             await self.broker.upgrade_format()
 
     async def _refuse_older_nodes(self) -> None:

@@ -21,7 +21,7 @@ from crewlet.cli.common.transcript import entries_of
 from crewlet.cli.evaluation import repository
 from crewlet.cli.evaluation.company import HANDLE, Candidate
 from crewlet.cli.evaluation.result import Result, ToolError, verdict
-from crewlet.cli.evaluation.tasks import ITEMS, OWN_ITEM, PAGE_TITLE, Found, Task
+from crewlet.cli.evaluation.tasks import ITEMS, OWN_ITEM, PAGE_TITLE, FinalState, Task
 
 POLL_S: Final = 1.0
 START_S: Final = 300.0
@@ -163,7 +163,7 @@ class _Trial:
             cost_guessed=any(one["guessed_rounds"] for one in spends),
         )
 
-    def _found(self, answer: str) -> Found:
+    def _found(self, answer: str) -> FinalState:
         """Collect what the seat has left behind: branches, items, questions and the page."""
         items = self._read("work.ls", {"state": "all"})["items"]
         questions = [one["text"] for one in self._ask("todo") if one["kind"] == "question"]
@@ -171,7 +171,7 @@ class _Trial:
             comments = self._read("work.show", {"key": item["key"]})["comments"]
             questions += [one["text"] for one in comments if one.get("ask") == "ada"]
         page = self._read("page.show", {"page": self._page_id})
-        return Found(
+        return FinalState(
             answer=answer,
             branches=repository.pushed(self._folder / "app"),
             items={one["key"]: one for one in items},

@@ -15,7 +15,8 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from crewlet.agents.gateway.requests import Parts, read_request
+from crewlet.agents.gateway.requests import read_request
+from crewlet.agents.models.parts import RequestSizes
 from crewlet.agents.workspaces.git import git
 from crewlet.broker.memory import MemoryBroker
 from crewlet.company import Company, HandlerSpec
@@ -45,7 +46,7 @@ class _Endpoint:
             head = await reader.readuntil(b"\r\n\r\n")
             if length := re.search(rb"(?im)^content-length: (\d{1,7})\r", head):
                 request = read_request(await reader.readexactly(int(length[1])))
-                self.was_asked |= Parts(request).has_tools
+                self.was_asked |= RequestSizes(request).has_tools
             writer.write(_REFUSAL)
 
 

@@ -18,7 +18,7 @@ from crewlet.common import disk
 from crewlet.common.wording import argument
 
 if TYPE_CHECKING:
-    from crewlet.cli.setup.init_workspace import Found
+    from crewlet.cli.setup.init_workspace import RepositoryFacts
     from crewlet.company import Company
     from crewlet.company.templates import Team
 
@@ -205,7 +205,7 @@ def _team(options: _Options, ask: _Questions, out: Output) -> None:
     _write_team(team, folder, keys, found, out)
 
 
-def _commands(found: Found, ask: _Questions) -> tuple[str, str]:
+def _commands(found: RepositoryFacts, ask: _Questions) -> tuple[str, str]:
     """Return `setup` and `check`: the proposed commands, unless the user changes them."""
     from crewlet.cli.setup.init_team import NONE
     from crewlet.cli.setup.init_workspace import about_optional
@@ -218,7 +218,9 @@ def _commands(found: Found, ask: _Questions) -> tuple[str, str]:
     return "" if setup == NONE else setup, "" if check == NONE else check
 
 
-def _write_team(team: Team, folder: Path, keys: dict[str, str], found: Found, out: Output) -> None:
+def _write_team(
+    team: Team, folder: Path, keys: dict[str, str], found: RepositoryFacts, out: Output
+) -> None:
     """Write the team's files and print the next steps. `keys` are the variables for `.env`."""
     from crewlet.cli.setup import init_team as here
     from crewlet.cli.setup import init_workspace

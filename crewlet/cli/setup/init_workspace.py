@@ -45,7 +45,7 @@ _CI_WARNING: Final = (
 )
 
 
-class Found(Struct, frozen=True):
+class RepositoryFacts(Struct, frozen=True):
     """What `init` has learned about a repository.
 
     - `base` is its base branch, such as `main`.
@@ -63,22 +63,22 @@ class Found(Struct, frozen=True):
     email: str = ""
 
 
-NEW: Final = Found(NEW_BASE, FOR_NEW)
+NEW: Final = RepositoryFacts(NEW_BASE, FOR_NEW)
 """Stands for a new repository, which has nothing to examine yet."""
 
 
-def examine(repo: str, folder: Path, token: str) -> Found:
+def examine(repo: str, folder: Path, token: str) -> RepositoryFacts:
     """Read a repository's files and ask its forge. A remote one is cloned to a temporary folder.
 
     `repo` is written as in the company file, so a relative path starts at `folder`.
     """
     if not repo or not _is_valid("repo", repo):
-        return Found()
+        return RepositoryFacts()
     spec = WorkspaceSpec(repo=repo)
     if spec.is_local:
         return _in_folder((folder / repo.removeprefix("file://")).resolve())
     if spec.is_http and not token:
-        return Found(problem=f"{GIT_TOKEN} is not set")
+        return RepositoryFacts(problem=f"{GIT_TOKEN} is not set")
     redaction.register([token])
     note(visible(f"reading {repo}"))
     with TemporaryDirectory(prefix="crewlet-init-") as clone:
@@ -86,7 +86,7 @@ def examine(repo: str, folder: Path, token: str) -> Found:
         try:
             asyncio.run(git(None, *words, env=credentials(repo, token)))
         except (GitFailed, SeatBlocked) as error:
-            return Found(problem=with_token_advice(" ".join(str(error).split()), token))
+            return RepositoryFacts(problem=with_token_advice(" ".join(str(error).split()), token))
         found = _in_folder(Path(clone))
     try:
         return asyncio.run(_with_forge(found, repo, token))
@@ -94,9 +94,9 @@ def examine(repo: str, folder: Path, token: str) -> Found:
         return replace(found, problem=_with_fix(failure))
 
 
-def _in_folder(repo: Path) -> Found:
+def _in_folder(repo: Path) -> RepositoryFacts:
     base = base_of(repo)
-    return Found(base if _is_valid("base", base) else "", propose(files_of(repo)))
+    return RepositoryFacts(base if _is_valid("base", base) else "", propose(files_of(repo)))
 
 
 def _is_valid(key: str, value: str) -> bool:
@@ -108,7 +108,7 @@ def _is_valid(key: str, value: str) -> bool:
     return True
 
 
-async def _with_forge(found: Found, repo: str, token: str) -> Found:
+async def _with_forge(found: RepositoryFacts, repo: str, token: str) -> RepositoryFacts:
     """Return `found` with the forge's address and the token's account, if a forge is detected."""
     if (address := await detect(repo, token, SystemClock())) is None:
         return found
@@ -118,10 +118,10 @@ async def _with_forge(found: Found, repo: str, token: str) -> Found:
     proposal = found.proposal
     if not proposal.check and "make" not in proposal.tools:  # `forge` needs a check
         proposal = replace(proposal, check=FIRST_CHECK)
-    return Found(found.base, proposal, address, account, email=email)
+    return RepositoryFacts(found.base, proposal, address, account, email=email)
 
 
-def checked_login(found: Found, token: str, given: str) -> str:
+def checked_login(found: RepositoryFacts, token: str, given: str) -> str:
     """Return the person's login: the `given` one, or else the token's.
 
     Raises UsageError if the forge says that the given login may not push. It may be mistyped then,
@@ -142,7 +142,7 @@ def checked_login(found: Found, token: str, given: str) -> str:
     return login
 
 
-def ask_for_login(found: Found, token: str) -> str:
+def ask_for_login(found: RepositoryFacts, token: str) -> str:
     question = "What is your own login on the repository's server? Enter only if the token is yours"
     checked = partial(checked_login, found, token)
     try:
@@ -153,7 +153,7 @@ def ask_for_login(found: Found, token: str) -> str:
         raise
 
 
-def hosts_for(found: Found) -> tuple[str, ...]:
+def hosts_for(found: RepositoryFacts) -> tuple[str, ...]:
     """Return the entries that a new workspace's `network` needs for this repository and machine."""
     loopback = (LOOPBACK,) if syscalls.MACOS else ()
     return found.proposal.hosts + loopback + ((MIRRORS,) if UserMirrors().mirrors else ())
@@ -167,7 +167,7 @@ def unlisted_mirrors(proposal: Proposal, entries: Sequence[str]) -> list[NamedMi
     return [one for one in unlisted if (one.host, one.port) not in own]
 
 
-def add_label(found: Found, token: str) -> Iterator[str]:
+def add_label(found: RepositoryFacts, token: str) -> Iterator[str]:
     """Create the label that gives issues to the agents. If that fails, yield advice for the
     user."""
 
@@ -186,7 +186,7 @@ def _with_fix(failure: PostFailed) -> str:
     return redaction.redacted("; ".join(filter(None, (str(failure), failure.fix))))
 
 
-def summary(team: Team, found: Found) -> Iterator[str]:
+def summary(team: Team, found: RepositoryFacts) -> Iterator[str]:
     """Yield the lines that show the proposed `workspace` keys, and what is left to the user."""
     if not team.repo:
         return
@@ -219,7 +219,7 @@ def summary(team: Team, found: Found) -> Iterator[str]:
     yield from _about_the_server(team, found)
 
 
-def about_optional(setup: str, found: Found) -> Iterator[str]:
+def about_optional(setup: str, found: RepositoryFacts) -> Iterator[str]:
     for part in (part for part in found.proposal.optional if part in setup):
         yield (
             f"`{part}` has no test runner. If the check passes without it, leave it out of "
@@ -227,7 +227,7 @@ def about_optional(setup: str, found: Found) -> Iterator[str]:
         )
 
 
-def _about_the_server(team: Team, found: Found) -> Iterator[str]:
+def _about_the_server(team: Team, found: RepositoryFacts) -> Iterator[str]:
     if found.problem:
         yield f"The server could not be read: {found.problem}"
         how = f" (`crewlet secret set {argument(GIT_TOKEN)}`)" if team.token else ""

@@ -22,7 +22,7 @@ _FIX_COPIES: Final = (
 )
 
 
-class Stray(NamedTuple):
+class DoctorWarning(NamedTuple):
     """One warning for `crewlet doctor`: what it is about, what happens, and how to avoid it."""
 
     subject: str
@@ -30,7 +30,7 @@ class Stray(NamedTuple):
     fix: str
 
 
-def dropped_files(company: Company) -> Iterator[Stray]:
+def dropped_files(company: Company) -> Iterator[DoctorWarning]:
     """Yield each command and tool server whose files do not stay in one folder."""
     specs = company.workspaces
     of_models = {
@@ -41,11 +41,13 @@ def dropped_files(company: Company) -> Iterator[Stray]:
         spec = specs.get(seat.handle)
         if spec and handler and handler.command and _shares_checkouts(spec, of_models):
             where = f"a checkout of {spec.repo} for each conversation, with files of its own"
-            yield Stray(f"files of {seat.handle}", f"its command runs in {where}", _FIX_COMMAND)
+            yield DoctorWarning(
+                f"files of {seat.handle}", f"its command runs in {where}", _FIX_COMMAND
+            )
         for server in seat.tools:
             if server.write and wants_checkout(server) and not has_checkout(company, seat.handle):
                 why = "the seat has no checkout, so the server's folder is deleted when it stops"
-                yield Stray(f"files of {server.name} for {seat.handle}", why, _FIX_SERVER)
+                yield DoctorWarning(f"files of {server.name} for {seat.handle}", why, _FIX_SERVER)
 
 
 def _shares_checkouts(spec: WorkspaceSpec, of_models: set[str]) -> bool:
@@ -57,7 +59,7 @@ def _shares_checkouts(spec: WorkspaceSpec, of_models: set[str]) -> bool:
     return bool(spec.repo) and spec.repo in of_models and spec.per != "seat"
 
 
-def split_in_a_fleet(company: Company) -> Iterator[Stray]:
+def split_in_a_fleet(company: Company) -> Iterator[DoctorWarning]:
     """Yield each repository that is a path, unless all its seats are placed on one node."""
     # By repository, the nodes on which its seats are placed. '' means that any node may run one.
     nodes: dict[str, set[str]] = defaultdict(set)
@@ -73,4 +75,4 @@ def split_in_a_fleet(company: Company) -> Iterator[Stray]:
                 f"the repository {repo} is a path; unless all nodes of the fleet share that "
                 "folder, each pushes and merges into its own copy"
             )
-            yield Stray(f"copies of {repo}", why, _FIX_COPIES)
+            yield DoctorWarning(f"copies of {repo}", why, _FIX_COPIES)

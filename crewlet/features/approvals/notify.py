@@ -17,7 +17,7 @@ import structlog
 from crewlet.agents.handlers.command import argv
 from crewlet.agents.processes.environment import child_environment
 from crewlet.agents.processes.process import ChildProcess
-from crewlet.agents.processes.stderr import Lines
+from crewlet.agents.processes.stderr import LineSplitter
 from crewlet.company import Company, Seat
 from crewlet.features.approvals import wording
 from crewlet.features.outbound import Poster, Receipt
@@ -111,7 +111,7 @@ class NotifyHook:
     async def _run_command(self, company: Company, payload: dict[str, Any]) -> str:
         """Run the command with the payload on its standard input. Return why it failed, or ''."""
         folder = self._folder
-        child = ChildProcess(0, Lines(lambda line: None))
+        child = ChildProcess(0, LineSplitter(lambda line: None))
         environment = child_environment("all", secrets=company.secrets())
         try:
             await child.start(argv(company.approvals.notify, folder), environment, folder)

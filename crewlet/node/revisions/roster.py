@@ -36,7 +36,7 @@ RECORDS: Final = StoreTable(SEATS, "{handle}", SeatRecord, until="for good", era
 """The roster's rows. A seat whose row is unreadable still runs, and is never retired."""
 
 
-class Known(Struct, frozen=True):
+class RosterEntry(Struct, frozen=True):
     """A record and the store revision (`stored`) for its next conditional write."""
 
     record: SeatRecord
@@ -50,7 +50,7 @@ class Roster:
         self._store = store
         self._clock = clock
 
-    async def all(self) -> Mapping[str, Known | None]:
+    async def all(self) -> Mapping[str, RosterEntry | None]:
         """All records by handle; None for one that this version cannot read."""
         return {key: _known(row) for key, row in (await RECORDS.by_key(self._store)).items()}
 
@@ -65,16 +65,18 @@ class Roster:
         records = {name: known.record for name, known in found.items() if known}
         return {name: record for name, record in records.items() if record.state != "retired"}
 
-    async def of(self, handle: str) -> Known | None:
+    async def of(self, handle: str) -> RosterEntry | None:
         """The seat's record, or None if it is absent or unreadable."""
         with suppress(UnreadableRow):
             return _known(await RECORDS.read(self._store, handle))
         return None
 
-    async def write(self, handle: str, record: SeatRecord, after: Known | None) -> Known:
+    async def write(
+        self, handle: str, record: SeatRecord, after: RosterEntry | None
+    ) -> RosterEntry:
         """Replace `after`. Raises Conflict if the record has changed since."""
         revision = 0 if after is None else after.stored
-        return Known(record, await RECORDS.write(self._store, handle, record, revision))
+        return RosterEntry(record, await RECORDS.write(self._store, handle, record, revision))
 
     async def register(self, handles: Iterable[str]) -> bool:
         """Mark these seats as present. Call this before creating their mailboxes.
@@ -116,5 +118,5 @@ class Roster:
             row = await RECORDS.read(self._store, handle)
 
 
-def _known(row: Row[SeatRecord] | None) -> Known | None:
-    return None if row is None else Known(row.value, row.revision)
+def _known(row: Row[SeatRecord] | None) -> RosterEntry | None:
+    return None if row is None else RosterEntry(row.value, row.revision)

@@ -13,7 +13,7 @@ from crewlet.broker.queue import Publisher
 from crewlet.company import Company
 from crewlet.node.tasks.open_work import OpenIds
 from crewlet.node.timer_rows import TimerRows
-from crewlet.turns.context import Asks
+from crewlet.turns.context import QuestionSender
 from crewlet.turns.ledger.store import Ledger
 from crewlet.turns.running import TurnRegistry
 from crewlet.turns.runs.runs import Runs
@@ -50,4 +50,4 @@ class TaskHost(Struct, frozen=True, kw_only=True):
     waits: Callable[[str], Awaitable[Mapping[str, str]]] = _nothing_known
     open_ids: Callable[[], Sequence[OpenIds]] = tuple
     scheduler_node: Callable[[], str] = str
-    asks: Callable[[], Asks | None] = lambda: None
+    asks: Callable[[], QuestionSender | None] = lambda: None

@@ -20,7 +20,7 @@ from crewlet.turns.contract.step import NONE
 from crewlet.turns.durable.rows import (
     MAX_STEPS,
     StepRow,
-    Stored,
+    StoredStep,
     add_signal,
     find_row,
     signal_key,
@@ -72,7 +72,7 @@ class Signals:
         row = StepRow(event_id, now, name, kind="signal", since=since_of(task), call=call)
         if until is not None and until <= now:  # the handler has yet to come back and see that
             row, value = structs.replace(row, kind="timeout", call=""), NONE
-        first = await add_signal(host.store, key, Stored(row, value))
+        first = await add_signal(host.store, key, StoredStep(row, value))
         # Also after a repeat, because the first sender may have died before this.
         await host.runs.waits.arrived(handle, key, first)
         if (

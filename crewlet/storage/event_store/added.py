@@ -33,7 +33,7 @@ class Cursor(NamedTuple):
     id: str = ""
 
 
-class Added(NamedTuple):
+class NewEvent(NamedTuple):
     """An event with its JSON. `at` is in microseconds, and `item` is what it is charged to."""
 
     at: int
@@ -46,7 +46,7 @@ class Added(NamedTuple):
 class AddedPage(NamedTuple):
     """Events, the cursor from which to go on, and whether the file has rows after it."""
 
-    events: list[Added]
+    events: list[NewEvent]
     cursor: Cursor
     more: bool
 
@@ -68,7 +68,7 @@ def added(
     values = {"after": after.no, "last": last.no, "since": span.start, "until": span.stop}
     rows: Any = db.execute(_EVENTS, values | {"types": msgspec.json.encode(types).decode()})
     for no, id, at, type, seat, item, stored in rows:
-        events.append(Added(at, type, seat, item, uncompressed(stored)))
+        events.append(NewEvent(at, type, seat, item, uncompressed(stored)))
         if (size := size + len(events[-1].body)) >= STEP_BYTES:
             rows.close(force=True)
             return AddedPage(events, Cursor(no, id), more=True)

@@ -21,7 +21,7 @@ MAX_GAPS: Final = 50
 JOIN_WITHIN: Final = 5 * MINUTE
 
 
-class _Saved(Struct, frozen=True):
+class _GapsFile(Struct, frozen=True):
     running: bool = False
     refill_from: int | None = None
     gaps: tuple[Gap, ...] = ()
@@ -39,7 +39,7 @@ class Gaps:
         # From when a refill is asked for, and from when one is running. None if there is none.
         self._due: int | None = None
         self._refilling: int | None = None
-        self._saved: _Saved | None = None
+        self._saved: _GapsFile | None = None
 
     def note(self, since: int, until: int, reason: str, *, dropped: int = 0) -> None:
         """Add a gap, or extend a nearby one with the same reason."""
@@ -104,10 +104,10 @@ class Gaps:
 
     def load(self) -> bool:
         """Read the file. Return whether the previous process ended without closing the store."""
-        saved = _Saved()
+        saved = _GapsFile()
         if self._path is not None:
             with contextlib.suppress(OSError, ValueError):
-                saved = msgspec.json.decode(self._path.read_bytes(), type=_Saved)
+                saved = msgspec.json.decode(self._path.read_bytes(), type=_GapsFile)
         with self._lock:
             self.all = (*saved.gaps, *self.all)
         if saved.refill_from is not None:
@@ -117,7 +117,7 @@ class Gaps:
     def save(self, *, running: bool = True) -> None:
         """Write the file if it is out of date. After a failure, the next call tries again."""
         with self._lock:
-            state = _Saved(running, _earlier(self._due, self._refilling), self.all)
+            state = _GapsFile(running, _earlier(self._due, self._refilling), self.all)
         if self._path is None or state == self._saved:
             return
         with contextlib.suppress(OSError):

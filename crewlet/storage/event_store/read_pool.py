@@ -18,7 +18,7 @@ CACHE_KIB: Final = 256
 IDLE_S: Final = 60.0
 
 
-class _Idle(NamedTuple):
+class _IdleConnection(NamedTuple):
     db: apsw.Connection
     inode: int
     since_s: float
@@ -29,7 +29,7 @@ class ReadPool:
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._idle: dict[int, _Idle] = {}
+        self._idle: dict[int, _IdleConnection] = {}
         self._closings = 0
 
     @contextlib.contextmanager
@@ -56,7 +56,7 @@ class ReadPool:
                 # After a `close`, the file may be deleted, and a connection would keep its space.
                 closed_meanwhile = closings_before != self._closings
                 if not closed_meanwhile and day not in self._idle:
-                    self._idle[day] = _Idle(db, inode, time.monotonic())
+                    self._idle[day] = _IdleConnection(db, inode, time.monotonic())
                     db = None  # the pool keeps it, so it is not closed below
         finally:
             if db is not None:

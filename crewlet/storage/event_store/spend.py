@@ -36,7 +36,7 @@ _BY_TIME: Final = "INDEXED BY spend_by_time WHERE rowid <= :last"
 _ADDED: Final = "NOT INDEXED WHERE rowid > :last"
 
 
-class Counted(NamedTuple):
+class CountedRows(NamedTuple):
     """The rows of one day that a period's sums include: those up to `last`, within the times."""
 
     generation: int
@@ -49,7 +49,7 @@ class Counted(NamedTuple):
 class Change(NamedTuple):
     """Rows of (seat, model, item, *SUMS, guessed) to add for one day, or negative to take out."""
 
-    counted: Counted
+    counted: CountedRows
     rows: list[Any]
 
 
@@ -60,7 +60,7 @@ class Period:
         self.seat = seat
         self.since = since
         self.until = until
-        self.days: dict[int, Counted] = {}
+        self.days: dict[int, CountedRows] = {}
         self.sums: dict[tuple[str, str], Sum] = {}
 
     def change(self, db: apsw.Connection, day: int, generation: int) -> Change | None:
@@ -69,11 +69,13 @@ class Period:
         until = min(max(self.until, since), (day + 1) * DAY)
         with db:  # one snapshot, because the writer may add rows between the statements
             last = db.execute("SELECT rowid, * FROM spend ORDER BY rowid DESC LIMIT 1").fetchone()
-            new = Counted(generation, last, since, until)
+            new = CountedRows(generation, last, since, until)
             rows = self._rows(db, self.days.get(day), new)
         return None if rows is None else Change(new, [_with_guessed(*row) for row in rows])
 
-    def _rows(self, db: apsw.Connection, old: Counted | None, new: Counted) -> list[Any] | None:
+    def _rows(
+        self, db: apsw.Connection, old: CountedRows | None, new: CountedRows
+    ) -> list[Any] | None:
         if old == new:
             return []
         if old is None or old.last is None:
@@ -83,7 +85,7 @@ class Period:
             return None
         return self._difference(db, old, new)
 
-    def _all(self, db: apsw.Connection, new: Counted) -> list[Any]:
+    def _all(self, db: apsw.Connection, new: CountedRows) -> list[Any]:
         """Return all of a day's rows in the period, from `day_spend` if none lies outside it."""
         if new.last is None:
             return []
@@ -93,7 +95,7 @@ class Period:
         sql = f"SELECT seat, model, item, {', '.join(_AMOUNTS)} FROM day_spend {where}"
         return db.execute(sql, {"seat": self.seat}).fetchall()
 
-    def _difference(self, db: apsw.Connection, old: Counted, new: Counted) -> list[Any]:
+    def _difference(self, db: apsw.Connection, old: CountedRows, new: CountedRows) -> list[Any]:
         """Return the rows added since `old`, and those that the period's ends gained or lost."""
         last = old.last[0]
         rows = self._part(db, _ADDED, last, new.since, new.until)

@@ -47,7 +47,7 @@ class Match(Struct, frozen=True):
     offset: int = 0
 
 
-class Found(Struct, frozen=True, kw_only=True):
+class SearchHits(Struct, frozen=True, kw_only=True):
     """The documents that a search found, best first. Some may no longer have a row.
 
     `indexing` means that the index is behind the rows, so that recent changes may be missing.

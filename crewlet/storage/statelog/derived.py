@@ -112,7 +112,7 @@ class Table(Protocol):
     def drop(self, subject: str) -> None: ...
 
 
-class _Held(NamedTuple):
+class _NewestRecord(NamedTuple):
     """What a copy remembers of the newest record of a subject."""
 
     seq: int
@@ -127,7 +127,7 @@ class DerivedCopy:
         self.error: LogError | None = None
         self._log = source
         self._table = table
-        self._held: dict[str, _Held] = {}
+        self._held: dict[str, _NewestRecord] = {}
         self._unseen: set[str] | None = None
         """While the log is read from its start, the subjects that have not come again."""
         self._identity = ""
@@ -228,7 +228,7 @@ class DerivedCopy:
 
     def _heard(self, entries: Sequence[LogEntry], pending: int) -> None:
         for entry in entries:
-            held = _Held(entry.seq, entry.at_us, not entry.body)
+            held = _NewestRecord(entry.seq, entry.at_us, not entry.body)
             if self._held.get(entry.subject) != held:
                 self._held[entry.subject] = held
                 if entry.body:

@@ -16,7 +16,7 @@ from typing import Any, Protocol
 from msgspec import Struct, field
 
 from crewlet.errors import CrewletError
-from crewlet.storage.statelog.corpus import Corpus, Found
+from crewlet.storage.statelog.corpus import Corpus, SearchHits
 from crewlet.storage.statelog.envelope import Author, Envelope
 from crewlet.storage.statelog.position import Position
 
@@ -41,7 +41,7 @@ class Search(Protocol):
 
     def __call__(
         self, text: str, group: str = "", limit: int = 20, among: Set[str] | None = None
-    ) -> Found: ...
+    ) -> SearchHits: ...
 
 
 class Rejected(CrewletError):

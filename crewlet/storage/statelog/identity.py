@@ -30,7 +30,7 @@ class Checkpoint(Struct, frozen=True, kw_only=True):
     at_us: int
 
 
-class Observed(Struct, frozen=True, kw_only=True):
+class ObservedLog(Struct, frozen=True, kw_only=True):
     """The state of the log. `at_us` is the time of its record at the copy's checkpoint, or None."""
 
     identity: str
@@ -48,7 +48,7 @@ class Verdict(Struct, frozen=True):
     proven: bool = False
 
 
-def judge(own: Checkpoint, log: Observed, floor: Floor) -> Verdict:
+def judge(own: Checkpoint, log: ObservedLog, floor: Floor) -> Verdict:
     """Compare a copy with its log. `floor` is that of this log (`trim.floor_of`)."""
     if floor.generation > own.generation:
         detail = (
@@ -80,7 +80,7 @@ def after_finding(earlier: str, verdict: Verdict, seq: int, floor: Floor) -> Ver
     return Verdict("wrong_stream", "other_record", earlier)
 
 
-def _other_log(own: Checkpoint, log: Observed, floor: Floor) -> Verdict | None:
+def _other_log(own: Checkpoint, log: ObservedLog, floor: Floor) -> Verdict | None:
     """Return a `wrong_stream` verdict if the copy did not come from this log, else None."""
     if own.identity != log.identity:
         detail = "the stream was created anew since this copy followed it"
@@ -112,7 +112,7 @@ def is_unused(floor: Floor, peers: Sequence[NodePosition]) -> bool:
 
 
 def peer_ahead(
-    own: Checkpoint, log: Observed, peers: Sequence[NodePosition], evicted: Collection[str]
+    own: Checkpoint, log: ObservedLog, peers: Sequence[NodePosition], evicted: Collection[str]
 ) -> str:
     """Name a peer that holds records which the log has lost, or return ''.
 

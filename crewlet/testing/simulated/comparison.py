@@ -28,7 +28,7 @@ class Case(Struct, frozen=True):
     result: str = ""
 
 
-class Ending(Struct, frozen=True):
+class TaskEnd(Struct, frozen=True):
     """How the task `id` has ended. `steps` are the sorted names of its finished steps."""
 
     id: str
@@ -52,8 +52,8 @@ class Reference:
     have all agreed in it.
     """
 
-    def __init__(self, endings: Iterable[Ending]) -> None:
-        self._by_case: dict[Case, list[Ending]] = defaultdict(list)
+    def __init__(self, endings: Iterable[TaskEnd]) -> None:
+        self._by_case: dict[Case, list[TaskEnd]] = defaultdict(list)
         for ending in endings:
             self._by_case[ending.case].append(ending)
         self._repeated = {case.seat for case, equal in self._by_case.items() if len(equal) > 1}
@@ -66,7 +66,7 @@ class Reference:
         self._unmatched: set[str] = set()
         self.compared = 0
 
-    def differences(self, endings: Iterable[Ending]) -> Iterator[str]:
+    def differences(self, endings: Iterable[TaskEnd]) -> Iterator[str]:
         """Yield a sentence for each task that has not ended as its equals did."""
         for ending in endings:
             seat = ending.case.seat

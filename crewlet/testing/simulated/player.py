@@ -24,7 +24,7 @@ from actors.system import run_virtual
 from crewlet.common.user_code import is_async
 from crewlet.company import Company
 from crewlet.testing.simulated.company import NEEDS_NODES, Answer, CompanySite
-from crewlet.testing.simulated.comparison import SAME_RESULT, Ending, Reference
+from crewlet.testing.simulated.comparison import SAME_RESULT, Reference, TaskEnd
 from crewlet.testing.simulated.environment import HURRIED
 from crewlet.testing.simulated.failures import Failures
 from crewlet.testing.simulated.invariants import Invariant, Invariants
@@ -39,7 +39,7 @@ class NeedsNodes(Exception):
     """The handler has begun to wait. Set `Player.on_nodes`, and play again."""
 
 
-class Played(Struct):
+class PlayedRun(Struct):
     """One run. It is not repeatable if the handler has run in threads."""
 
     plan: Plan
@@ -47,7 +47,7 @@ class Played(Struct):
     failures: Failures = field(default_factory=Failures)
     timeline: Timeline = field(default_factory=Timeline)
     records: list[Record] = field(default_factory=list)
-    endings: Sequence[Ending] = ()
+    endings: Sequence[TaskEnd] = ()
     cpu_s: float = 0.0
     is_repeatable: bool = True
 
@@ -90,7 +90,7 @@ class Player:
         )
         return replace(made, knobs=knobs)
 
-    def run(self, this: Plan, *, keep: bool = False) -> Played:
+    def run(self, this: Plan, *, keep: bool = False) -> PlayedRun:
         """Run one plan. With `keep`, also return all its records. Raises NeedsNodes."""
         played = self._play(this, keep=keep)
         outcome = played.outcome
@@ -110,12 +110,12 @@ class Player:
         results = reference.unchecked if reference else ["whether faults change the answers"]
         return (*self._unchecked, *results, "cancels, and so each `undo`")
 
-    def _play(self, this: Plan, *, keep: bool = False, is_calm: bool = False) -> Played:
+    def _play(self, this: Plan, *, keep: bool = False, is_calm: bool = False) -> PlayedRun:
         handler, named = self._make()
         if not named:
             effects = "whether an outside effect was made twice"
             self._unchecked[f"{effects}: only an invariant of yours can see that"] = None
-        played = Played(this)
+        played = PlayedRun(this)
         invariants = Invariants({} if is_calm else named)
 
         def listen(history: History) -> None:
@@ -137,7 +137,7 @@ class Player:
 
     def _on_fleet(
         self,
-        played: Played,
+        played: PlayedRun,
         handler: Answer,
         invariants: Invariants,
         listen: Callable[[History], None],
@@ -159,7 +159,7 @@ class Player:
 
     async def _on_nodes(
         self,
-        played: Played,
+        played: PlayedRun,
         handler: Answer,
         invariants: Invariants,
         listen: Callable[[History], None],

@@ -272,7 +272,7 @@ class LinkedStore:
 
     async def watch(self, bucket: Bucket, prefix: str, heard: Heard) -> Watch:
         """Updates have their own ordered channel. The call returns after the initial rows."""
-        listening = Listening(self._host, heard)
+        listening = FaultyWatch(self._host, heard)
 
         async def serve() -> None:
             try:
@@ -298,7 +298,7 @@ class LinkedStore:
             await self._connection.process.create_future()
 
 
-class Listening:
+class FaultyWatch:
     """A watch in its process, with the host's watch faults applied."""
 
     def __init__(self, host: Host, heard: Heard) -> None:

@@ -31,7 +31,7 @@ from crewlet.events.ids import named_id
 from crewlet.framework.feature import Parts
 from crewlet.node import Node
 from crewlet.testing.offline import node_of
-from crewlet.testing.simulated.comparison import Case, Ending, without_ids
+from crewlet.testing.simulated.comparison import Case, TaskEnd, without_ids
 from crewlet.testing.simulated.faulty_fleet import FaultyFleet
 from crewlet.testing.simulated.workload import MOST_CASES, Workload
 from crewlet.turns.attempt import Stopped
@@ -133,10 +133,10 @@ class NodeRun:
             await self.fleet.close()
 
     @property
-    def endings(self) -> list[Ending]:
+    def endings(self) -> list[TaskEnd]:
         """How the tasks of the `durable` seats have ended, unless a signal came too late."""
         return [
-            Ending(
+            TaskEnd(
                 task.id,
                 task.case,
                 status.state,

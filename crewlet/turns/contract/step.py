@@ -17,7 +17,7 @@ from msgspec import Struct
 from crewlet.common.json_values import NotJson, as_json, check_shape, from_json
 from crewlet.errors import NodeRefused, StepFailed
 from crewlet.events.ids import derived_id
-from crewlet.turns.contract.waits import Wanted
+from crewlet.turns.contract.waits import WaitRequest
 
 MAX_NAME: Final = 200
 """Maximum characters of a step's name."""
@@ -33,7 +33,7 @@ type Blocking = Callable[[Callable[[], Coroutine[Any, Any, Any]]], Any]
 """Runs a call of `Steps` to its end, for a handler in a thread."""
 
 
-class Begun(Struct, frozen=True):
+class BegunStep(Struct, frozen=True):
     """A step of the task with the id `task`. `key` is the idempotency key for the step's function.
 
     `stored` is the step's value as JSON if an earlier attempt has finished it, and otherwise None.
@@ -55,13 +55,13 @@ class Undo(Struct, frozen=True):
     blocks: bool = False
 
 
-_RUNNING: Final = ContextVar[Begun | None]("step", default=None)
+_RUNNING: Final = ContextVar[BegunStep | None]("step", default=None)
 
 HANDLER_TASK: Final = ContextVar[asyncio.Task[Any] | None]("handler_task", default=None)
 """The asyncio task in which an `async def` handler was called."""
 
 
-def current_step() -> Begun | None:
+def current_step() -> BegunStep | None:
     """Return the step whose function the caller runs in, or None."""
     return _RUNNING.get()
 
@@ -82,29 +82,29 @@ class Steps:
         self._tasks_by_event = tasks_by_event
         self._used: set[tuple[str, str]] = set()
 
-    async def begin(self, name: str, event: str, undo: Undo | None = None) -> Begun:
+    async def begin(self, name: str, event: str, undo: Undo | None = None) -> BegunStep:
         """Begin the step `name`. Raises ValueError for a wrong call.
 
         `event` says which task the step belongs to. It is the id of one of the turn's events or
         tasks, or '' if the turn has only one task.
         """
         task = self._claim(name, event)
-        return Begun(task, name, step_key(self._handle, task, 0, name))
+        return BegunStep(task, name, step_key(self._handle, task, 0, name))
 
-    async def finish(self, step: Begun, value: bytes) -> bytes:
+    async def finish(self, step: BegunStep, value: bytes) -> bytes:
         """Store the step's value, and return the one that each later attempt gets."""
         return value
 
-    async def abort(self, step: Begun, error: BaseException) -> None:
+    async def abort(self, step: BegunStep, error: BaseException) -> None:
         """End a step whose function has raised `error`."""
 
-    async def fail(self, step: Begun, failure: StepFailed) -> None:
+    async def fail(self, step: BegunStep, failure: StepFailed) -> None:
         """End a step whose value cannot be stored, and with it the task."""
 
-    def raised(self, step: Begun, error: BaseException) -> None:
+    def raised(self, step: BegunStep, error: BaseException) -> None:
         """Note that the step's caller gets `error`, which may be its own cancellation."""
 
-    async def wait(self, wanted: Wanted) -> Mapping[str, bytes]:
+    async def wait(self, wanted: WaitRequest) -> Mapping[str, bytes]:
         """Return a wait's values as JSON: each answer by its colleague, and any other under ''.
 
         Raises Waiting if they are not there yet, and ValueError for a wrong call.
@@ -115,7 +115,7 @@ class Steps:
     def check_may_act(self) -> None:
         """Raise Waiting if a wait has begun to end the attempt. Any thread may call it."""
 
-    def _claim_wait(self, wanted: Wanted) -> str:
+    def _claim_wait(self, wanted: WaitRequest) -> str:
         """Like `_claim`, for a wait."""
         check_name(wanted.name)
         if (step := current_step()) is not None:
@@ -195,7 +195,7 @@ class StepCall:
     nor an effect that has happened, so such a step goes on, and its value is stored.
     """
 
-    def __init__(self, steps: Steps, step: Begun, function: Function, shape: Any) -> None:
+    def __init__(self, steps: Steps, step: BegunStep, function: Function, shape: Any) -> None:
         self._steps = steps
         self._step = step
         self._function = function
@@ -265,7 +265,7 @@ def run_step_blocking(
 ) -> Any:
     """See `Turn.step_blocking`. The function runs in the caller's thread."""
     _check_call(name, function, shape, undo)
-    step: Begun = blocking(lambda: steps.begin(name, event, undo))
+    step: BegunStep = blocking(lambda: steps.begin(name, event, undo))
     if step.stored is not None:
         return decoded(name, step.stored, shape)
     token = _RUNNING.set(step)
@@ -282,12 +282,12 @@ def run_step_blocking(
     return decoded(name, blocking(lambda: _store(steps, step, result, shape)), shape)
 
 
-async def _give_up(steps: Steps, step: Begun, error: BaseException) -> None:
+async def _give_up(steps: Steps, step: BegunStep, error: BaseException) -> None:
     await steps.abort(step, error)
     steps.raised(step, error)
 
 
-async def run_wait(steps: Steps, wanted: Wanted, shape: Any = None) -> Any:
+async def run_wait(steps: Steps, wanted: WaitRequest, shape: Any = None) -> Any:
     """See `Turn.wait`, `Turn.sleep` and `Turn.consult`."""
     check_shape(shape)
     values = await steps.wait(wanted)
@@ -328,7 +328,7 @@ def _check_call(name: str, function: object, shape: Any, undo: Undo | None) -> N
         )
 
 
-async def _store(steps: Steps, step: Begun, result: object, shape: Any) -> bytes:
+async def _store(steps: Steps, step: BegunStep, result: object, shape: Any) -> bytes:
     try:
         value = _encoded(step.name, result, shape)
     except StepFailed as failure:

@@ -32,7 +32,7 @@ class ConsultRefused(AskRefused):
     """A question of `turn.consult` may not be asked. If uncaught, it fails the task at once."""
 
 
-class Wanted(Struct, frozen=True):
+class WaitRequest(Struct, frozen=True):
     """One call of a wait. `seconds` is its time limit, and `questions` are by colleague."""
 
     kind: WaitKind
@@ -48,17 +48,19 @@ class OpenWait(Struct, frozen=True):
     keys: tuple[str, ...]
 
 
-def wanted_signal(name: str, timeout_s: object) -> Wanted:
+def wanted_signal(name: str, timeout_s: object) -> WaitRequest:
     """Check the arguments of `Turn.wait`. Raises ValueError."""
-    return Wanted("signal", name, None if timeout_s is None else _seconds("timeout_s", timeout_s))
+    return WaitRequest(
+        "signal", name, None if timeout_s is None else _seconds("timeout_s", timeout_s)
+    )
 
 
-def wanted_sleep(name: str, seconds: object) -> Wanted:
+def wanted_sleep(name: str, seconds: object) -> WaitRequest:
     """Check the arguments of `Turn.sleep`. Raises ValueError."""
-    return Wanted("sleep", name, _seconds("seconds", seconds))
+    return WaitRequest("sleep", name, _seconds("seconds", seconds))
 
 
-def wanted_answers(name: str, questions: object) -> Wanted:
+def wanted_answers(name: str, questions: object) -> WaitRequest:
     """Check the arguments of `Turn.consult`. Raises TypeError or ValueError."""
     if not isinstance(questions, Mapping) or not all(
         isinstance(text, str) for pair in questions.items() for text in pair
@@ -66,7 +68,7 @@ def wanted_answers(name: str, questions: object) -> Wanted:
         raise TypeError('`consult` takes a dict of texts by handle, such as {"qa": "Is it ready?"}')
     if len(questions) > MAX_QUESTIONS:
         raise ValueError(f"`consult` asks at most {MAX_QUESTIONS} colleagues, not {len(questions)}")
-    return Wanted("consult", name, questions=dict(questions))
+    return WaitRequest("consult", name, questions=dict(questions))
 
 
 def _seconds(argument: str, value: object) -> float:

@@ -18,12 +18,12 @@ from crewlet.errors import CrewletError, StepFailed, TurnStopped
 from crewlet.events import Event
 from crewlet.events.ids import derived_id
 from crewlet.turns.contract.outcomes import Unusable, errors_in, reason_of
-from crewlet.turns.contract.step import Begun, Steps, Undo, current_step, step_key
+from crewlet.turns.contract.step import BegunStep, Steps, Undo, current_step, step_key
 from crewlet.turns.contract.turn import Outcome
-from crewlet.turns.contract.waits import ConsultRefused, OpenWait, Waiting, Wanted, wait_run_id
+from crewlet.turns.contract.waits import ConsultRefused, OpenWait, Waiting, WaitRequest, wait_run_id
 from crewlet.turns.durable.journal import Journal, event_key
 from crewlet.turns.durable.passed import PassedErrors
-from crewlet.turns.durable.pausing import Pausing
+from crewlet.turns.durable.pausing import PauseTracker
 from crewlet.turns.durable.rows import TaskSteps
 from crewlet.turns.durable.waits import Colleagues, Waits, values_of
 from crewlet.turns.pending import PendingTurn
@@ -61,7 +61,7 @@ class AttemptSteps(Steps):
         self._events = [event_of(message) for message in work.shown]
         self._context = context
         self._errors = PassedErrors(journal)
-        self._pausing = Pausing()
+        self._pausing = PauseTracker()
         self._running: dict[str, float] = {}
         """The monotonic start of each running step, by its idempotency key."""
         self._rows: dict[str, TaskSteps] = {}
@@ -70,7 +70,7 @@ class AttemptSteps(Steps):
         self._one_ended = asyncio.Event()
         self._has_ended = False
 
-    async def begin(self, name: str, event: str, undo: Undo | None = None) -> Begun:
+    async def begin(self, name: str, event: str, undo: Undo | None = None) -> BegunStep:
         """Return the step's stored value if it has one, or else register the step as running.
 
         Raises the step's stored error, and raises if no step may begin any more.
@@ -81,12 +81,12 @@ class AttemptSteps(Steps):
             key = step_key(self._handle, task, steps.since, name)
             if row in steps.keys:
                 self._errors.finished(row)
-                return Begun(task, name, key, (await self.journal.read(steps, row, name)).value)
+                return BegunStep(task, name, key, (await self.journal.read(steps, row, name)).value)
             await self._check_may_begin(steps, name)
             if undo is not None:
                 await self._note_call(steps, name, row)
                 self._undoable.add(key)
-            return self._run(Begun(task, name, key), f"runs the step {name}")
+            return self._run(BegunStep(task, name, key), f"runs the step {name}")
 
     @contextmanager
     def _arriving(self, task: str, name: str) -> Iterator[None]:
@@ -137,20 +137,20 @@ class AttemptSteps(Steps):
     def _event_of(self, task: str) -> Event:
         return next(one for one in self._events if task in self._tasks_by_event[one.id])
 
-    def _run(self, step: Begun, report: str) -> Begun:
+    def _run(self, step: BegunStep, report: str) -> BegunStep:
         self._running[step.key] = self.journal.clock.monotonic()
         self._pausing.enter()
         self._context.report(step.key, report)
         return step
 
-    async def begin_undo(self, steps: TaskSteps, name: str) -> Begun:
+    async def begin_undo(self, steps: TaskSteps, name: str) -> BegunStep:
         """Register the undo of the step `name` as running."""
         self._rows[steps.task] = steps
         await self._check_may_begin(None, name)
         key = derived_id(step_key(self._handle, steps.task, steps.since, name), "undo")
-        return self._run(Begun(steps.task, name, key, is_undo=True), f"undoes the step {name}")
+        return self._run(BegunStep(steps.task, name, key, is_undo=True), f"undoes the step {name}")
 
-    async def finish(self, step: Begun, value: bytes) -> bytes:
+    async def finish(self, step: BegunStep, value: bytes) -> bytes:
         steps = self._rows[step.task]
         key = steps.key_of(step.name) + (".undone" if step.is_undo else "")
         row = self.journal.row(
@@ -167,7 +167,7 @@ class AttemptSteps(Steps):
         finally:
             self._leave(step)
 
-    async def abort(self, step: Begun, error: BaseException) -> None:
+    async def abort(self, step: BegunStep, error: BaseException) -> None:
         try:
             # A call that was cancelled may have had its effect, so it counts as interrupted.
             if step.key in self._undoable and isinstance(error, Exception):
@@ -175,15 +175,15 @@ class AttemptSteps(Steps):
         finally:
             self._leave(step)
 
-    async def fail(self, step: Begun, failure: StepFailed) -> None:
+    async def fail(self, step: BegunStep, failure: StepFailed) -> None:
         self.journal.failure = failure
         self._leave(step)
 
-    def raised(self, step: Begun, error: BaseException) -> None:
+    def raised(self, step: BegunStep, error: BaseException) -> None:
         if not step.is_undo:
             self._errors.received(self._rows[step.task], step.name, error)
 
-    async def wait(self, wanted: Wanted) -> Mapping[str, bytes]:
+    async def wait(self, wanted: WaitRequest) -> Mapping[str, bytes]:
         task = self._claim_wait(wanted)
         with self._arriving(task, wanted.name):
             steps, row = await self._arrive(task, wanted.name)
@@ -200,7 +200,9 @@ class AttemptSteps(Steps):
                 self._errors.received(steps, wanted.name, cancellation)
             raise
 
-    async def _values(self, steps: TaskSteps, wanted: Wanted) -> Mapping[str, bytes] | OpenWait:
+    async def _values(
+        self, steps: TaskSteps, wanted: WaitRequest
+    ) -> Mapping[str, bytes] | OpenWait:
         if wanted.kind == "consult" and f"{steps.key_of(wanted.name)}.waits" not in steps.keys:
             await self._check_may_begin(steps, wanted.name)
         return await values_of(self.journal, steps, wanted, self._context)
@@ -261,7 +263,7 @@ class AttemptSteps(Steps):
         self.journal.check(name, 0 if steps is None else steps.count + len(self._running))
         self._context.checkpoint()
 
-    def _leave(self, step: Begun) -> None:
+    def _leave(self, step: BegunStep) -> None:
         del self._running[step.key]
         self._pausing.leave()
         self._one_ended.set()

@@ -9,7 +9,7 @@ from typing import Final
 
 from actors.fleet.lease import Fence
 from crewlet.events.bodies.tasks import TaskRef
-from crewlet.turns.durable.rows import ROW_BYTES, Stored, TaskSteps, is_same_task, since_of
+from crewlet.turns.durable.rows import ROW_BYTES, StoredStep, TaskSteps, is_same_task, since_of
 
 MAX_BYTES: Final = 32 * 1024 * 1024
 """For all seats of a node. Beyond it, the task that has waited longest is dropped."""
@@ -60,12 +60,12 @@ class StepCache:
             del self._turns[key]
             self._overlapped.discard(key)
 
-    def add(self, handle: str, key: str, stored: Stored) -> None:
+    def add(self, handle: str, key: str, stored: StoredStep) -> None:
         """Note a signal or an answer that this node has stored, unless it is large."""
         if (kept := self._kept.get((handle, stored.row.task))) and len(stored.value) <= ROW_BYTES:
             kept[1].remember(key, stored)
 
-    def row(self, handle: str, task: str, key: str) -> Stored | None:
+    def row(self, handle: str, task: str, key: str) -> StoredStep | None:
         kept = self._kept.get((handle, task))
         return kept[1].known(key) if kept else None
 

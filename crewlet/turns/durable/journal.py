@@ -24,7 +24,7 @@ from crewlet.events.ids import is_named
 from crewlet.turns.contract.outcomes import Interrupted, Unusable, reason_of
 from crewlet.turns.contract.turn import Nak, Outcome
 from crewlet.turns.durable.cache import StepCache
-from crewlet.turns.durable.rows import MAX_STEPS, StepRow, Stored, TaskSteps, read_steps
+from crewlet.turns.durable.rows import MAX_STEPS, StepRow, StoredStep, TaskSteps, read_steps
 from crewlet.turns.pending import PendingTurn
 
 TRIES: Final = 30
@@ -91,13 +91,13 @@ class Journal:
     def row(self, steps: TaskSteps, name: str, **fields: Any) -> StepRow:
         return StepRow(steps.task, self.clock.now(), name, self._turn_id, root=self._root, **fields)
 
-    async def read(self, steps: TaskSteps, key: str, name: str) -> Stored:
+    async def read(self, steps: TaskSteps, key: str, name: str) -> StoredStep:
         """Return a listed row of the step `name`."""
         return steps.known(key) or await self.retried(lambda: steps.read(key), name)
 
-    async def add(self, steps: TaskSteps, key: str, row: StepRow, value: bytes = b"") -> Stored:
+    async def add(self, steps: TaskSteps, key: str, row: StepRow, value: bytes = b"") -> StoredStep:
         """Store a row. This also works after the turn, as long as this node has the seat."""
-        new = Stored(row, value)
+        new = StoredStep(row, value)
         return await self.retried(lambda: steps.add(key, new, self._fence), row.name)
 
     async def keep_event(self, steps: TaskSteps, event: Event) -> None:

@@ -19,7 +19,7 @@ GRACE_S: Final = 5.0
 FIRST_LOOK_S: Final = 0.001
 
 
-class Pausing:
+class PauseTracker:
     """Counts an attempt's steps that are under way, and the branches that wait.
 
     `has_begun` is true once the attempt is being ended. It never becomes false again.

@@ -40,8 +40,8 @@ from crewlet.broker.coordination.store import (
     Bucket,
     Conflict,
     KeyListing,
+    NewRows,
     Store,
-    Unwritten,
 )
 from crewlet.broker.coordination.table import StoreTable
 from crewlet.broker.coordination.unreadable import report_lost
@@ -112,7 +112,7 @@ class StepRow(Struct, frozen=True, omit_defaults=True):
     root: str | None = None
 
 
-class Stored(Struct, frozen=True):
+class StoredStep(Struct, frozen=True):
     """A row and its whole value."""
 
     row: StepRow
@@ -158,24 +158,24 @@ def digest(data: bytes) -> str:
     return hashlib.sha256(data).hexdigest()[:32]
 
 
-async def find_row(store: Store, key: str) -> Stored | None:
+async def find_row(store: Store, key: str) -> StoredStep | None:
     """Read a row with its value. Raises StoreUnavailable, or UnreadableRow if it is damaged."""
     if (row := await STEPS.get(store, key)) is None:
         return None
     if not row.parts:
-        return Stored(row, bytes(row.value))
+        return StoredStep(row, bytes(row.value))
     parts = [await read_row(store, f"{key}.{part}") for part in row.parts]
-    return Stored(row, b"".join(part.row.data for part in parts))
+    return StoredStep(row, b"".join(part.row.data for part in parts))
 
 
-async def read_row(store: Store, key: str) -> Stored:
+async def read_row(store: Store, key: str) -> StoredStep:
     """Like `find_row`, for a row that was written. Reads are never stale, so it must be there."""
     if (found := await find_row(store, key)) is None:
         raise report_lost(store, STEPS.bucket, STEPS.stored_key(key))
     return found
 
 
-async def add_row(store: Store, key: str, new: Stored, fence: Fence | None) -> Stored:
+async def add_row(store: Store, key: str, new: StoredStep, fence: Fence | None) -> StoredStep:
     """Store a row unless `key` has one, and return the row that counts. Raises Fenced.
 
     A fenced write may replace a row that is older than two minutes. So use no `fence` for a key
@@ -192,7 +192,7 @@ async def add_row(store: Store, key: str, new: Stored, fence: Fence | None) -> S
     return new if await _create(store, key, row, fence) else await read_row(store, key)
 
 
-async def add_signal(store: Store, key: str, new: Stored) -> Stored:
+async def add_signal(store: Store, key: str, new: StoredStep) -> StoredStep:
     """`add_row` for a signal. It replaces the signal of an earlier task with the same id."""
     first = await add_row(store, key, new, None)
     if is_same_task(first.row.since, new.row.since):
@@ -214,7 +214,7 @@ async def _create(store: Store, key: str, row: StepRow, fence: Fence | None) -> 
         if fence is None:
             await store.create(STEPS.bucket, stored_key, value)
         else:
-            await store.record(STEPS.bucket, Unwritten({stored_key: value}), fence)
+            await store.record(STEPS.bucket, NewRows({stored_key: value}), fence)
     except Conflict:
         return False
     return True
@@ -266,7 +266,7 @@ class TaskSteps:
         self.keys = {key for key in keys if key.startswith(self._prefix)}
         self.count = sum(sort_of(key) in ("", "waits") for key in self.keys)
         self.size = ROW_BYTES
-        self._known: dict[str, Stored] = {}
+        self._known: dict[str, StoredStep] = {}
 
     @property
     def signals(self) -> int:
@@ -288,10 +288,10 @@ class TaskSteps:
             count += 1
         return count
 
-    def known(self, key: str) -> Stored | None:
+    def known(self, key: str) -> StoredStep | None:
         return self._known.get(key)
 
-    def remember(self, key: str, stored: Stored) -> Stored:
+    def remember(self, key: str, stored: StoredStep) -> StoredStep:
         if key not in self._known:
             self.size += ROW_BYTES + len(stored.value)
         if key not in self.keys:
@@ -300,11 +300,11 @@ class TaskSteps:
         self._known[key] = stored
         return stored
 
-    async def read(self, key: str) -> Stored:
+    async def read(self, key: str) -> StoredStep:
         """Return the row of one of `keys`. Raises UnreadableRow if it is lost or damaged."""
         return self.known(key) or self.remember(key, await read_row(self.store, key))
 
-    async def find(self, key: str) -> Stored | None:
+    async def find(self, key: str) -> StoredStep | None:
         """Return a row that any node may have written, or None."""
         if key in self._known:
             return self._known[key]
@@ -317,13 +317,13 @@ class TaskSteps:
             return None
         return None if found is None else self.remember(key, found)
 
-    async def add(self, key: str, new: Stored, fence: Fence | None) -> Stored:
+    async def add(self, key: str, new: StoredStep, fence: Fence | None) -> StoredStep:
         """Store a row unless `key` has one, and return the row that counts. Raises Fenced."""
         return self.remember(key, await add_row(self.store, key, new, fence))
 
     async def mark_begun(self, at: datetime, fence: Fence | None) -> None:
         """Write the row `begun`, so that other copies of the task use this SINCE. Raises Fenced."""
-        await self.add(self._prefix + BEGUN, Stored(StepRow(self.task, at)), fence)
+        await self.add(self._prefix + BEGUN, StoredStep(StepRow(self.task, at)), fence)
 
     async def listed(self) -> tuple[StepStatus, ...]:
         """The finished steps and waits without their values, the earliest start first."""

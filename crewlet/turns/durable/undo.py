@@ -16,9 +16,9 @@ import msgspec
 
 from crewlet.errors import TurnStopped
 from crewlet.turns.contract.outcomes import blocked_by, nak, raised
-from crewlet.turns.contract.step import Begun, StepCall, Undo, current_step, decoded
+from crewlet.turns.contract.step import BegunStep, StepCall, Undo, current_step, decoded
 from crewlet.turns.contract.turn import Outcome
-from crewlet.turns.contract.waits import OpenWait, Wanted
+from crewlet.turns.contract.waits import OpenWait, WaitRequest
 from crewlet.turns.durable.attempt import AttemptSteps, StepContext, is_interrupted
 from crewlet.turns.durable.journal import Journal
 from crewlet.turns.durable.rows import TaskSteps
@@ -50,7 +50,7 @@ class Replay(AttemptSteps):
         self._found = found
         self._left: set[str] | None = None  # the keys of the steps whose undo or value is lacking
 
-    async def begin(self, name: str, event: str, undo: Undo | None = None) -> Begun:
+    async def begin(self, name: str, event: str, undo: Undo | None = None) -> BegunStep:
         with self._pausing.busy():
             steps = await self.journal.of(self._task_of(name, event))
         key = steps.key_of(name)
@@ -65,7 +65,7 @@ class Replay(AttemptSteps):
             self._end_if_all_found(steps)
         return step
 
-    def _leave(self, step: Begun) -> None:
+    def _leave(self, step: BegunStep) -> None:
         super()._leave(step)
         self._end_if_all_found(self._rows[step.task])
 
@@ -77,7 +77,9 @@ class Replay(AttemptSteps):
         if not self._left:
             self._pausing.begin()
 
-    async def _values(self, steps: TaskSteps, wanted: Wanted) -> Mapping[str, bytes] | OpenWait:
+    async def _values(
+        self, steps: TaskSteps, wanted: WaitRequest
+    ) -> Mapping[str, bytes] | OpenWait:
         return await values_of(self.journal, steps, wanted, None)
 
     async def _outcome(self, error: BaseException | None) -> Outcome | None:

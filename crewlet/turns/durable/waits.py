@@ -19,11 +19,11 @@ from crewlet.common.task_status import Wait
 from crewlet.errors import AskRefused
 from crewlet.turns.contract.step import NONE
 from crewlet.turns.contract.turn import Suspend
-from crewlet.turns.contract.waits import ConsultRefused, OpenWait, Wanted
+from crewlet.turns.contract.waits import ConsultRefused, OpenWait, WaitRequest
 from crewlet.turns.durable.journal import Journal
 from crewlet.turns.durable.rows import (
     STEPS,
-    Stored,
+    StoredStep,
     TaskSteps,
     add_row,
     add_signal,
@@ -61,7 +61,7 @@ class Colleagues(Protocol):
 
 
 async def values_of(
-    journal: Journal, steps: TaskSteps, wanted: Wanted, colleagues: Colleagues | None
+    journal: Journal, steps: TaskSteps, wanted: WaitRequest, colleagues: Colleagues | None
 ) -> Mapping[str, bytes] | OpenWait:
     """Return the wait's values, or else what it lacks. Without `colleagues` it only reads."""
     if wanted.kind == "consult":
@@ -83,7 +83,7 @@ async def values_of(
     if not is_signal:
         slept = journal.row(steps, name, kind="sleep", duration_s=wanted.seconds)
         return {"": (await journal.add(steps, key, slept, NONE)).value}
-    late = Stored(journal.row(steps, name, kind="timeout", since=steps.since), NONE)
+    late = StoredStep(journal.row(steps, name, kind="timeout", since=steps.since), NONE)
     first = await journal.retried(partial(add_signal, steps.store, key, late), name)
     return {"": steps.remember(key, first).value}
 
@@ -100,7 +100,7 @@ async def _start(journal: Journal, steps: TaskSteps, name: str, new: _Start) -> 
 
 
 async def _answers(
-    journal: Journal, steps: TaskSteps, wanted: Wanted, colleagues: Colleagues | None
+    journal: Journal, steps: TaskSteps, wanted: WaitRequest, colleagues: Colleagues | None
 ) -> Mapping[str, bytes] | OpenWait:
     name = wanted.name
     base = steps.key_of(name)
@@ -124,7 +124,7 @@ async def _answers(
         try:
             await colleagues.consult(keys[key], wanted.questions.get(keys[key], ""), name, key)
         except AskRefused:  # the seat has left the company since the check, or has no mailbox
-            silence = Stored(journal.row(steps, f"{name}: {keys[key]}", kind="answer"), NONE)
+            silence = StoredStep(journal.row(steps, f"{name}: {keys[key]}", kind="answer"), NONE)
             steps.remember(key, await add_row(steps.store, key, silence, None))
 
     # A turn ends only after it has asked each question. So only its own retry must ask again.

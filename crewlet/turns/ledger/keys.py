@@ -24,7 +24,7 @@ of several turns, and many seats change their owner at once.
 """
 
 
-class _Tenure(Struct):
+class _LeaseKeys(Struct):
     """What is known about one seat during one lease, which `fence` identifies."""
 
     fence: Fence
@@ -40,7 +40,7 @@ class LedgerKeys:
     """
 
     def __init__(self) -> None:
-        self._tenures: dict[str, _Tenure] = {}
+        self._tenures: dict[str, _LeaseKeys] = {}
 
     @cached_property
     def _bits(self) -> bytearray:
@@ -64,7 +64,7 @@ class LedgerKeys:
         """Count a completion. Return whether the seat's keys should be listed now."""
         tenure = self._tenures.get(seat)
         if tenure is None or tenure.fence != fence:
-            tenure = self._tenures[seat] = _Tenure(fence)
+            tenure = self._tenures[seat] = _LeaseKeys(fence)
         tenure.completions += 1
         return tenure.completions == LIST_AFTER
 

@@ -18,7 +18,7 @@ import structlog
 from msgspec import Struct, structs
 
 from actors.delivery import Fence
-from crewlet.broker.coordination.store import LEDGER, Conflict, KeyListing, Store, Unwritten
+from crewlet.broker.coordination.store import LEDGER, Conflict, KeyListing, NewRows, Store
 from crewlet.broker.coordination.table import StoreTable
 from crewlet.broker.coordination.unreadable import UnreadableRow
 from crewlet.errors import StoreUnavailable
@@ -192,7 +192,7 @@ class Ledger:
         """Write the rows under the fence. If some exist already, write the rest without them."""
         left = {ledger_key(seat, row.event_id): WORKED.codec.encode(row) for row in rows}
         if all(self._keys.is_free(seat, key, fence) for key in left):
-            left = Unwritten(left)
+            left = NewRows(left)
         self._keys.add(left)  # before the write, whose result may stay unknown
         while left:
             try:

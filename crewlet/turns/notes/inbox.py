@@ -46,7 +46,7 @@ def fate_id(note: Note) -> str:
     return derived_id(note.id, "steered")
 
 
-class Fates(Struct, frozen=True):
+class NoteOutcomes(Struct, frozen=True):
     """The `Recorder` that publishes `agent_turn_steered`."""
 
     queue: Publisher

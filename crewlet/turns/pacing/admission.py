@@ -57,7 +57,7 @@ class _Waiter(Struct, frozen=True, eq=False):
     admitted: asyncio.Future[None]
 
 
-class Line:
+class AdmissionQueue:
     """Admits turns whose limits all have room: chats first, otherwise in the order of arrival.
 
     A turn reserves all its slots at once, or none. If it held one while it waited for another, it

@@ -28,7 +28,7 @@ from crewlet.common.wording import counted
 from crewlet.company import Company
 from crewlet.company.sections.pace import Rate
 from crewlet.errors import StoreUnavailable
-from crewlet.turns.pacing.admission import Admission, Limit, Line
+from crewlet.turns.pacing.admission import Admission, AdmissionQueue, Limit
 from crewlet.turns.pacing.rate_window import RateWindow
 from crewlet.turns.running import TurnRegistry
 
@@ -100,7 +100,7 @@ class Pace:
         self._clock = clock
         self._kept = min(KEPT_SLOTS, turns.slots - 1)
         self._rates: dict[str, _SeatRate] = {}
-        self._line = Line()
+        self._line = AdmissionQueue()
         self._background = Limit(self._has_spare_slot)
 
     async def seat_arrived(self, handle: str) -> None:

@@ -27,7 +27,7 @@ from crewlet.common.task_status import Wait
 from crewlet.errors import CrewletError, StoreUnavailable
 from crewlet.events.ids import derived_id
 from crewlet.turns.durable.cache import StepCache
-from crewlet.turns.durable.rows import Stored, for_each
+from crewlet.turns.durable.rows import StoredStep, for_each
 from crewlet.turns.durable.waits import Waits, still_open, stored_among
 from crewlet.turns.ledger.store import Ledger
 from crewlet.turns.runs import events as notices
@@ -168,7 +168,7 @@ class WaitingRuns:
 
     # -- what ends a run ----------------------------------------------------------------
 
-    async def arrived(self, handle: str, key: str, stored: Stored) -> None:
+    async def arrived(self, handle: str, key: str, stored: StoredStep) -> None:
         """Tell the seat's owner of a row that a wait may lack. Call it after the write.
 
         Raises PublishUnknown or a BrokerError, and may then be repeated.

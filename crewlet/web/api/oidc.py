@@ -56,7 +56,7 @@ class Metadata(Struct, frozen=True):
     token_endpoint_auth_methods_supported: tuple[str, ...] = ("client_secret_basic",)
 
 
-class _Routed(httpx2.AsyncBaseTransport):
+class _RoutingTransport(httpx2.AsyncBaseTransport):
     """Chooses the network route for each request, as a provider may use several hosts."""
 
     async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
@@ -154,7 +154,7 @@ class Provider:
             redirect_uri=self._callback,
             code_challenge_method="S256",
             timeout=ANSWER_S,
-            transport=_Routed(),
+            transport=_RoutingTransport(),
         )
 
     async def _metadata(self) -> Metadata:

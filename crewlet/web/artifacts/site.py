@@ -73,8 +73,8 @@ class ArtifactSite:
     def extension(self) -> Extension:
         routes = (
             _FormRoute("/artifacts", self._upload, methods=["POST"]),
-            Route(TICKETS, _Refusing(self._ticket), methods=["POST"]),
-            Route(FILE, _Refusing(self._download), methods=["GET"]),
+            Route(TICKETS, _RefusalWrapper(self._ticket), methods=["POST"]),
+            Route(FILE, _RefusalWrapper(self._download), methods=["GET"]),
         )
         return Extension(LOG.name, routes, _PATHS, lambda: self._hosting.files_url)
 
@@ -164,7 +164,7 @@ class _FormRoute(Route):
         return (match, found) if is_form else (Match.NONE, {})
 
 
-class _Refusing:
+class _RefusalWrapper:
     """Wraps an endpoint, to answer a state log's errors as the route of a verb does."""
 
     def __init__(self, endpoint: Callable[[Request], Awaitable[ASGIApp]]) -> None:

@@ -61,7 +61,7 @@ class Point(Struct, frozen=True):
     failures: int = 0
 
 
-class Missed(Struct, frozen=True):
+class MissedDeltas(Struct, frozen=True):
     """What a slow client was not sent: so many deltas, with so many events."""
 
     frames: int
@@ -87,7 +87,7 @@ class Snapshot(Struct, frozen=True, kw_only=True, tag="snapshot"):
     spend: Spend | None
     alarms: tuple[Alarm, ...]
     coverage: Coverage | None
-    missed: Missed | None = None
+    missed: MissedDeltas | None = None
 
 
 class Delta(Struct, frozen=True, kw_only=True, tag="delta"):

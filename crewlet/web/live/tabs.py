@@ -11,7 +11,7 @@ import structlog
 
 from actors.admin import Refused
 from actors.tasks import Tasks
-from crewlet.web.live.frames import Answer, Delta, Error, Frame, Missed, Query, Snapshot
+from crewlet.web.live.frames import Answer, Delta, Error, Frame, MissedDeltas, Query, Snapshot
 
 MAX_FRAMES: Final = 8
 WRITE_S: Final = 10.0
@@ -59,7 +59,7 @@ class Tab:
         self._writing = asyncio.Lock()
         self._in_step = False  # whether the next delta continues what the client has
         self._greeted = False  # whether its first snapshot was queued
-        self._missed: Missed | None = None
+        self._missed: MissedDeltas | None = None
         self._tasks = Tasks()
         self._code: asyncio.Future[int] = asyncio.get_running_loop().create_future()
 
@@ -83,7 +83,9 @@ class Tab:
         """Send a snapshot in place of the next delta."""
         self._in_step = False
 
-    def offer(self, delta: str, events: int, snapshot: Callable[[Missed | None], str]) -> None:
+    def offer(
+        self, delta: str, events: int, snapshot: Callable[[MissedDeltas | None], str]
+    ) -> None:
         """Queue the delta, or a snapshot if the client needs one. Never waits.
 
         `events` is the number of events that the delta stands for. `snapshot` encodes one that says
@@ -109,8 +111,8 @@ class Tab:
     def _miss(self, dropped: list[int]) -> None:
         """Count dropped frames, given as the number of events in each, for the next snapshot."""
         if self._greeted:
-            old = self._missed or Missed(0, 0)
-            self._missed = Missed(old.frames + len(dropped), old.events + sum(dropped))
+            old = self._missed or MissedDeltas(0, 0)
+            self._missed = MissedDeltas(old.frames + len(dropped), old.events + sum(dropped))
 
     def _spawn(self, work: Coroutine[None, None, None]) -> None:
         self._tasks.start(work).add_done_callback(self._on_done)
@@ -162,9 +164,9 @@ class Tab:
 
 def fan_out(tabs: Iterable[Tab], delta: Delta, snapshot: Callable[[], Snapshot]) -> None:
     """Offer a delta to all tabs. It is encoded once, and the snapshot only if a tab needs it."""
-    encoded: dict[Missed | None, str] = {}
+    encoded: dict[MissedDeltas | None, str] = {}
 
-    def snapshot_for(missed: Missed | None) -> str:
+    def snapshot_for(missed: MissedDeltas | None) -> str:
         if missed not in encoded:
             encoded[missed] = encode(msgspec.structs.replace(snapshot(), missed=missed))
         return encoded[missed]

@@ -20,7 +20,7 @@ from crewlet.company.sections.endpoint import ModelEndpoint
 from crewlet.errors import AskRefused, TurnStopped
 from crewlet.handlers import build_handler
 from crewlet.turn import Abandon, Ack, Misconfigured, Nak, Outcome, SeatView, Turn, Unavailable
-from crewlet.turns.context import AskOrigin, Asks, NodeTurnContext
+from crewlet.turns.context import AskOrigin, NodeTurnContext, QuestionSender
 from crewlet.turns.running import RunningTurn, TurnRegistry
 
 pytestmark = [pytest.mark.real, pytest.mark.certifies(275)]
@@ -143,7 +143,7 @@ class Colleagues:
 
 
 def run_with_context(
-    asks: Asks, play: Callable[[Turn, TurnRegistry], Awaitable[Outcome]]
+    asks: QuestionSender, play: Callable[[Turn, TurnRegistry], Awaitable[Outcome]]
 ) -> Outcome:
     async def main() -> Outcome:
         from crewlet.events import Trace

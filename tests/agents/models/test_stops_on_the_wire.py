@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from crewlet.agents.models.ending import Arrival
+from crewlet.agents.models.ending import ReceivedAnswer
 from crewlet.broker.memory import MemoryBroker
 from crewlet.company import parse_company
 from crewlet.company.model_names import CURRENT
@@ -87,8 +87,8 @@ def test_an_answer_stands_if_only_the_end_of_its_body_is_missing(api, monkeypatc
     # All events are sent, and the body lacks its last bytes.
     vendor = Stalling("The end.", stalls=lambda asked: True, events=1000, padding=b"\n\n\n\n")
     arrived = []
-    add = Arrival.add
-    monkeypatch.setattr(Arrival, "add", lambda *args: (arrived.append(1), add(*args)))
+    add = ReceivedAnswer.add
+    monkeypatch.setattr(ReceivedAnswer, "add", lambda *args: (arrived.append(1), add(*args)))
 
     async def main():
         async with vendor.listening():

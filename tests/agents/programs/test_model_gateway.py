@@ -12,7 +12,7 @@ import pytest
 
 from crewlet.agents.gateway import providers
 from crewlet.agents.gateway.requests import (
-    Parts,
+    RequestSizes,
     UsageReader,
     other_models_in,
     unbounded_in,
@@ -61,15 +61,15 @@ def test_the_usage_is_found_however_the_answer_is_split(path, stream):
 
 def test_only_what_a_request_adds_is_bounded_by_its_bytes():
     old, new = {"content": "a" * 40_000}, {"content": "\u4e2d" * 100}
-    first = Parts({"messages": [old]})
+    first = RequestSizes({"messages": [old]})
     assert first.most_tokens(None) > 40_000
-    grown = Parts({"messages": [old, new]}).most_tokens((first, 9000)) - TEMPLATE_TOKENS
+    grown = RequestSizes({"messages": [old, new]}).most_tokens((first, 9000)) - TEMPLATE_TOKENS
     assert 9300 <= grown < 9400
-    assert Parts({"messages": [old, old]}).most_tokens((first, 9000)) > 49_000
+    assert RequestSizes({"messages": [old, old]}).most_tokens((first, 9000)) > 49_000
 
 
 def test_what_a_provider_counts_beyond_the_bytes_is_reserved_again():
-    short = Parts({"messages": [{"content": "hi"}]})
+    short = RequestSizes({"messages": [{"content": "hi"}]})
     assert short.most_tokens((short, 20_000)) == 20_000
 
 

@@ -11,7 +11,7 @@ import pytest
 
 from crewlet.agents.conversation.memory.conversation_log import ConversationLog
 from crewlet.agents.models.reply import Usage
-from crewlet.agents.processes.stderr import Lines
+from crewlet.agents.processes.stderr import LineSplitter
 from crewlet.agents.programs import output
 from crewlet.agents.programs.environment import credentials
 from crewlet.agents.programs.failures import outcome_for_error
@@ -258,7 +258,9 @@ def test_an_adopted_run_repeats_no_row_and_the_transcript_is_bounded(tmp_path, m
         monkeypatch.setattr(log, "_apply", partial(keep, log._apply))
         for size in (text.index("tool_result"), len(text)):
             (tmp_path / "stdout").write_text(text[:size])
-            await output.Follower(tmp_path, "a", PRESETS["gemini"], log, Lines(id), int).catch_up()
+            await output.Follower(
+                tmp_path, "a", PRESETS["gemini"], log, LineSplitter(id), int
+            ).catch_up()
 
     def keep(apply, position, row):
         rows.append(row)

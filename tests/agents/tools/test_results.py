@@ -7,7 +7,7 @@ import struct
 import pytest
 from mcp import types
 
-from crewlet.agents.processes.stderr import Lines
+from crewlet.agents.processes.stderr import LineSplitter
 from crewlet.agents.tools import fields
 from crewlet.agents.tools.results import result_of
 
@@ -118,6 +118,6 @@ def test_unused_fields_are_derived_from_the_protocols_types():
     ],
 )
 def test_a_frame_is_not_taken_for_the_error(stderr):
-    lines = Lines(lambda line: None)
+    lines = LineSplitter(lambda line: None)
     lines.feed(stderr.encode())
     assert lines.summary() == "KeyError: 'a'"

@@ -2,13 +2,13 @@
 
 import pytest
 
-from crewlet.agents.workspaces.lost import Logged, split
+from crewlet.agents.workspaces.lost import LogCommit, split
 
 pytestmark = pytest.mark.certifies(986)
 
 
 def commit(parents, authorship, **files):
-    return Logged(parents=tuple(parents.split()), authorship=authorship, files=files)
+    return LogCommit(parents=tuple(parents.split()), authorship=authorship, files=files)
 
 
 LOG = {

@@ -1,11 +1,11 @@
 """Takes the in-memory store back in time, as the restore of a backup would."""
 
 from crewlet.broker.coordination.monotonic import MonotonicStore
-from crewlet.broker.memory.store import MemoryStore, Shelves
+from crewlet.broker.memory.store import MemoryBuckets, MemoryStore
 
 
 def copy_of(shelves):
-    copy = Shelves()
+    copy = MemoryBuckets()
     for name, shelf in shelves._shelves.items():
         log = next(log for log, counter in shelves._logs.items() if counter is shelf.revisions)
         counter = copy._logs.setdefault(log, type(shelf.revisions)(shelf.revisions.last))
@@ -21,7 +21,7 @@ class Restorable:
     """The store of several clients. After `restore`, each is cut off until it `notices`."""
 
     def __init__(self):
-        self.shelves = Shelves()
+        self.shelves = MemoryBuckets()
         self.clients = {}
 
     def client(self, name):

@@ -11,7 +11,7 @@ from typing import Any
 
 from actors.fleet.lease import Fence, Fenced
 from crewlet.broker.coordination.store import LEASES, OWNERSHIP, Bucket, Conflict, Entry
-from crewlet.broker.memory.store import MemoryStore, Shelves
+from crewlet.broker.memory.store import MemoryBuckets, MemoryStore
 from crewlet.events.ids import new_token
 from tests.broker.real import eventually
 
@@ -107,7 +107,7 @@ class StorePair:
 
     async def start(self) -> None:
         name = new_token().lower()[:12]
-        self._memory = Side(MemoryStore(Shelves(), lambda: True), name)
+        self._memory = Side(MemoryStore(MemoryBuckets(), lambda: True), name)
         self._real = Side(self._real_store, name)
         self._brief: set[Place] = set()
         self._safe_until = float("inf")

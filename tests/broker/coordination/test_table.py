@@ -6,7 +6,7 @@ import pytest
 
 from crewlet.broker.coordination import table as tables
 from crewlet.broker.coordination.store import CONFIG
-from crewlet.broker.coordination.table import TRIES, Changed, Row, StoreTable
+from crewlet.broker.coordination.table import TRIES, ChangeResult, Row, StoreTable
 from crewlet.broker.coordination.unreadable import UnreadableRow, still_unreadable
 from crewlet.errors import StoreUnavailable
 from tests.broker.coordination.stores import both, run
@@ -50,7 +50,7 @@ def test_concurrent_updates_are_all_applied(kind, tmp_path):
         assert sorted(result.value for result in results) == [1, 2, 3, 4, 5, 6]
         entry = await one.get(CONFIG, "n")
         assert entry.value == b"6"
-        assert Changed(5, 6, entry.revision, written=True) in results
+        assert ChangeResult(5, 6, entry.revision, written=True) in results
 
     run(kind, tmp_path, play)
 
@@ -58,9 +58,9 @@ def test_concurrent_updates_are_all_applied(kind, tmp_path):
 def test_an_unchanged_row_is_not_written(tmp_path):
     async def play(one, _):
         spy = Spy(one)
-        assert await update(spy, lambda same: same) == Changed(0, 0, 0, written=False)
+        assert await update(spy, lambda same: same) == ChangeResult(0, 0, 0, written=False)
         revision = await one.put(CONFIG, "n", b"1")
-        assert await update(spy, lambda _: None) == Changed(1, 1, revision, written=False)
+        assert await update(spy, lambda _: None) == ChangeResult(1, 1, revision, written=False)
         assert spy.calls == ["get", "get"]
 
     run("memory", tmp_path, play)

@@ -6,7 +6,7 @@ from typing import Any, Final
 import pytest
 
 from actors.delivery import Delivery, Requeue, Retry
-from crewlet.broker.memory.mailbox import Held, MemoryMailbox
+from crewlet.broker.memory.mailbox import MemoryMailbox, UnsettledMessage
 from tests.broker.differential import port_play
 from tests.broker.differential.differ import Bench
 from tests.broker.differential.port_steps import Fetch, Script
@@ -27,7 +27,7 @@ def _at_once(box: MemoryMailbox, position: int, delay_s: float) -> None:
     box.hand_back(position)
 
 
-def _uncounted(box: MemoryMailbox, held: Held) -> Delivery:
+def _uncounted(box: MemoryMailbox, held: UnsettledMessage) -> Delivery:
     held.count = min(held.count, 1)
     return _hand_out(box, held)
 

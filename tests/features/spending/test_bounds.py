@@ -5,8 +5,8 @@ import base64
 
 import pytest
 
-from crewlet.agents.models.ending import Arrival
-from crewlet.agents.models.parts import Parts
+from crewlet.agents.models.ending import ReceivedAnswer
+from crewlet.agents.models.parts import RequestSizes
 from crewlet.agents.models.prices import price_list_by_name
 from crewlet.events.phases import Round
 from tests.features.spending.test_endings import (
@@ -131,7 +131,7 @@ PDF = base64.b64encode(b"<</Type /Pages>> <</Type /Page>>" + bytes(480_000)).dec
     ],
 )
 def test_a_picture_is_not_bounded_by_its_bytes(message, tokens):
-    assert round(Parts({"messages": [message]}).most_tokens(None), -3) == tokens
+    assert round(RequestSizes({"messages": [message]}).most_tokens(None), -3) == tokens
 
 
 @pytest.mark.parametrize(
@@ -159,7 +159,7 @@ def test_a_model_without_a_price_gets_a_careful_one(monkeypatch, model, usd):
     ],
 )
 def test_long_cache_writes_and_searches_have_their_own_prices(more, usd):
-    arrival = Arrival()
+    arrival = ReceivedAnswer()
     arrival.add({"usage": {"cache_creation_input_tokens": 25_000} | more})
     prices = asyncio.run(price_list_by_name("claude-sonnet-5-5"))
     made = Round(input_tokens=25_000, cache_write_tokens=25_000)

@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from crewlet.agents.models.ending import Arrival
+from crewlet.agents.models.ending import ReceivedAnswer
 from crewlet.agents.models.payment import Payment, Request
 from crewlet.agents.models.prices import PriceList, price_list_by_name
 from crewlet.company.sections.models import Price
@@ -25,7 +25,7 @@ def charged(*events, asked=SONNET, price=None):
     async def main():
         prices = PriceList(price) if price else await price_list_by_name(asked)
         request = Request(model=asked, prices=prices, approx_tokens=1, most_tokens=1)
-        arrival = Arrival()
+        arrival = ReceivedAnswer()
         for event in events:
             arrival.add(event)
         now = datetime(2026, 1, 1, tzinfo=UTC)

@@ -5,7 +5,7 @@ from typing import Any
 from crewlet.agents.conversation.log_store import FencedValues
 from crewlet.agents.conversation.transcripts import listing, service, sweeper
 from crewlet.agents.conversation.transcripts.service import Transcripts
-from crewlet.broker.memory.store import Shelf
+from crewlet.broker.memory.store import MemoryBucket
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("conversation-log")
@@ -40,8 +40,10 @@ def folded_rows_stay(patch: Patches) -> None:
 @TIER.fault(f"{TRANSCRIPTS}test_an_erasure_spares_the_rows_of_the_next_turn", lines=(400,))
 def an_erasure_takes_later_rows(patch: Patches) -> None:
     """All open rows of a conversation are erased, also the `begun` row of its next turn."""
-    real = Shelf.erase
-    patch.set(Shelf, "erase", lambda shelf, selection, through: real(shelf, selection, 2**62))
+    real = MemoryBucket.erase
+    patch.set(
+        MemoryBucket, "erase", lambda shelf, selection, through: real(shelf, selection, 2**62)
+    )
 
 
 @TIER.fault(

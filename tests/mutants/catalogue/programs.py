@@ -1,7 +1,7 @@
 """Faults of agent programs: secrets that reach them, and sessions that are paid twice."""
 
 from crewlet.agents.gateway import model
-from crewlet.agents.gateway.requests import Parts
+from crewlet.agents.models.parts import RequestSizes
 from crewlet.agents.programs import gemini, handler, instructions, launcher
 from crewlet.agents.programs.preset import json_lines
 from crewlet.agents.programs.program_turn import ProgramTurn
@@ -36,7 +36,7 @@ def a_session_is_charged_whole(patch: Patches) -> None:
 )
 def a_programs_input_is_not_reserved(patch: Patches) -> None:
     """Requests under way together pass the budget."""
-    patch.set(Parts, "most_tokens", lambda parts, earlier: 0)
+    patch.set(RequestSizes, "most_tokens", lambda parts, earlier: 0)
 
 
 @TIER.fault(

@@ -8,7 +8,7 @@ from crewlet.broker.coordination.store import CLAIMS
 from crewlet.events import ids
 from crewlet.inbound import batch_routing as drained
 from crewlet.inbound import router
-from crewlet.inbound.followers import Followers, Seen
+from crewlet.inbound.followers import Followers, FollowersSnapshot
 from crewlet.inbound.recipients import Routing
 from crewlet.inbound.router import Router
 from tests.mutants.catalogue.cases import inbound
@@ -78,7 +78,7 @@ def unreadable_followers_count_as_none(patch: Patches) -> None:
         try:
             return await look(followers, identity, at=at)
         except router.StoreUnavailable:
-            return Seen()
+            return FollowersSnapshot()
 
     async def in_vain(
         followers: Followers, identity: str, seats: Any, *, at: Any, seen: Any = None

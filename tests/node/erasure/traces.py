@@ -44,8 +44,16 @@ async def in_broker(broker):
     return found
 
 
-_STORED = {"Shelves", "Shelf", "Entry", "MemoryLog", "Namespace", "Retained", "MemoryMailbox"}
-_STORED |= {"Held", "Mail", "DeadLetter"}
+_STORED = {
+    "MemoryBuckets",
+    "MemoryBucket",
+    "Entry",
+    "MemoryLog",
+    "Namespace",
+    "RetainedMessage",
+    "MemoryMailbox",
+}
+_STORED |= {"UnsettledMessage", "Mail", "DeadLetter"}
 
 
 def _bytes_in(roots):

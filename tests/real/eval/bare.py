@@ -9,7 +9,7 @@ import httpx2
 
 from crewlet.agents.workspaces.sandbox.confinement import confined
 from crewlet.cli.evaluation import repository
-from crewlet.cli.evaluation.tasks import ITEMS, PAGE_TITLE, Found
+from crewlet.cli.evaluation.tasks import ITEMS, PAGE_TITLE, FinalState
 
 ROUNDS = 6
 ANSWER_TOKENS = 200
@@ -129,7 +129,7 @@ def solves(task, folder, url):
     for text in filter(None, (task.instructions + task.text, task.then)):
         messages.append({"role": "user", "content": text})
         answer = answer_to(messages, tools, url)
-    found = Found(
+    found = FinalState(
         answer=answer,
         branches=repository.pushed(folder),
         items=tools.items,

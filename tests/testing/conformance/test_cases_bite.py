@@ -23,7 +23,7 @@ from crewlet.broker.memory.broadcast import MemoryBroadcasts
 from crewlet.broker.memory.client import MemoryClient
 from crewlet.broker.memory.mailbox import MemoryMailbox
 from crewlet.broker.memory.requests import MemoryRequestReply, MemoryServed
-from crewlet.broker.memory.store import MemoryStore, MemoryWatch, Shelf
+from crewlet.broker.memory.store import MemoryBucket, MemoryStore, MemoryWatch
 from crewlet.broker.request_server import ReplyCollector
 from crewlet.testing.conformance import broker_cases, leased_cases, store_cases
 from tests.testing.conformance import memory_run
@@ -87,7 +87,7 @@ async def _create_blindly(store: MemoryStore, bucket: Bucket, key: str, value: b
     return await store.put(bucket, key, value)
 
 
-def _age_from_the_first_write(shelf: Shelf, key: str, value: bytes, age_s=None) -> int:
+def _age_from_the_first_write(shelf: MemoryBucket, key: str, value: bytes, age_s=None) -> int:
     since = shelf._entries.get(key)
     revision = _write(shelf, key, value, age_s)
     if since is not None:
@@ -152,7 +152,7 @@ def _sweep_everything(box: MemoryMailbox) -> Any:
 
 
 _serve, _ask, _stuck = MemoryRequestReply.serve, MemoryClient.ask, MemoryMailbox.stuck
-_write, _record, _pump = Shelf.write, MemoryStore.record, MemoryWatch._pump
+_write, _record, _pump = MemoryBucket.write, MemoryStore.record, MemoryWatch._pump
 _hand_back, _bury, _publish = MemoryMailbox.hand_back, MemoryBroker.bury, MemoryBroker.publish
 
 PLANTS: dict[str, tuple[Plant, str]] = {
@@ -233,7 +233,7 @@ PLANTS: dict[str, tuple[Plant, str]] = {
         "a_handler_that_raises_hurts_nobody",
     ),
     "revisions stand still": (
-        _replace(Shelf, "live", lambda self, key: None),
+        _replace(MemoryBucket, "live", lambda self, key: None),
         "what_was_created_is_there",
     ),
     "an update asks for no revision": (
@@ -245,11 +245,13 @@ PLANTS: dict[str, tuple[Plant, str]] = {
         "creating_what_is_there_is_a_conflict",
     ),
     "age counts from the first write": (
-        _replace(Shelf, "write", _age_from_the_first_write),
+        _replace(MemoryBucket, "write", _age_from_the_first_write),
         "a_value_outlives_its_last_write_by_the_age",
     ),
     "a prefix ends anywhere": (
-        _replace(Shelf, "begins_with", lambda self, prefix: [e for e, _ in self._entries.values()]),
+        _replace(
+            MemoryBucket, "begins_with", lambda self, prefix: [e for e, _ in self._entries.values()]
+        ),
         "list_is_complete_and_by_key",
     ),
     "a completion shows no fence": (
@@ -277,7 +279,7 @@ PLANTS: dict[str, tuple[Plant, str]] = {
         "a_watch_hears_what_is_there_then_what_is_written",
     ),
     "a watch omits deletions": (
-        _replace(Shelf, "remove", lambda self, key, age_s: self._entries.pop(key)),
+        _replace(MemoryBucket, "remove", lambda self, key, age_s: self._entries.pop(key)),
         "a_watch_hears_what_is_there_then_what_is_written",
     ),
     "a closed watch keeps reporting": (

@@ -2,7 +2,7 @@
 
 import pytest
 
-from actors.simulation.checkers import Audit, Retained, Rules
+from actors.simulation.checkers import Audit, RemainingMessage, Rules
 from tests.testing.simulation.histories import (
     HELD,
     Line,
@@ -440,10 +440,10 @@ DIED = [*published(1), *delivered(1), *settled("dlq", 1), *purged(1)]
 
 AUDITS: list[tuple[list[Line], Audit, list[str]]] = [
     ([*published(1)], Audit(), ["S6"]),
-    (worked(1), Audit((Retained("dev", 1),)), ["S6", "L4"]),
-    ([], Audit((Retained("dev", 9),)), ["S6", "L4"]),
-    ([*published(1)], Audit((Retained("dev", 1),)), ["L4"]),
-    ([*published(1)], Audit((Retained("dev", 1),), frozenset({"dev"})), []),
+    (worked(1), Audit((RemainingMessage("dev", 1),)), ["S6", "L4"]),
+    ([], Audit((RemainingMessage("dev", 9),)), ["S6", "L4"]),
+    ([*published(1)], Audit((RemainingMessage("dev", 1),)), ["L4"]),
+    ([*published(1)], Audit((RemainingMessage("dev", 1),), frozenset({"dev"})), []),
     ([*published(1), at(5.0, "delete", seat="dev", pos=1)], Audit(), []),
     ([at(1.0, "command", seat="dev", msg="c1")], Audit(), ["S21"]),
     (DIED, Audit(), []),

@@ -1,6 +1,6 @@
 """Each promise of the calm has a history that breaks it, and one close by that does not."""
 
-from actors.simulation.checkers import Audit, Retained
+from actors.simulation.checkers import Audit, RemainingMessage
 from tests.testing.simulation.histories import (
     CALM,
     Line,
@@ -57,7 +57,7 @@ def test_an_idle_owner_fetches_a_waiting_message():
 
 
 def test_a_settled_message_may_stay_only_if_its_purge_was_lost():
-    done, left = [*CALM, *worked(1)[:-1]], Audit((Retained("dev", 1),))
+    done, left = [*CALM, *worked(1)[:-1]], Audit((RemainingMessage("dev", 1),))
     assert judge(done, audit=left) == ["L4"]
     assert judge([*done, *purged(1, code="lost")], audit=left) == []
     again = [at(12.0, "reclaim", **n1(seat="dev")), *delivered(1, t=12.1)]

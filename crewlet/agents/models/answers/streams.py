@@ -8,7 +8,7 @@ from crewlet.agents.models.reply import Json, decoded
 _FIELDS: Final = (b"data:", b"event:", b"id:", b"retry:", b":")
 
 
-class Assembly(Protocol):
+class StreamAssembler(Protocol):
     """Builds from a stream's events what the API answers without a stream."""
 
     def add(self, event: Json) -> None: ...
@@ -32,20 +32,20 @@ class Listener:
         """A piece of a call's arguments as JSON. `call` is the same object for all its pieces."""
 
 
-class Pieces(list[str]):
+class GrowingText(list[str]):
     """A text that still grows. `mended` joins it."""
 
 
 def extend(target: Json, key: str, piece: str) -> None:
     """Append to the text at `key`, in constant time."""
-    if not isinstance(known := target.get(key), Pieces):
-        known = target[key] = Pieces([known] if isinstance(known, str) else [])
+    if not isinstance(known := target.get(key), GrowingText):
+        known = target[key] = GrowingText([known] if isinstance(known, str) else [])
     known.append(piece)
 
 
 def mended(value: Any) -> Any:
     """Return the value with all Pieces joined, and U+FFFD for each unpaired surrogate."""
-    if isinstance(value, Pieces):
+    if isinstance(value, GrowingText):
         value = "".join(value)
     if isinstance(value, str) and not value.isascii():
         return value.encode("utf-16", "surrogatepass").decode("utf-16", "replace")

@@ -30,12 +30,12 @@ _UNSPACED_SCRIPT: Final = re.compile(r"[\u3040-\u30ff\u4e00-\u9fff]")
 
 def without_thinking(text: str) -> str:
     """Return a complete answer without its leading thinking, or unchanged if it has none."""
-    thinking = Thinking()
+    thinking = ThinkingFilter()
     rest = thinking.feed(text, is_last=True)
     return rest.lstrip() if thinking.has_closed else rest
 
 
-class Thinking:
+class ThinkingFilter:
     """Filters one streamed answer. Call `feed` with each piece.
 
     - `is_expected`: the model is known to think first, so nothing is shown before the closing tag.

@@ -98,7 +98,7 @@ def _items(message: Json) -> Iterator[Json]:
     yield from calls
 
 
-class _Assembly:
+class _ResponseAssembler:
     """Builds the response from the events of a stream, and tells `listener` of each piece.
 
     The last event has the whole response. Some gateways leave its `output` empty, so the finished
@@ -139,8 +139,8 @@ class _Assembly:
         return self._response | {"output": self._response.get("output") or self._items}
 
 
-def assembly(listener: Listener) -> _Assembly:
-    return _Assembly(listener)
+def assembly(listener: Listener) -> _ResponseAssembler:
+    return _ResponseAssembler(listener)
 
 
 def read_completion(found: Json, settings: Collection[str] = ()) -> Completion | ModelError:

@@ -180,7 +180,7 @@ def blocks_of(message: Json, calls: Sequence[Json], is_call: Callable[[Json], bo
     return [block | next(rest) if is_call(block) else block for block in blocks]
 
 
-class _Assembly:
+class _ResponseAssembler:
     """Builds a whole response from the events of a stream, and tells `listener` of each piece."""
 
     def __init__(self, listener: Listener) -> None:
@@ -268,8 +268,8 @@ def _merge(target: Json, delta: Json) -> None:
             target[key] = value
 
 
-def assembly(listener: Listener) -> _Assembly:
-    return _Assembly(listener)
+def assembly(listener: Listener) -> _ResponseAssembler:
+    return _ResponseAssembler(listener)
 
 
 def read_completion(found: Json, settings: Collection[str] = ()) -> Completion | ModelError:

@@ -50,7 +50,7 @@ class Upstream(Struct, frozen=True, kw_only=True):
         return {"pushed": self.pushed, "pull": self.pull, "base": base}[self.follows]
 
 
-class Found(Struct, frozen=True, kw_only=True):
+class CheckoutState(Struct, frozen=True, kw_only=True):
     """A checkout before it follows.
 
     - `head` is '' before the first commit, and `on` is the branch that is checked out.
@@ -74,7 +74,7 @@ class Distance(Struct, frozen=True, kw_only=True):
     pull: int = 0
 
 
-def move_of(found: Found, upstream: Upstream) -> Move:
+def move_of(found: CheckoutState, upstream: Upstream) -> Move:
     """Return how the checkout moves to its target. Work that only it has is never dropped."""
     if found.on != upstream.branch or upstream.target in ("", found.head):
         return "stay"
@@ -87,7 +87,9 @@ class OwnNote(str):
     """A note with only the node's own words. Other notes quote a name or a command's output."""
 
 
-def notes_on(found: Found, upstream: Upstream, lacks: Distance, *, moved: bool) -> Iterator[str]:
+def notes_on(
+    found: CheckoutState, upstream: Upstream, lacks: Distance, *, moved: bool
+) -> Iterator[str]:
     """Yield sentences that tell the turn what it would not expect of its checkout ("It").
 
     `moved` says whether the checkout was just moved to its target.
@@ -97,7 +99,9 @@ def notes_on(found: Found, upstream: Upstream, lacks: Distance, *, moved: bool) 
     yield from map(OwnNote, _on_commits(found, upstream, lacks, moved=moved))
 
 
-def _on_commits(found: Found, upstream: Upstream, lacks: Distance, *, moved: bool) -> Iterator[str]:
+def _on_commits(
+    found: CheckoutState, upstream: Upstream, lacks: Distance, *, moved: bool
+) -> Iterator[str]:
     remote = f"origin/{upstream.branch}"
     base = f"origin/{upstream.base_name}"
     before = f"It was at {found.head[:12]} before."

@@ -47,7 +47,7 @@ class Silences:
         Only NoAnswer and NoLeader fit an election. Any other end of the block is an answer, also a
         refusal, unless the block is cancelled.
         """
-        return _Watching(self, subject)
+        return _RequestWatch(self, subject)
 
     def watching_topic(self, verb: str, topic: str) -> AbstractContextManager[None]:
         """`watching` for work that can fail for one topic while its stream serves others."""
@@ -66,7 +66,7 @@ class Silences:
             self._since.pop(_target_of(subject), None)
 
 
-class _Watching(Struct):
+class _RequestWatch(Struct):
     """Each request has one, and a generator would cost three times as much."""
 
     silences: Silences

@@ -27,7 +27,7 @@ from crewlet.framework.feature import Host, Parts
 from crewlet.turns.context import adopted_by
 from crewlet.turns.contract.turn import Turn
 from crewlet.turns.hooks import TurnHooks
-from crewlet.turns.notes.inbox import Fates
+from crewlet.turns.notes.inbox import NoteOutcomes
 from crewlet.turns.runs.state_machine import Run
 
 SWEEP_S: Final = 5.0
@@ -108,7 +108,7 @@ class Runners:
             whose = handle, seat.agent_id if seat else "", left.turn_id, trace
             for note in left.notes:
                 # This publishes that the note was not delivered, in any phase or round.
-                Fates(host.queue, host.clock, *whose)(note, False, "", 0)
+                NoteOutcomes(host.queue, host.clock, *whose)(note, False, "", 0)
             folder.save_notes("", "", ())
 
     async def is_serving(self, node: str) -> bool:

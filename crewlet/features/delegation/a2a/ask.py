@@ -94,7 +94,7 @@ class AskService:
         brief: str,
         sending: Sending = nullcontext,
     ) -> str:
-        """Ask a question and return its channel id. See `crewlet.turns.context.Asks`."""
+        """Ask a question and return its channel id. See `crewlet.turns.context.QuestionSender`."""
         if why := self.refusal(asker, handle, brief):
             raise AskRefused(why)
         id = await self._channel_id(asker, handle, ordinal)

@@ -26,7 +26,7 @@ from crewlet.features.delegation.a2a.channel import (
 from crewlet.features.delegation.a2a.store import ChannelStore
 from crewlet.framework.feature import Host
 from crewlet.turns.context import AnswerRow
-from crewlet.turns.durable.rows import StepRow, Stored, add_row
+from crewlet.turns.durable.rows import StepRow, StoredStep, add_row
 
 log = structlog.get_logger(__name__)
 
@@ -77,7 +77,7 @@ class ChannelCloser:
             kind="answer",
         )
         value = msgspec.json.encode(reply.text if reply.by and not reply.has_failed else None)
-        first = await add_row(self._host.store, to.key, Stored(row, value), None)
+        first = await add_row(self._host.store, to.key, StoredStep(row, value), None)
         with suppress(NoMailbox):  # the asker has been retired
             await self._host.runs.waits.arrived(channel.asker, to.key, first)
 

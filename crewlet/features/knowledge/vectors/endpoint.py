@@ -9,7 +9,7 @@ import msgspec
 from msgspec import Struct
 
 from crewlet.agents.models.connections import Connections
-from crewlet.agents.models.ending import Ending
+from crewlet.agents.models.ending import RequestEnd
 from crewlet.agents.models.errors import trouble
 from crewlet.agents.models.payment import Payment, Request
 from crewlet.agents.models.prices import PriceList, price_list
@@ -95,14 +95,14 @@ class EndpointEmbedder:
                 raise TextRefused(str(error)) from None
             raise NotEmbedded(f"{error}; raise the budget" if error.fix else str(error)) from None
         # Unless an answer or a refusal says otherwise, assume that the request may be billed.
-        ending = Ending(is_cut=True)
+        ending = RequestEnd(is_cut=True)
         try:
             response = await self._post(texts)
             vectors, tokens = _vectors(response, len(texts))
-            ending = Ending(usage=Usage(tokens))
+            ending = RequestEnd(usage=Usage(tokens))
             return vectors
         except TextRefused, _NotBilled:
-            ending = Ending(error_kind="rejected")
+            ending = RequestEnd(error_kind="rejected")
             raise
         finally:
             await payment.end(ending)

@@ -12,7 +12,7 @@ import numpy as np
 from msgspec import Struct
 from numpy.typing import NDArray
 
-from crewlet.storage.statelog.search.meaning import Indexed, Near
+from crewlet.storage.statelog.search.meaning import IndexedDocument, NearestPassage
 
 SHARDS: Final = 64
 """How many arrays the vectors are spread over. After a change, only one is rebuilt."""
@@ -146,7 +146,7 @@ class Matrix:
         self._members[_shard_of(id)].pop(id, None)
         self._packed.pop(_shard_of(id), None)
 
-    def lacking(self, documents: Mapping[str, Indexed]) -> list[str]:
+    def lacking(self, documents: Mapping[str, IndexedDocument]) -> list[str]:
         """Return the documents without current vectors."""
         digest_of = self.digests.get
         return [id for id, one in documents.items() if digest_of(id) != one.digest]
@@ -180,7 +180,7 @@ class Scan:
         self._shards = shards
         self.floor = floor
 
-    def of(self, id: str) -> Near | None:
+    def of(self, id: str) -> NearestPassage | None:
         """Return the similarity and offset of a document's closest chunk. None without vectors."""
         if (found := self._shards.get(_shard_of(id))) is None or id not in found[0].index_by_id:
             return None
@@ -189,7 +189,7 @@ class Scan:
         own = values[shard.starts[at] : shard.starts[at + 1]]
         best = int(own.argmax())
         record = shard.records[at]
-        return Near(float(own[best]), record.offsets[best], record.digest)
+        return NearestPassage(float(own[best]), record.offsets[best], record.digest)
 
     def best_first(self) -> Iterator[str]:
         """Yield the ids of all documents, the most similar first."""
@@ -199,7 +199,7 @@ class Scan:
             for at in np.argsort(-np.concatenate(best), kind="stable"):
                 yield records[at].id
 
-    def unembedded(self, documents: Mapping[str, Indexed]) -> int:
+    def unembedded(self, documents: Mapping[str, IndexedDocument]) -> int:
         return len(self._matrix.lacking(documents))
 
 

@@ -20,7 +20,7 @@ from crewlet.features.spending.usage.records import (
     add_to,
     largest,
 )
-from crewlet.storage.event_store.added import Added
+from crewlet.storage.event_store.added import NewEvent
 from crewlet.storage.event_store.rows import NANO
 
 KNOWLEDGE_READ: Final = "knowledge_read"
@@ -66,7 +66,7 @@ class _Fields(Struct):
 _FIELDS: Final = msgspec.json.Decoder(_Fields)
 
 
-def counted(event: Added) -> Iterator[Counted]:
+def counted(event: NewEvent) -> Iterator[Counted]:
     """Yield what one stored event adds to the usage."""
     try:
         body = _FIELDS.decode(event.body)
@@ -123,7 +123,7 @@ class SeatCount:
         self._earlier = _Sums()
         self._later = _Sums()
 
-    def add(self, event: Added) -> None:
+    def add(self, event: NewEvent) -> None:
         sums = self._earlier if event.at <= self._published.through else self._later
         for amounts, keys in counted(event):
             self._through = max(self._through, event.at)

@@ -20,14 +20,14 @@ LONG_ABSENCE: Final = timedelta(days=1)
 """A time without a scheduler that is long enough for an overdue task to have lost its row."""
 
 
-class Tenure(Struct, frozen=True):
+class LeasePeriod(Struct, frozen=True):
     """The time for which one node held the scheduler's lease, by the broker's clock."""
 
     since: datetime
     until: datetime
 
 
-def ran_until(tenures: Sequence[Tenure]) -> datetime | None:
+def ran_until(tenures: Sequence[LeasePeriod]) -> datetime | None:
     """Return the time until which the timers were acted on, or None without a tenure.
 
     A brief tenure after a long absence does not count: that node may not have worked off the
@@ -61,9 +61,13 @@ async def scheduler_ran_until(store: KeepsReplaced) -> datetime | None:
         if not lease.released:
             ends = [end for row, end in rows[index + 1 : index + 2] if row.released]
             renewals = await _renewals(store, lease)
-            tenures.append(Tenure(at, max(at, awake_until(sorted([*renewals, *ends]) or [at]))))
+            tenures.append(
+                LeasePeriod(at, max(at, awake_until(sorted([*renewals, *ends]) or [at])))
+            )
         elif index == 0:  # a release whose acquisition is no longer in the log
-            tenures.append(Tenure(at, awake_until(sorted([*await _renewals(store, lease), at]))))
+            tenures.append(
+                LeasePeriod(at, awake_until(sorted([*await _renewals(store, lease), at])))
+            )
     return ran_until(tenures)
 
 

@@ -16,7 +16,7 @@ from actors.admin import Caller, Refused
 from crewlet.agents.tools import caller as calls
 from crewlet.agents.tools import forms, offer
 from crewlet.agents.tools.limits import StartFailed
-from crewlet.agents.tools.offer import ListedTool, Offered, by_name, full_name, offered_by
+from crewlet.agents.tools.offer import ListedTool, OfferedTool, by_name, full_name, offered_by
 from crewlet.agents.tools.toolbox import ServerFailed, Toolbox
 from crewlet.company.problems import nearest
 from crewlet.company.sections.tools import ToolServerSpec
@@ -203,7 +203,7 @@ async def call(node: NodeParts, args: CallTool, caller: Caller) -> Rows:
     }
 
 
-async def _call_server(node: NodeParts, args: CallTool, offered: Offered) -> ToolResult:
+async def _call_server(node: NodeParts, args: CallTool, offered: OfferedTool) -> ToolResult:
     """Call a server's tool as the operator, who answers its questions with `args.answers`.
 
     If the server asks a question that has no fitting answer, the result is a failure that shows it.
@@ -277,7 +277,7 @@ async def _scope(node: NodeParts, handle: str) -> calls.Scope:
     return await scope_for(node.agents, seat) if scope_for else calls.Scope()
 
 
-async def _find(node: NodeParts, handle: str, name: str) -> Offered:
+async def _find(node: NodeParts, handle: str, name: str) -> OfferedTool:
     """Find an offered tool by its full name, or by the server's name for it if unique."""
     scope = await _scope(node, handle)
     try:

@@ -20,7 +20,7 @@ from crewlet.node.current_company import BEHIND
 from crewlet.node.parts import NodeParts
 from crewlet.node.seats.pauses import Pause
 from crewlet.node.verbs.operation import agent_seat, removed_record
-from crewlet.node.verbs.seats.why_rules import Facts, Reason, Reflecting, reasons, removed
+from crewlet.node.verbs.seats.why_rules import Facts, Reason, ReflectMailboxState, reasons, removed
 from crewlet.turns.context import OpenQuestion
 from crewlet.turns.running import Waker
 
@@ -86,7 +86,7 @@ async def _facts(node: NodeParts, seat: Seat) -> Facts:
         erasures=tuple(node.erasures.delaying(seat.handle)),
         of_features=tuple(one for read in node.features.reasons for one in read(seat.handle)),
         waker=_waking_agent(node, seat.handle, now),
-        reflecting=Reflecting(
+        reflecting=ReflectMailboxState(
             box=next((box for box in boxes if box.box == REFLECT), None),
             running=node.reflections.running.get(seat.handle),
             running_s=node.reflections.running_s(seat.handle) or 0.0,
@@ -148,7 +148,7 @@ async def _with_broker_facts(node: NodeParts, facts: Facts) -> Facts:
     )
 
 
-async def _with_backlog(node: NodeParts, facts: Facts) -> Reflecting:
+async def _with_backlog(node: NodeParts, facts: Facts) -> ReflectMailboxState:
     """Add to the facts about reflections how many turns wait, and for how long."""
     box = topics.reflect_of(facts.handle)
     if not (oldest := await node.broker.peek(box, 1)):

@@ -44,7 +44,7 @@ _REQUESTS: Final = {"approval": "approval", "question": "question", "loop": "loo
 """The code of the reason for each kind of request that waits for a person."""
 
 
-class Reflecting(Struct, frozen=True, kw_only=True):
+class ReflectMailboxState(Struct, frozen=True, kw_only=True):
     """The state of the seat's reflect mailbox, where finished turns wait for reflection.
 
     - `box` is the mailbox's state on this node, or None if the seat is not here.
@@ -127,7 +127,7 @@ class Facts(Struct, frozen=True, kw_only=True):
     questions: tuple[Todo, ...] = ()
     erasures: tuple[Progress, ...] = ()
     of_features: tuple[tuple[str, str], ...] = ()
-    reflecting: Reflecting = Reflecting()
+    reflecting: ReflectMailboxState = ReflectMailboxState()
 
     @property
     def turns(self) -> tuple[RunningTurn, ...]:

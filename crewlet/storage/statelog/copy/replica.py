@@ -259,7 +259,7 @@ class Replica:
             identity.Checkpoint(
                 identity=at.identity, generation=at.generation, seq=at.seq, at_us=at.at_us
             ),
-            identity.Observed(
+            identity.ObservedLog(
                 identity=state.identity,
                 first=state.first,
                 last=state.last,

@@ -17,7 +17,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from actors.ports import Clock
-from crewlet.broker.ask_node import Asking, NoReply, ask_node
+from crewlet.broker.ask_node import NoReply, RequestBroker, ask_node
 from crewlet.errors import StoreUnavailable
 from crewlet.storage.statelog.answers import Answer, Freshness, Written
 from crewlet.storage.statelog.domain import Command, Question
@@ -94,7 +94,7 @@ class Holders:
 
     def __init__(
         self,
-        broker: Asking,
+        broker: RequestBroker,
         positions: Positions,
         *,
         node_id: str,

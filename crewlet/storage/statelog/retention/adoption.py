@@ -17,7 +17,7 @@ from crewlet.errors import CrewletError
 from crewlet.storage.statelog import trim
 from crewlet.storage.statelog.copy.fold import FAULTS
 from crewlet.storage.statelog.copy.replica import Replica
-from crewlet.storage.statelog.retention.files import Scratch
+from crewlet.storage.statelog.retention.files import SnapshotFolder
 from crewlet.storage.statelog.retention.inspection import inspect_log
 from crewlet.storage.statelog.retention.rows import Hold, RetentionRows, now_us
 from crewlet.storage.statelog.retention.transfer import Offer, SnapshotClient, TransferFailed
@@ -41,7 +41,7 @@ class Adoption:
         self,
         replica: Replica,
         broker: CompanyBroker,
-        scratch: Scratch,
+        scratch: SnapshotFolder,
         clock: Clock,
         swap: Callable[[Path], Awaitable[None]],
     ) -> None:

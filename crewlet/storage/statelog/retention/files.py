@@ -14,7 +14,7 @@ from actors.syscalls import flush_to_disk
 CHUNK: Final = 1024 * 1024
 
 
-class Scratch:
+class SnapshotFolder:
     """The folder for snapshots of one state log's copy while they are sent or received.
 
     It is created on first use. Without `parent` it is a temporary folder, and `run` uses no thread,

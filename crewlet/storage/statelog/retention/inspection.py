@@ -51,7 +51,7 @@ async def inspect_log(
     own = identity.Checkpoint(
         identity=at.identity, generation=at.generation, seq=at.seq, at_us=at.at_us
     )
-    seen = identity.Observed(
+    seen = identity.ObservedLog(
         identity=state.identity,
         first=state.first,
         last=state.last,

@@ -29,7 +29,7 @@ from crewlet.storage.statelog.copy.replica import Replica
 from crewlet.storage.statelog.identity import Verdict, after_finding, is_unused
 from crewlet.storage.statelog.reads import Mode
 from crewlet.storage.statelog.retention.adoption import Adoption
-from crewlet.storage.statelog.retention.files import Scratch
+from crewlet.storage.statelog.retention.files import SnapshotFolder
 from crewlet.storage.statelog.retention.inspection import Inspection, inspect_log
 from crewlet.storage.statelog.retention.rows import RetentionRows, now_us
 from crewlet.storage.statelog.retention.transfer import Offer, SnapshotServer, subject_of
@@ -62,7 +62,7 @@ class LogKeeper:
         self.replica = replica
         self.clock = clock
         self.rows = RetentionRows(broker.store)
-        self.scratch = Scratch(folder, replica.domain.name)
+        self.scratch = SnapshotFolder(folder, replica.domain.name)
         self.adoption = Adoption(replica, broker, self.scratch, clock, self._swap)
         self.lock = asyncio.Lock()
         self.verdict = Verdict("follow")

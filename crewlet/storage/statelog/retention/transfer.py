@@ -22,7 +22,7 @@ from crewlet.broker.port import CompanyBroker
 from crewlet.errors import CrewletError
 from crewlet.storage.statelog.copy.fold import FAULTS
 from crewlet.storage.statelog.retention import files
-from crewlet.storage.statelog.retention.files import Scratch
+from crewlet.storage.statelog.retention.files import SnapshotFolder
 
 ASK_S: Final = 5.0
 TRIES: Final = 3
@@ -93,7 +93,7 @@ class SnapshotServer:
         self,
         offer: Callable[[], Offer | None],
         snapshot: Callable[[Path], Awaitable[object]],
-        scratch: Scratch,
+        scratch: SnapshotFolder,
     ) -> None:
         self._offer = offer
         self._snapshot = snapshot

@@ -34,14 +34,14 @@ WHERE {0} MATCH :query AND :group IN ('', grp)
   AND +{0}.rowid NOT IN (SELECT rowid FROM {0}(:but))
 ORDER BY 1, 2, 3 LIMIT :limit
 """
-"""Selects `_Scored` rows from the FTS5 table `{0}`. `no` is a document's number, and `:typed` a
+"""Selects `_ScoredRow` rows from the FTS5 table `{0}`. `no` is a document's number, and `:typed` a
 JSON list of the numbers of those that have the text as typed."""
 _AS_TYPED: Final = "SELECT count(*), json_group_array(rowid) FROM spelled(?)"
 _NOTHING: Final = '""'
 """An empty phrase matches no document."""
 
 
-class _Scored(NamedTuple):
+class _ScoredRow(NamedTuple):
     """A row of `_SEARCH`. The best sorts first; `tier` is 0 if it has the text as typed."""
 
     tier: int
@@ -65,7 +65,7 @@ class _Ranking:
         self._bound = {"typed": numbers, "weight": TITLE_WEIGHT, "limit": limit}
         self._bound |= {"group": scope.group, "ids": ids}
 
-    def query(self, table: str, query: str, but: str = _NOTHING) -> list[_Scored]:
+    def query(self, table: str, query: str, but: str = _NOTHING) -> list[_ScoredRow]:
         """Return the best matches of `query` that do not match `but`.
 
         Once the search has `limit` documents, return none, unless each query has its own limit.
@@ -73,9 +73,9 @@ class _Ranking:
         if len(self.hits) >= self._limit and not self._limit_each:
             return []
         values = {**self._bound, "query": query, "but": but}
-        return [_Scored(*row) for row in self._db.execute(_SEARCH.format(table), values)]
+        return [_ScoredRow(*row) for row in self._db.execute(_SEARCH.format(table), values)]
 
-    def add(self, rows: list[_Scored], *, has_all: bool) -> None:
+    def add(self, rows: list[_ScoredRow], *, has_all: bool) -> None:
         """Append the documents that are new. `has_all`: they have all words of the search."""
         for row in rows:
             self.hits.setdefault(row.id, ByWords(-row.bm25, has_all))

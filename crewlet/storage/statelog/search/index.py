@@ -23,10 +23,16 @@ import apsw
 from msgspec.structs import replace
 
 from crewlet.storage import sqlite
-from crewlet.storage.statelog.corpus import Corpus, Found, Match
+from crewlet.storage.statelog.corpus import Corpus, Match, SearchHits
 from crewlet.storage.statelog.domain import Rejected, Row, Tables
 from crewlet.storage.statelog.search.by_words import SPELLED, STEMS, by_words
-from crewlet.storage.statelog.search.meaning import DEPTH, Indexed, Scope, Similarities, hybrid
+from crewlet.storage.statelog.search.meaning import (
+    DEPTH,
+    IndexedDocument,
+    Scope,
+    Similarities,
+    hybrid,
+)
 from crewlet.storage.statelog.search.text import indexed, name_parts, terms
 
 FORMAT: Final = f"3/{unicodedata.unidata_version}"
@@ -82,7 +88,7 @@ class SearchIndex:
         self._is_complete = False
         """Whether a full pass has ended."""
         self._fault = ""
-        self._documents: dict[str, Indexed] | None = None
+        self._documents: dict[str, IndexedDocument] | None = None
         """The table `document` without the hidden ones. Only a ranking by meaning loads it."""
 
     def take_fault(self) -> str:
@@ -109,7 +115,7 @@ class SearchIndex:
                 self._discard(error)
                 return self._try_step(tables)
 
-    def documents(self) -> dict[str, Indexed] | None:
+    def documents(self) -> dict[str, IndexedDocument] | None:
         """Return the indexed documents by id; None until a full pass has ended."""
         with self._lock:
             if self._db is None or not self._is_complete:
@@ -124,7 +130,7 @@ class SearchIndex:
         limit: int = 20,
         similar: Similarities | None = None,
         among: Set[str] | None = None,
-    ) -> Found:
+    ) -> SearchHits:
         """Return the best `limit` documents for `text`, which is a user's words.
 
         `tables` are the domain's rows, and tell whether the index is behind. `group` limits the
@@ -133,7 +139,7 @@ class SearchIndex:
         with self._lock:
             indexing = not self._is_complete or bool(self._changed(tables, 1))
             if self._db is None:
-                return Found(indexing=True)
+                return SearchHits(indexing=True)
             db = self._db
             deadline = time.thread_time() + SEARCH_CPU_S
             db.set_progress_handler(lambda: time.thread_time() > deadline, 200)
@@ -144,30 +150,30 @@ class SearchIndex:
                 raise Rejected("bad_query", "the search takes too long; use fewer words") from None
             except apsw.Error as error:
                 self._discard(error)
-                return Found(indexing=True)
+                return SearchHits(indexing=True)
             finally:
                 if self._db is not None:
                     db.set_progress_handler(None)
 
     def _ranked(
         self, db: apsw.Connection, text: str, scope: Scope, limit: int, similar: Similarities | None
-    ) -> Found:
+    ) -> SearchHits:
         """Rank by words, or by words and meaning together if `similar` is given."""
         if similar is None or not (wanted := terms(text)):
             hits = by_words(db, text, scope, limit).items()
             matches = [Match(id, "all" if hit.has_all else "some") for id, hit in hits]
-            return Found(matches=tuple(matches[:limit]))
+            return SearchHits(matches=tuple(matches[:limit]))
         words = by_words(db, text, scope, max(limit, DEPTH), limit_each=True)
         documents = self._loaded(db)
         quotes = any(term.quoted for term in wanted)
         matches = hybrid(words, similar, documents, scope, needs_words=quotes)
         unembedded = similar.unembedded(documents)
-        return Found(matches=tuple(matches[:limit]), ranking="hybrid", unembedded=unembedded)
+        return SearchHits(matches=tuple(matches[:limit]), ranking="hybrid", unembedded=unembedded)
 
-    def _loaded(self, db: apsw.Connection) -> dict[str, Indexed]:
+    def _loaded(self, db: apsw.Connection) -> dict[str, IndexedDocument]:
         if self._documents is None:
             rows = db.execute("SELECT id, digest, grp FROM document WHERE digest != ?", (_HIDDEN,))
-            self._documents = {id: Indexed(digest, group) for id, digest, group in rows}
+            self._documents = {id: IndexedDocument(digest, group) for id, digest, group in rows}
         return self._documents
 
     def _try_step(self, tables: Tables) -> bool:
@@ -240,7 +246,7 @@ class SearchIndex:
             for table in (STEMS, SPELLED):
                 db.execute(f"INSERT INTO {table} (rowid, title, body) VALUES (?, ?, ?)", values)
             if self._documents is not None and digest != _HIDDEN:
-                self._documents[id] = Indexed(digest, group)
+                self._documents[id] = IndexedDocument(digest, group)
         return len(title) + len(body)
 
     def _delete(self, db: apsw.Connection, id: str) -> None:

@@ -11,10 +11,10 @@ from msgspec import Struct
 
 from actors.tasks import cancel_and_wait
 from crewlet.common.chores import Chore, Chores
-from crewlet.storage.statelog.corpus import Found
+from crewlet.storage.statelog.corpus import SearchHits
 from crewlet.storage.statelog.domain import Question, Row, Tables
 from crewlet.storage.statelog.search.index import SearchIndex
-from crewlet.storage.statelog.search.meaning import Indexed, Similarities
+from crewlet.storage.statelog.search.meaning import IndexedDocument, Similarities
 from crewlet.storage.statelog.sqlite.store import Store
 
 log = structlog.get_logger(__name__)
@@ -31,7 +31,7 @@ RETRY_S: Final = 5.0
 def with_index[A: Struct, R](
     question: Question[A, R],
     index: SearchIndex,
-    seen: list[Found] | None = None,
+    seen: list[SearchHits] | None = None,
     similar: Similarities | None = None,
 ) -> Question[A, R]:
     """Return the question with a `run` that searches `index`, if it is one that searches.
@@ -45,7 +45,7 @@ def with_index[A: Struct, R](
     def run(tables: Tables, args: A) -> R:
         def search(
             text: str, group: str = "", limit: int = 20, among: Set[str] | None = None
-        ) -> Found:
+        ) -> SearchHits:
             found = index.search(tables, text, group, limit, similar, among)
             if seen is not None:
                 seen.append(found)
@@ -102,7 +102,7 @@ class Indexer:
         self._replaced = True
         self.changed()
 
-    async def documents(self) -> dict[str, Indexed] | None:
+    async def documents(self) -> dict[str, IndexedDocument] | None:
         """Return the indexed documents by id; None until the index has compared all rows."""
         await self._catch_up()
         return await self._store.read(lambda _: self._index.documents(), within_s=None)
@@ -115,7 +115,7 @@ class Indexer:
         self, question: Question[A, R], args: A, read: Callable[[Question[A, R]], Awaitable[T]]
     ) -> T:
         """Ask a question. If it searched an index that is behind, wait briefly and ask again."""
-        seen: list[Found] = []
+        seen: list[SearchHits] = []
         text = question.meaning(args) if question.meaning else ""
         similar = await self.meaning(text) if self.meaning and text else None
         searching = with_index(question, self._index, seen, similar)

@@ -13,7 +13,7 @@ ALL_WORDS_BONUS: Final = 0.2
 MEANING_WEIGHT: Final = 0.6
 
 
-class Indexed(NamedTuple):
+class IndexedDocument(NamedTuple):
     """A document as the index has it. `digest` covers its group, title and body."""
 
     digest: bytes
@@ -26,7 +26,7 @@ class Scope(NamedTuple):
     group: str = ""
     ids: Set[str] | None = None
 
-    def has(self, id: str, document: Indexed) -> bool:
+    def has(self, id: str, document: IndexedDocument) -> bool:
         return self.group in ("", document.group) and (self.ids is None or id in self.ids)
 
 
@@ -37,7 +37,7 @@ class ByWords(NamedTuple):
     has_all: bool
 
 
-class Near(NamedTuple):
+class NearestPassage(NamedTuple):
     """A document's most similar passage, and the digest of the text that was compared."""
 
     similarity: float
@@ -54,17 +54,17 @@ class Similarities(Protocol):
     @property
     def floor(self) -> float: ...
 
-    def of(self, id: str) -> Near | None: ...
+    def of(self, id: str) -> NearestPassage | None: ...
 
     def best_first(self) -> Iterator[str]: ...
 
-    def unembedded(self, documents: Mapping[str, Indexed]) -> int: ...
+    def unembedded(self, documents: Mapping[str, IndexedDocument]) -> int: ...
 
 
 def hybrid(
     words: Mapping[str, ByWords],
     similar: Similarities,
-    documents: Mapping[str, Indexed],
+    documents: Mapping[str, IndexedDocument],
     scope: Scope,
     *,
     needs_words: bool,
@@ -75,7 +75,7 @@ def hybrid(
     With `needs_words`, meaning only changes the order, and adds no document.
     """
 
-    def current(id: str) -> Near | None:
+    def current(id: str) -> NearestPassage | None:
         """Return a document's similarity, unless it is outside the scope or has changed."""
         document = documents.get(id)
         if document is None or not scope.has(id, document):
