@@ -5,7 +5,7 @@ from datetime import timedelta
 import pytest
 
 from crewlet.features.supervision.board.rules import Cause, Rules, sentence_of
-from crewlet.features.work.tracker.standing import Act, DroppedGoal, Standing
+from crewlet.features.work.tracker.eligibility import Act, DroppedGoal, Eligibility
 from tests.inbound.inbound_bench import START
 
 ACTS = {
@@ -42,7 +42,7 @@ def rules_after(story, **facts):
         acts.append(act := Act(at(position), position, by.lower(), "t" * by.islower(), *ACTS[does]))
         if act.field in facts:
             facts[act.field] = act.new
-    item = Standing(key="E-1", seat="dev", acts=tuple(acts), **facts)
+    item = Eligibility(key="E-1", seat="dev", acts=tuple(acts), **facts)
     return Rules(item, {"dev", "ops", "lead"}.__contains__)
 
 

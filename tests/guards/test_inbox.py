@@ -11,9 +11,9 @@ from crewlet.features.landing.stalls.rules import Facts, Wait
 from crewlet.features.landing.stalls.seats import SeatState
 from crewlet.features.monitoring.alarms import Alarm
 from crewlet.features.supervision.report import needs
+from crewlet.features.work.tracker.eligibility import Act
 from crewlet.features.work.tracker.reads.progress import OpenItem
 from crewlet.features.work.tracker.results import OpenQuestion, Summary
-from crewlet.features.work.tracker.standing import Act
 from tests.features.supervision.board.team import COMPANY
 from tests.inbound.inbound_bench import START
 

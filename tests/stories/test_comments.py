@@ -11,13 +11,14 @@ from msgspec.structs import replace
 from crewlet.errors import StoreUnavailable
 from crewlet.features.approvals import answers
 from crewlet.features.landing.checks.background import lander
-from crewlet.features.landing.checks.machine.hint import BY_COMMENT, BY_REVIEW, NOT_YET
+from crewlet.features.landing.checks.machine.hint import BY_REVIEW, NOT_YET
 from crewlet.features.landing.checks.people.holds import HoldFinder
 from crewlet.features.supervision.board.wording import result_of
 from crewlet.features.work.tracker.writes.commands import ADD_COMMENT, AddComment
 from crewlet.framework.domains.calls import operator
 from tests.agents.workspaces.conftest import sh
 from tests.features.landing.checks.embedded import embedded
+from tests.features.landing.checks.hint_texts import BY_COMMENT
 from tests.features.landing.checks.shop import call, claim, work
 from tests.features.landing.forge.team import working
 from tests.stories.test_latest_word import hide_from_polls, is_asked, next_second, opened
@@ -74,7 +75,7 @@ def test_the_result_of_a_merged_part_lacks_the_nodes_hint(shop):
     shop.wait(lambda: NOT_YET in str(shop.comments(key)))
     ada_says(shop, key, "crewlet approve")
     shop.reaches(key, "done")
-    result = result_of(shop.on_node(HoldFinder(shop.host, "dev", exact=True).thread(key)))
+    result = result_of(shop.on_node(HoldFinder(shop.host, "dev", exact=True).item(key)))
     assert "All tests pass." in result and NOT_YET not in result
 
 

@@ -3,9 +3,9 @@
 # ruff: noqa: F401, F811 - fixtures of other files
 import pytest
 
-from crewlet.features.landing.checks.machine.hint import BY_COMMENT
 from crewlet.features.landing.checks.storage.landings import LandingStore
 from tests.features.landing.checks.embedded import embedded
+from tests.features.landing.checks.hint_texts import BY_COMMENT
 from tests.features.landing.checks.shop import call, claim, mend, work
 from tests.features.landing.forge.team import working
 from tests.stories.test_comments import ASK, ada_says, offered, shop, told

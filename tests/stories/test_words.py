@@ -9,8 +9,8 @@ from crewlet.features.approvals.wording import STILL_OPEN
 from crewlet.features.landing.checks.background import lander
 from crewlet.features.landing.checks.lineage import read_cache, reader
 from crewlet.features.landing.checks.machine import sentences
-from crewlet.features.landing.checks.machine.hint import BY_COMMENT
 from tests.features.landing.checks.embedded import embedded
+from tests.features.landing.checks.hint_texts import BY_COMMENT
 from tests.features.landing.checks.shop import FINISH, PUSH, call, claim, finished, run, work
 from tests.stories.test_chats import chatting
 from tests.stories.test_comments import ada_says

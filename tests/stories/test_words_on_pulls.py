@@ -3,7 +3,7 @@
 # ruff: noqa: F401, F811 - a fixture of another file
 import pytest
 
-from crewlet.features.landing.checks.machine.hint import BY_COMMENT
+from tests.features.landing.checks.hint_texts import BY_COMMENT
 from tests.features.landing.checks.shop import claim, finished, work
 from tests.features.landing.forge.reopening import expect_ci
 from tests.features.landing.forge.team import working

@@ -10,7 +10,7 @@ import pytest
 
 from crewlet.features.landing.checks.upgrade.fields import upgraded
 from crewlet.features.landing.forge.links import ForgeLink
-from crewlet.features.landing.forge.posts import Wording
+from crewlet.features.landing.forge.posts import PostDigest
 from crewlet.features.landing.forge.upgrade import as_act
 from tests.end_to_end.harness import until
 from tests.end_to_end.test_fleet_slips import ALL, fleet
@@ -84,7 +84,7 @@ def test_each_field_is_kept_when_its_row_is_converted(old):
     written = msgspec.json.decode(msgspec.json.encode(new))
     for name in ("merges", "late", "taken", "moves", "is_deleted", "foreign", "effects"):
         assert written[name] == fields[name]
-    assert msgspec.json.encode(msgspec.json.decode(wording, type=Wording)) == wording
+    assert msgspec.json.encode(msgspec.json.decode(wording, type=PostDigest)) == wording
     was = msgspec.json.decode(link)
     posts = msgspec.convert(was | {"uncopied": [*map(as_act, was["uncopied"])]}, ForgeLink).uncopied
     assert [one.effect for one in posts] == ["words", "words", "words", "courtesy", "words"]

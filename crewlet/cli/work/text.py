@@ -130,7 +130,7 @@ def change_text(change: Json) -> str:
         "purged": "purged",
         "plan": f"plan: {new}",
         "hold": f"held it for a yes: {new}",
-        "undo": f"wants its merged work undone: {new}",
+        "undo": f"wants its merged work undone: {new or '(no reason given)'}",
         "undone": f"undone in {str(new)[:7]}",
         "restored": f"has merged work again, since {str(new)[:7]}",
         "stopped": f"stopped the work of {str(new).partition(' ')[0]}",

@@ -5,7 +5,7 @@ import pytest
 from crewlet.broker.memory import MemoryBroker
 from crewlet.company.sections.forge import address_of
 from crewlet.features.landing.forge import links, posts
-from crewlet.features.landing.forge.posts import Wording, unread
+from crewlet.features.landing.forge.posts import PostDigest, unread
 from crewlet.features.landing.polling.deliveries import Delivery
 from tests.features.landing.forge.test_edits import at
 from tests.guards.virtual import virtual
@@ -64,6 +64,6 @@ async def test_the_store_keeps_the_later_wording_and_the_newest_posts(monkeypatc
     await stored.add_wordings(*thread, {})
     assert await stored.wordings(*thread) == {}
     for id, digest, changed in [("a", "", 1), ("b", "x", 2), ("b", "y", 2), ("b", "z", 1)]:
-        await stored.add_wordings(*thread, {id: Wording(digest, changed)})
-    await stored.add_wordings(*thread, {"c": Wording("", 0)})
-    assert await stored.wordings(*thread) == {"b": Wording("y", 2), "c": Wording("", 0)}
+        await stored.add_wordings(*thread, {id: PostDigest(digest, changed)})
+    await stored.add_wordings(*thread, {"c": PostDigest("", 0)})
+    assert await stored.wordings(*thread) == {"b": PostDigest("y", 2), "c": PostDigest("", 0)}

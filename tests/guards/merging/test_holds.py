@@ -157,9 +157,7 @@ def test_auto_merges_no_work_for_an_outsider_or_a_dropped_goal():
         node = ItemWriter(board.host.state_logs, "dev", "", outsider=False)
         for answer, doubt in [("no", sentences.goal_dropped("ENG-2", "ENG-1")), ("yes", "")]:
             await node.ask("ENG-2", "ada", "Go on?", "")
-            await board.say(
-                ADA, answer, answers=(await holds.thread("ENG-2")).questions[-1].comment
-            )
+            await board.say(ADA, answer, answers=(await holds.item("ENG-2")).questions[-1].comment)
             assert await holds.doubt(landing) == doubt
 
     on_board(test)
@@ -187,7 +185,7 @@ def test_words_to_an_agent_that_has_left_the_company_are_not_the_task():
         words = await board.say(ADA, "Please wait")
         await board.set(ADA, assignee="ops")
         sources = ReadCache(board.host, exact=True)
-        (item,) = await sources.trail(board.key)
+        (item,) = await sources.ancestry(board.key)
         renamed = [
             replace(one, new="gone") if one.new == "dev" else one for one in item.assignments
         ]

@@ -1,4 +1,4 @@
-"""Removes an erased conversation's texts from the stored states of its branches.
+"""Removes an erased conversation's texts from the landings of its branches.
 
 The branches stay. So does the record of who has objected and when, so that an erasure cannot let
 work merge.

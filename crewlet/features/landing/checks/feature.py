@@ -265,7 +265,7 @@ class Checks:
     async def _hint_for(self, turn: Turn) -> list[str]:
         """Return a list with one sentence that quotes the node's hint on this item, if any.
 
-        A *hint* tells people what would merge the work. The node appends it to the agent's reply.
+        The hint tells people what would merge the work. The node appends it to the agent's reply.
         """
         landings = [
             landing

@@ -1,7 +1,7 @@
 """Finds changes to an issue or a pull request, such as a new label, that may object to a merge.
 
 A person can object without writing a comment: they add the label "do not merge", or change the
-title. The forge lists such changes as the entries of a *timeline*. Each entry that is not listed as
+title. The forge lists such changes in the issue's timeline. Each entry that is not listed as
 harmless is copied to the item as a comment, and so makes the node ask before it merges. No I/O.
 """
 
@@ -31,9 +31,9 @@ def words_among(
     These are left out:
 
     - kinds of entry that are harmless, or that other code deals with (timeline.py);
-    - *hand-overs*: entries that give the issue to an agent, as a label can. `hands_over` returns a
+    - entries that hand the issue to an agent, as a label can. `hands_over` returns a
       true value for their payload;
-    - the issue's entries up to its first hand-over, or from before its item was filed (`filed_at`,
+    - the issue's entries up to the first of those, or from before its item was filed (`filed_at`,
       by the forge's clock), because they describe the work and cannot object to it;
     - a new title of the issue, because the issue's edit already reports it;
     - a new title of the pull request that is among `own_titles`, which the node has set.

@@ -3,12 +3,9 @@
 | Purpose | Old is | Decided by |
 |---|---|---|
 | the first read of a repository | all from over a day before | `first_look` |
-| a yes | a post that is read late, or only after its item was reopened | `timing_of` |
-| a hand-over or an ending | an event of 28 days ago, which may be a repeat | `is_old` |
-| a link | a year since the last change of a closed item | `has_expired` |
-
-A *post* is a comment or a review. A *hand-over* gives an issue to an agent, and an *ending* takes
-it away or closes it. A *link* is the stored tie between an item and its issue.
+| a yes | a comment or review that is read late, or after a reopening | `timing_of` |
+| assigning, unassigning or closing | an event of 28 days ago, which may be a repeat | `is_old` |
+| a `ForgeLink` | a year since the last change of a closed item | `has_expired` |
 
 An item's `Detail` has only its latest 20 changes, so an earlier reopening, close or reassignment is
 missed.

@@ -3,8 +3,7 @@
 Only people who may push, or have a role, can direct the agent this way. checks/machine/thread.py
 then decides what the copy means for the merge.
 
-A *post* is a comment or a review. The item's *link* is the stored record of its issue, its pull
-request and the posts that were copied (links.py).
+The item's `ForgeLink` records which comments and reviews were copied.
 """
 
 from datetime import UTC, datetime
@@ -29,7 +28,7 @@ from crewlet.features.landing.forge.links import Copy, ForgeLink, WrittenYes
 from crewlet.features.landing.forge.markup import within
 from crewlet.features.landing.forge.ordering import most_ahead
 from crewlet.features.landing.forge.people import People
-from crewlet.features.landing.forge.posts import post_of, wordings_of
+from crewlet.features.landing.forge.posts import digests_of, post_of
 from crewlet.features.landing.forge.vendors.client import Forge, unless_refused
 from crewlet.features.landing.polling.deliveries import Delivery
 from crewlet.features.landing.polling.other_posts import DISMISSAL
@@ -163,7 +162,7 @@ class Copying:
 
     async def _watch(self, *, is_automerge: bool) -> None:
         """Store that this post is a yes, in place of its writer's earlier one of that kind."""
-        id, wording = next(iter(wordings_of([self._one]).items()))
+        id, wording = next(iter(digests_of([self._one]).items()))
         yes = WrittenYes(self._by.name, is_automerge, self._copy.number, id, wording.digest)
 
         def watching(link: ForgeLink) -> ForgeLink:

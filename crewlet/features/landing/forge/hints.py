@@ -16,7 +16,7 @@ from crewlet.features.landing.checks.machine.hint import Hint, for_reply
 from crewlet.features.landing.checks.machine.landing import Item, Landing
 from crewlet.features.landing.checks.machine.snapshot import pull_of
 from crewlet.features.landing.checks.machine.thread import is_waiting
-from crewlet.features.landing.checks.people.holds import ItemRecord
+from crewlet.features.landing.checks.people.tracker_reader import ItemRecord
 from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.landing.forge.forges import Forges
 from crewlet.features.landing.forge.links import repository_key

@@ -3,9 +3,8 @@
 An item's `references` show the same to people. The node does not rely on those, because an agent
 can edit them.
 
-A *thread* is an issue or a pull request, and a *post* is a comment or a review in one. A *place* is
-a repository, named by `repository_key`. A *writer* is a person who may push there, or has a role.
-The node copies the posts of writers to the item, and posts the agent's comments to the thread.
+GitHub calls both an issue and a pull request a *thread*. The node copies comments and reviews from
+a thread to the item, if their author may push or has a role. It posts the agent's comments back.
 """
 
 from collections.abc import Callable
@@ -20,7 +19,7 @@ from crewlet.broker.coordination.store import OWNERSHIP, Bucket, Store
 from crewlet.broker.coordination.table import StoreTable
 from crewlet.company.sections.forge import Address
 from crewlet.features.landing.checks.machine.acts import Act
-from crewlet.features.landing.forge.posts import PostDigests, Wording, merged
+from crewlet.features.landing.forge.posts import PostDigest, PostDigests, merged
 from crewlet.features.landing.polling.cursors import Cursor
 from crewlet.features.work.tracker import results
 
@@ -105,7 +104,7 @@ class ForgeLink(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The login of the person who last gave the issue to an agent."""
     wording: str = ""
     """A digest of the issue's title and text, as the agent has them."""
-    description: Wording = Wording("", 0.0)
+    description: PostDigest = PostDigest("", 0.0)
     """The pull request's description, as the node has written it or last read it."""
     yeses: tuple[WrittenYes, ...] = ()
     """Each approver's latest yes of each kind, so that its edit or deletion is noticed."""
@@ -178,18 +177,18 @@ class Links:
     async def attach(self, address: Address, number: int, key: str) -> None:
         await THREADS.put(self._store, _thread(address, number), key)
 
-    async def wordings(self, address: Address, number: int) -> PostDigests | None:
+    async def digests(self, address: Address, number: int) -> PostDigests | None:
         """Return the posts of a thread that its item has got, or None if there is no such row."""
         return await POST_DIGESTS.get(self._store, _thread(address, number))
 
-    async def add_wordings(self, address: Address, number: int, added: PostDigests) -> None:
+    async def add_digests(self, address: Address, number: int, added: PostDigests) -> None:
         key = _thread(address, number)
         await POST_DIGESTS.change(self._store, key, lambda old: merged(old or {}, added), None)
 
     async def settle_quoted(self, address: Address, item_id: str, quoted: Quoted) -> None:
         """Note that the item has got these posts."""
-        for number, wordings in quoted.threads.items():
-            await self.add_wordings(address, number, wordings)
+        for number, digests in quoted.threads.items():
+            await self.add_digests(address, number, digests)
         await self.change(
             item_id, lambda link: replace(link, quoted=None) if link.quoted == quoted else link
         )
@@ -227,7 +226,7 @@ class Links:
         return {row.key: row.value for row in await ITEMS.rows(self._store)}
 
     async def of_all_threads(self) -> dict[tuple[str, int], str]:
-        """Return the key of each thread's item, by the thread's place and number."""
+        """Return the key of each thread's item, by the thread's repository and number."""
         found = {}
         for row in await THREADS.rows(self._store):
             repository, number = row.key.split(".")

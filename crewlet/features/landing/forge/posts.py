@@ -1,7 +1,7 @@
 """Finds the posts of an issue or a pull request that its item lacks. No I/O.
 
-For each post that the item has got, as a copy or in a quote, the node stores a digest of its text:
-its *wording*. A post without one is new, and one with another wording was edited.
+For each post that the item has got, as a copy or in a quote, the node stores a digest of its text.
+A post without one is new, and one with another digest was edited.
 
 Times alone would not do. A poll can miss a thread, Gitea does not list a thread as changed after an
 edit, and a push gives a comment on a line a new time.
@@ -18,26 +18,26 @@ from crewlet.sources import fields
 from crewlet.sources.fields import Payload
 
 MAX_POSTS: Final = 3000
-"""The most posts of one thread, with those on lines. Their wordings share one stored landing."""
+"""The most posts of one thread, with those on lines. Their digests share one stored row."""
 
 
-class Wording(Struct, frozen=True, array_like=True):
+class PostDigest(Struct, frozen=True, array_like=True):
     digest: str
     changed_at: float
 
 
-PostDigests = dict[str, Wording]
+PostDigests = dict[str, PostDigest]
 """By the id of a post."""
 
-_UNREAD_EDIT: Final = Wording("", 0.0)
+_UNREAD_EDIT: Final = PostDigest("", 0.0)
 """Stored for a post that was edited before its first read, so that the edit counts too."""
 
 
 class Unread(Struct, frozen=True):
-    """A post or an edit that the item lacks, and the `wordings` to store once it is copied."""
+    """A post or an edit that the item lacks, and the `digests` to store once it is copied."""
 
     post: Delivery
-    wordings: PostDigests
+    digests: PostDigests
 
 
 class _Text(Struct, frozen=True):
@@ -48,9 +48,9 @@ class _Text(Struct, frozen=True):
     delivery: Delivery
 
     @property
-    def wording(self) -> Wording:
+    def wording(self) -> PostDigest:
         text = fields.text(self.post, "body").encode(errors="replace")
-        return Wording(digest_of(text)[:16], seconds(self.post, "updated_at"))
+        return PostDigest(digest_of(text)[:16], seconds(self.post, "updated_at"))
 
     @property
     def looks_edited(self) -> bool:
@@ -91,12 +91,12 @@ def unread(posts: Iterable[Delivery], known: PostDigests, now: float) -> list[Un
     return sorted(found, key=lambda one: one.post.at)
 
 
-def wordings_of(posts: Iterable[Delivery]) -> PostDigests:
+def digests_of(posts: Iterable[Delivery]) -> PostDigests:
     return {text.id: text.wording for post in posts for text in _texts(post)}
 
 
 def merged(known: PostDigests, added: PostDigests) -> PostDigests:
-    """Add wordings to the known ones. An older one, as from a slower reader, replaces none.
+    """Add digests to the known ones. An older one, as from a slower reader, replaces none.
 
     Those of deleted posts stay, up to a limit.
     """
@@ -120,7 +120,7 @@ def _texts(post: Delivery) -> Iterator[_Text]:
         yield _Text(f"{id}-{line.get('id')}", line, post)
 
 
-def _edited_at(wording: Wording, last: Wording, now: float) -> float | None:
+def _edited_at(wording: PostDigest, last: PostDigest, now: float) -> float | None:
     """Return when the text was edited, or None if it has not been since `last`."""
     is_older_read = wording.changed_at < last.changed_at
     if wording.digest == last.digest or is_older_read:

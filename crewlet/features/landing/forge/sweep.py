@@ -1,4 +1,4 @@
-"""Erases the stored links between items and their issues or pull requests (their *threads*).
+"""Erases the stored links between items and their issues or pull requests.
 
 It does so for items that were purged, or have been closed for a year.
 """

@@ -71,7 +71,7 @@ def _with_key(post: Act, key: str, kept: set[str]) -> Act:
 
 
 def _as_written(post: Act, link: ForgeLink) -> Act:
-    """If the post is a copy from the forge, give it the time and place of its original.
+    """If the post is a copy from the forge, give it the time and the thread of its original.
 
     `link.copying` covers a copy that is on the item already, but whose position is not stored yet.
     """

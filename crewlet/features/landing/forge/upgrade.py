@@ -69,10 +69,10 @@ async def _written_yeses(store: Store, item_id: str, link: ForgeLink) -> list[Wr
     for (by, is_automerge), position in latest.items():
         for copy in (one for one in link.copies if one.position == position):
             number = copy.number or link.replies_to
-            wordings = await POST_DIGESTS.get(store, f"{link.repository}.{number}") or {}
+            digests = await POST_DIGESTS.get(store, f"{link.repository}.{number}") or {}
             yeses += (
                 WrittenYes(by, is_automerge, number, id, one.digest)
-                for id, one in wordings.items()
+                for id, one in digests.items()
                 if abs(one.changed_at - copy.at.timestamp()) <= AT_ONCE_S
             )
     return yeses

@@ -1,7 +1,6 @@
 """Turns an issue's or pull request's timeline into the webhooks that GitHub would have sent.
 
-So polled changes take the same way through the node as real webhooks. Here an *item* is such an
-issue or pull request. No I/O.
+So polled changes take the same way through the node as real webhooks. No I/O.
 """
 
 from collections.abc import Iterator, Sequence

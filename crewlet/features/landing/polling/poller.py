@@ -1,4 +1,4 @@
-"""Polls one repository, and gives each changed issue or pull request (a *thread*) to a reader.
+"""Polls one repository, and gives each changed issue or pull request to a reader.
 
 The cursor is stored only after the reader has handled the events, so a crash loses none. An event
 has the same id in every poll, so one that is repeated is dropped like a redelivered webhook.

@@ -7,10 +7,10 @@ REMINDER_TAG in place of a turn's id.
 from functools import partial
 
 from crewlet.company import Company
+from crewlet.features.work.tracker.eligibility import Act
 from crewlet.features.work.tracker.items import OPEN_STATES
 from crewlet.features.work.tracker.reads.progress import REMINDER_TAG, OpenItem
 from crewlet.features.work.tracker.results import OpenQuestion
-from crewlet.features.work.tracker.standing import Act
 from crewlet.framework.domains.seats import is_agent, is_agent_or_program, is_person
 from crewlet.sources.native import NODE
 

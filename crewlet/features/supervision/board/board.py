@@ -19,12 +19,12 @@ from crewlet.features.knowledge.learning.teaching import may_teach
 from crewlet.features.outbound.failure import PostFailed
 from crewlet.features.supervision.board.rules import PURGED, ROUTE, Cause, Rules, sentence_of
 from crewlet.features.work.tracker.answers import ItemComments
+from crewlet.features.work.tracker.eligibility import ELIGIBILITY, Act, Eligibility, OfSeat
 from crewlet.features.work.tracker.lookup import note_id
 from crewlet.features.work.tracker.queries import Show
 from crewlet.features.work.tracker.reads.questions import SHOW
 from crewlet.features.work.tracker.results import Detail
 from crewlet.features.work.tracker.schema import STREAM, packed
-from crewlet.features.work.tracker.standing import STANDING, Act, OfSeat, Standing
 from crewlet.features.work.tracker.writes.commands import ADD_COMMENT, AddComment
 from crewlet.framework.domains.seats import is_agent
 from crewlet.framework.feature import Host
@@ -66,16 +66,18 @@ class Board:
 
         An unknown item counts as open, and a purged one as ended by an operator.
         """
-        unknown = Standing(key=key, seat=seat, state="todo")
+        unknown = Eligibility(key=key, seat=seat, state="todo")
         try:
             answer = await self._host.state_logs.read(
-                STANDING, OfSeat(key=key, seat=seat), surface="rest", freshness=self._at(level)
+                ELIGIBILITY, OfSeat(key=key, seat=seat), surface="rest", freshness=self._at(level)
             )
         except Rejected as missing:
             if not missing.details.get("purged"):
                 return Rules(unknown, self._is_agent)
             purge = Act(self._host.clock.now(), 0, "an operator", "", PURGED, "", "")
-            return Rules(Standing(key=key, seat=seat, state=PURGED, acts=(purge,)), self._is_agent)
+            return Rules(
+                Eligibility(key=key, seat=seat, state=PURGED, acts=(purge,)), self._is_agent
+            )
         self._host.state_logs.raise_floor(answer.position)  # `detail` must not be older
         return Rules(answer.value, self._is_agent)
 

@@ -11,9 +11,9 @@ from typing import Final
 
 from msgspec import Struct
 
+from crewlet.features.work.tracker.eligibility import STOPPED, Act, Eligibility
 from crewlet.features.work.tracker.items import OPEN_STATES
 from crewlet.features.work.tracker.plans import PLAN
-from crewlet.features.work.tracker.standing import STOPPED, Act, Standing
 from crewlet.sources.native import FOLLOWED, UNBLOCKED, UNCLAIMED
 
 PURGED: Final = "purged"
@@ -59,7 +59,7 @@ class Cause(Struct, frozen=True, kw_only=True):
 class Rules:
     """The rules for one seat and one item. `is_agent(name)` says whether an author is an agent."""
 
-    item: Standing
+    item: Eligibility
     is_agent: Callable[[str], bool]
 
     @property

@@ -23,11 +23,11 @@ from crewlet.features.supervision.board import leftovers, parts, wording
 from crewlet.features.supervision.board.asking import ask_on_item
 from crewlet.features.supervision.board.board import Board
 from crewlet.features.supervision.board.rules import Cause, Rules, sentence_of
+from crewlet.features.work.tracker.eligibility import STOPPED, Act
 from crewlet.features.work.tracker.lookup import note_id
 from crewlet.features.work.tracker.plans import PLAN, RELEASES
 from crewlet.features.work.tracker.results import Detail
 from crewlet.features.work.tracker.schema import token
-from crewlet.features.work.tracker.standing import STOPPED, Act
 from crewlet.features.work.tracker.writes.commands import UPDATE, UpdateItem
 from crewlet.framework.domains.calls import operator
 from crewlet.framework.feature import Host

@@ -12,10 +12,10 @@ from crewlet.common.wording import with_work
 from crewlet.features.landing.checks.machine.hint import TAG_PREFIX
 from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.supervision.board.rules import Rules, sentence_of
+from crewlet.features.work.tracker.eligibility import Act
 from crewlet.features.work.tracker.items import OPEN_STATES
 from crewlet.features.work.tracker.results import CommentView, Detail
 from crewlet.features.work.tracker.schema import time_text
-from crewlet.features.work.tracker.standing import Act
 from crewlet.inbound.quotes import own_words
 from crewlet.sources.mentions import mentions
 from crewlet.sources.native import NODE

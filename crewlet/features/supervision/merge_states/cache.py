@@ -14,7 +14,7 @@ from crewlet.features.landing.checks.storage.acts import ON_ITEMS
 from crewlet.features.landing.checks.storage.landings import BY_BRANCH, LandingStore
 from crewlet.features.supervision.merge_states.reading import Reading, Watched, read_states
 from crewlet.features.work.tracker.reads.affected import AFFECTED, Since
-from crewlet.features.work.tracker.reads.trail import OPEN_ITEMS, listed_by
+from crewlet.features.work.tracker.reads.ancestry import OPEN_ITEMS, listed_by
 from crewlet.features.work.tracker.schema import STREAM
 from crewlet.framework.feature import Host
 from crewlet.storage.statelog.answers import Freshness
@@ -65,7 +65,7 @@ class StateCache:
             self.forget()
 
     def note_row(self, stored_key: str) -> None:
-        """Note that this row of marks or origins has been written."""
+        """Note that this row of acts or origins has been written."""
         self.watched.keys.add(stored_key)
         self.note_change(stored_key)
 
@@ -114,9 +114,9 @@ class StateCache:
                 self._drop(key)
 
     async def _watch(self) -> None:
-        """Begin to hear of changed marks and branches, on whichever node they are written."""
+        """Begin to hear of changed acts and branches, on whichever node they are written."""
         for bucket, prefix, hear in (
-            (ON_ITEMS.bucket, "", self._hear_marks),
+            (ON_ITEMS.bucket, "", self._hear_acts),
             (BY_BRANCH.bucket, BY_BRANCH.stored_key(), self._hear_branch),
         ):
             if bucket.name not in self._buckets:
@@ -128,7 +128,7 @@ class StateCache:
             self.watched.branches |= {one.id: one for one in landings if one.id not in self._heard}
             self._heard = None
 
-    def _hear_marks(self, entry: Entry) -> None:
+    def _hear_acts(self, entry: Entry) -> None:
         self.note_row(entry.key)
         if entry.gone:
             self.watched.keys.discard(entry.key)

@@ -99,7 +99,7 @@ class NodeStates(MergeStates):
     async def read_ahead(self) -> None:
         if not self._host.company().has_merges:
             return
-        from crewlet.features.work.tracker.reads.trail import OPEN_ITEMS, listed_by
+        from crewlet.features.work.tracker.reads.ancestry import OPEN_ITEMS, listed_by
 
         has_many = len(await listed_by(self._host.state_logs, OPEN_ITEMS)) > MANY_ITEMS
         if has_many and (states := self._in_use()):

@@ -21,8 +21,8 @@ from crewlet.features.landing.checks.machine.transitions import needing_yes
 from crewlet.features.landing.checks.people.holds import unwanted_goal
 from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.supervision.merge_states.outlook import outlook
-from crewlet.features.work.tracker.reads.trail import TRAILS, Names, Traced
-from crewlet.features.work.tracker.standing import STANDING, OfSeat
+from crewlet.features.work.tracker.eligibility import ELIGIBILITY, OfSeat
+from crewlet.features.work.tracker.reads.ancestry import ANCESTRIES, Names, TracedItem
 from crewlet.framework.feature import Host
 from crewlet.framework.merge_states import MergeState
 from crewlet.storage.statelog.domain import Rejected
@@ -46,7 +46,7 @@ class Reading(Struct, frozen=True):
 class Watched(Struct):
     """What watches have reported, which saves most requests to the store.
 
-    `keys` are those of the rows of marks and origins, and `branches` the open landings by id.
+    `keys` are those of the rows of acts and origins, and `branches` the open landings by id.
     """
 
     keys: set[str] = field(default_factory=set)
@@ -61,12 +61,12 @@ class _NotedSources(ReadCache):
         self.noted: set[str] = set()
         self._watched = watched
 
-    async def load_trails(self, keys: Sequence[str]) -> None:
-        self._keep(await self.read(TRAILS, Names(names=tuple(keys))))
+    async def load_ancestries(self, keys: Sequence[str]) -> None:
+        self._keep(await self.read(ANCESTRIES, Names(names=tuple(keys))))
 
     @override
-    async def trail(self, key: str) -> list[Traced]:
-        items = await super().trail(key)
+    async def ancestry(self, key: str) -> list[TracedItem]:
+        items = await super().ancestry(key)
         self.noted.update(one.id for one in items)
         return items
 
@@ -90,7 +90,7 @@ async def read_states(
     The acts that match `without` are left out, which gives the state before them.
     """
     reads, store = _NotedSources(host, watched), LandingStore(host.store)
-    await (reads.preload(keys) if len(keys) > FEW else reads.load_trails(keys))
+    await (reads.preload(keys) if len(keys) > FEW else reads.load_ancestries(keys))
     open_landings: dict[str, list[Landing]] = defaultdict(list)
     for landing in watched.branches.values() if watched else ():
         for one in landing.items:
@@ -98,7 +98,7 @@ async def read_states(
     for number, key in enumerate(keys, 1):
         with suppress(Rejected):  # it was purged
             reads.noted = set()
-            item = (await reads.trail(key))[0]
+            item = (await reads.ancestry(key))[0]
             landings = open_landings[item.id] if watched else await store.of_item(item.id)
             keep(key, await _reading(reads, item, landing_for(host, item, landings), without))
         if number % FEW == 0:
@@ -106,7 +106,7 @@ async def read_states(
 
 
 async def _reading(
-    reads: _NotedSources, item: Traced, landing: Landing, without: Callable[[Act], bool] | None
+    reads: _NotedSources, item: TracedItem, landing: Landing, without: Callable[[Act], bool] | None
 ) -> Reading:
     if not (item.is_open and landing.seat):
         return Reading(None, reads=frozenset(reads.noted))
@@ -114,9 +114,9 @@ async def _reading(
     if without is not None:
         lineage = replace(lineage, acts=tuple(one for one in lineage.acts if not without(one)))
     consent = consent_of(lineage)
-    if any(not goal.is_open for goal in await reads.trail(item.key)):
-        standing = await reads.read(STANDING, OfSeat(key=item.key, seat=landing.seat))
-        if goal := unwanted_goal(standing):
+    if any(not goal.is_open for goal in await reads.ancestry(item.key)):
+        eligibility = await reads.read(ELIGIBILITY, OfSeat(key=item.key, seat=landing.seat))
+        if goal := unwanted_goal(eligibility):
             landing = needing_yes(landing, sentences.goal_dropped(item.key, goal.key))
     found = outlook(landing, consent, reads.host.company().workspaces[landing.seat].merge)
     return Reading(

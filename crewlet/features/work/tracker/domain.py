@@ -4,13 +4,13 @@ from typing import Final
 
 from crewlet.features.work.tracker.attachments import UNSHARED
 from crewlet.features.work.tracker.reads.affected import AFFECTED
+from crewlet.features.work.tracker.reads.ancestry import TRAIL_QUESTIONS
 from crewlet.features.work.tracker.reads.copied import COPIED_FROM
 from crewlet.features.work.tracker.reads.dossier import DOSSIER
 from crewlet.features.work.tracker.reads.plans import MEMBERSHIP, WAITING_PLANS
 from crewlet.features.work.tracker.reads.progress import CLOSED, OPEN, OPEN_AMONG
 from crewlet.features.work.tracker.reads.questions import QUESTIONS
 from crewlet.features.work.tracker.reads.surroundings import SURROUNDINGS
-from crewlet.features.work.tracker.reads.trail import TRAIL_QUESTIONS
 from crewlet.features.work.tracker.reads.undoing import UNDOABLE
 from crewlet.features.work.tracker.schema import CORPUS, NAME, SCHEMA, STREAM
 from crewlet.features.work.tracker.writes.apply import apply

@@ -54,8 +54,8 @@ async def strangers_copy(logs: StateLogService, key: str) -> str:
 
     Return '' if there is none. Raises StoreUnavailable.
     """
+    from crewlet.features.work.tracker.eligibility import STRANGERS_COPY
     from crewlet.features.work.tracker.queries import OneItem
-    from crewlet.features.work.tracker.standing import STRANGERS_COPY
 
     if all(domain.name != TRACKER for domain in logs.domains()):
         return ""

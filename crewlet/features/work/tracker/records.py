@@ -18,7 +18,6 @@ HOLD: Final = "hold"
 
 UNDONE: Final = "undone"
 RESTORED: Final = "restored"
-NO_REASON: Final = "(no reason given)"
 
 type UndoStep = Literal["undo", "undone", "restored"]
 

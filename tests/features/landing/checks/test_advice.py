@@ -11,6 +11,7 @@ from crewlet.features.landing.checks.machine.landing import HandledComment, Pass
 from crewlet.features.landing.checks.machine.pull import Objections, ReviewRequest, Veto
 from crewlet.features.landing.checks.machine.snapshot import with_pull
 from crewlet.features.landing.forge.status_text import of_open
+from tests.features.landing.checks.hint_texts import BY_COMMENT
 from tests.features.landing.checks.test_thread import (
     ASKING,
     ID,
@@ -151,5 +152,5 @@ def test_a_yes_that_did_not_count_is_told_why_and_anew(days, why):
     late = replace(yes, read_at=at(20) + timedelta(days=days))
     row = replace(IN_CI, taken=(HandledComment(late.position, "words", "e"),))
     (found,) = hints(row, [why_not, late])
-    assert why in found.text and found.way == hint.BY_COMMENT
+    assert why in found.text and found.way == BY_COMMENT
     assert found.since > told(IN_CI, "ada: Why")[0].since

@@ -21,6 +21,7 @@ from crewlet.features.landing.checks.upgrade.fields import upgraded
 from crewlet.turns.runs.request import Verdict
 from tests.features.approvals.test_grammar import without_command
 from tests.features.landing.checks.exploration import ITEM, START, having, work
+from tests.features.landing.checks.hint_texts import BY_COMMENT
 from tests.features.landing.checks.history import Play
 
 pytestmark = pytest.mark.quick
@@ -123,13 +124,13 @@ def test_a_go_ahead_from_before_the_last_change_of_a_row_without_a_pass_is_none(
 
 PROTECTED = replace(approved(5), pull=replace(IN_CI.pull, needs_review="it is protected"))
 HINTS = [
-    (IN_CI, "ask", "ada: approve", f"`ada` may approve. {hint.BY_COMMENT}"),
-    (IN_CI, "ask", "ada: Thanks", f"it needs an approval. `ada` may approve. {hint.BY_COMMENT}"),
+    (IN_CI, "ask", "ada: approve", f"`ada` may approve. {BY_COMMENT}"),
+    (IN_CI, "ask", "ada: Thanks", f"it needs an approval. `ada` may approve. {BY_COMMENT}"),
     (IN_CI, "ask", "bob: merge it", hint.BY_REVIEW),
     (IN_CI, "ask", "ada: crewlet approve", ""),
     (IN_CI, "ask", "bob: (approves) | bob: Thanks!", ""),
     (IN_CI, "auto", "ada: Thanks!", ""),
-    (IN_CI, "auto", "ada: go ahead", hint.BY_COMMENT),
+    (IN_CI, "auto", "ada: go ahead", BY_COMMENT),
     (IN_CI, "off", "ada: go ahead", ""),
     (approved(5), "auto", "bob: Wait", "`bob` wrote after the last approval"),
     (approved(15), "ask", "bob: Wait", ""),
@@ -160,7 +161,7 @@ BOTH = ", and also approve in a review without a text, to merge."
     ("row", "lines", "approvers", "step"),
     [
         (UNCLAIMED, "bob: Wait", ["ada"], hint.BY_REVIEW),
-        (UNCLAIMED, "bob: Wait | ada: Why", ["ada"], hint.BY_COMMENT),
+        (UNCLAIMED, "bob: Wait | ada: Why", ["ada"], BY_COMMENT),
         (
             UNCLAIMED,
             "ada: Wait | bob: Why",

@@ -5,11 +5,6 @@ while the node has the seat.
 
 The branches' stored landings are its queue, so a restart needs no recovery. It calls no model, so
 it runs also while its seat is paused or has no budget.
-
-A *landing* is a branch's `Landing`, and machine/landing.py explains its states. The *controller*
-stores the seat's landings and applies inputs to them. A *hold* is a reason why passed work must
-wait, such as an open question on its item. A *lineage* is all that people did on that item and
-above it.
 """
 
 import asyncio

@@ -3,8 +3,8 @@
 Work for a chat or a colleague has no open item that would remind anyone of it. So a person is asked
 to merge it, or the report names it.
 
-Such a branch is *left over* once its task has ended. It is *stranded* if it waits for a colleague's
-reply that no turn will read. A `landing` is a branch's stored state.
+That happens once the branch's task has ended, or if it waits for a colleague's reply that no turn
+will read.
 """
 
 from collections.abc import Mapping

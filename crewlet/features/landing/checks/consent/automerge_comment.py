@@ -14,8 +14,8 @@ from crewlet.features.approvals.grammar import sets_automerge, why_no_automerge
 from crewlet.features.approvals.names import own_names
 from crewlet.features.landing.checks.consent.service import ConsentService
 from crewlet.features.landing.checks.machine.acts import Act
-from crewlet.features.landing.checks.people.holds import HoldFinder
 from crewlet.features.landing.checks.people.items import CLOSED, ItemWriter
+from crewlet.features.landing.checks.people.tracker_reader import TrackerReader
 from crewlet.features.work.tracker.queries import start_of
 from crewlet.framework.domains.seats import is_person
 from crewlet.framework.feature import Host
@@ -40,10 +40,10 @@ async def take(host: Host, delivery: Delivery, change: Change) -> None:
     why_not = why_no_automerge(said, names, key) if is_own_comment else ""
     if consents is None or not (why_not or sets_automerge(said, names, key)):
         return
-    tracker = HoldFinder(host, "", exact=False)  # these reads of the tracker need no seat
-    item = await tracker.thread(key)
+    tracker = TrackerReader(host, exact=False)
+    item = await tracker.item(key)
     position = start_of(delivery.position)  # of the comment, in the tracker's log
-    history = (await tracker.trail(item.key)).items[0]  # the other items are its goals
+    history = (await tracker.ancestry(item.key)).items[0]  # the other items are its goals
     written_at = next((one.act.at for one in history.changes if one.act.position == position), None)
     if written_at is None:  # the text is part of the item's creation, not a later comment
         return

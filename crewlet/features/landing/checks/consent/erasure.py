@@ -1,7 +1,6 @@
 """Makes the erasure of a conversation hold the unmerged work that has come from it.
 
-A *mark* is the stored record that a person has acted in a conversation. Before a merge, the node
-reads the marks of each conversation that has led to the work.
+Before a merge, the node reads what people did in each conversation that has led to the work.
 """
 
 from contextlib import suppress
@@ -15,16 +14,16 @@ from crewlet.framework.feature import Host
 from crewlet.storage.event_store.scope import Scope
 
 ADMIN: Final = "an admin"
-"""The author of the mark, in place of the name of the person who erases.
+"""The author of the act, in place of the name of the person who erases.
 
-That person's `automerge` must not end the mark, which may stand for another person's objection.
+That person's `automerge` must not end the act, which may stand for another person's objection.
 """
 
 
 class ErasureRecorder(Eraser):
-    """Marks the erased conversation as if a person had written in it, so its work needs a yes.
+    """Records an objection in the erased conversation, so that its work needs a yes.
 
-    A message gets its own mark only when the seat takes it. Without this mark, "do not merge" to a
+    A message is recorded only when the seat takes it. Without this act, "do not merge" to a
     paused lead would be deleted from the inbox, and the work would merge.
     """
 

@@ -20,8 +20,9 @@ from crewlet.features.landing.checks.consent import automerge_comment
 from crewlet.features.landing.checks.machine import sentences
 from crewlet.features.landing.checks.machine.acts import second_of
 from crewlet.features.landing.checks.machine.thread import is_waiting
-from crewlet.features.landing.checks.people.holds import TASK_FIELDS, HoldFinder
+from crewlet.features.landing.checks.people.holds import TASK_FIELDS
 from crewlet.features.landing.checks.people.items import ItemWriter
+from crewlet.features.landing.checks.people.tracker_reader import TrackerReader
 from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.work.tracker.plans import PLAN
 from crewlet.features.work.tracker.queries import start_of
@@ -58,17 +59,17 @@ async def _answer(host: Host, delivery: Delivery, change: Change) -> None:
     company = host.company()
     if all(spec.merge != "auto" for spec in company.workspaces.values()):
         return
-    holds = HoldFinder(host, "", exact=False)
+    tracker = TrackerReader(host, exact=False)
     key = change.conversation.removeprefix(f"{TRACKER}:")
-    specs = {one: company.workspaces.get(one) for one in (await holds.around(key)).part_seats}
+    specs = {one: company.workspaces.get(one) for one in (await tracker.around(key)).part_seats}
     if not (seats := [one for one, spec in specs.items() if spec and spec.merge == "auto"]):
         return
     position = start_of(delivery.position)
-    fields = await holds.changes_at(key, position)
+    fields = await tracker.changes_at(key, position)
     if fields.keys().isdisjoint((*TASK_FIELDS, "comment")):
         return
     at = datetime.fromisoformat(next(iter(fields.values())).at)
-    goal = await holds.thread(key)
+    goal = await tracker.item(key)
     if PLAN in fields or (goal.plan and goal.plan.waits):
         return  # `crewlet approve` would answer the plan
     is_edit = not fields.keys().isdisjoint(TASK_FIELDS)

@@ -1,8 +1,7 @@
 """Posts on an item what would merge its work, after a person's comment has not done so.
 
-Such a reply is a *hint*, and `landing` is the stored state of the branch that waits.
-machine/hint.py decides when one is due, and has the wording. forge/hints.py posts hints on GitHub
-and Gitea.
+machine/hint.py decides when such a hint is due, and has the wording. forge/hints.py posts hints on
+GitHub and Gitea.
 """
 
 from collections.abc import Mapping, Sequence
@@ -25,9 +24,9 @@ from crewlet.features.landing.checks.machine.consent import name_of_item
 from crewlet.features.landing.checks.machine.hint import Hint, Situation, for_reply, hints
 from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.machine.thread import is_waiting
-from crewlet.features.landing.checks.people.holds import HoldFinder, ItemRecord
 from crewlet.features.landing.checks.people.items import ItemWriter
 from crewlet.features.landing.checks.people.requests import merge_of
+from crewlet.features.landing.checks.people.tracker_reader import ItemRecord, TrackerReader
 from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.work.tracker.queries import start_of
 from crewlet.features.work.tracker.results import Detail
@@ -50,12 +49,12 @@ async def hints_on(
     """Return the hints for the landing's item `key`, and the item's record that they are made from.
 
     For a hint on a forge, the caller gives `approvers` and their `logins`. Raises as the methods of
-    `HoldFinder`.
+    `TrackerReader`.
     """
-    holds = HoldFinder(host, landing.seat, exact=False)
-    record = await holds.record(key)
+    tracker = TrackerReader(host, exact=False)
+    record = await tracker.record(key)
     situation = Situation(
-        consent=await consent_from(holds.reads, landing, most=0),
+        consent=await consent_from(tracker.reads, landing, most=0),
         merge=mode_of(host, landing),
         now=host.clock.now(),
         ancestor=name_of_item(record.item.id),
@@ -147,10 +146,7 @@ async def awaits_reply(
     if not await _has_turn_ended(host, landing, key, post.position):
         return not await host.is_paused(landing.seat)
     # The turn may have replied since the record was read.
-    return (
-        _latest_reply(landing, await HoldFinder(host, landing.seat, exact=True).record(key))
-        > latest
-    )
+    return _latest_reply(landing, await TrackerReader(host, exact=True).record(key)) > latest
 
 
 def _latest_reply(landing: Landing, record: ItemRecord) -> int:

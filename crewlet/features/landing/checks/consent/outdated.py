@@ -24,13 +24,13 @@ async def current_request(
     That is usually `run_id` itself. But a new objection replaces a request with one that quotes the
     objection. A no to the old request then goes to the new one, and a yes to it raises Refused.
     """
-    landings = await LandingStore(host.store).open(handle)  # the stored state of each open branch
+    landings = await LandingStore(host.store).open(handle)
     landing = next((one for one in landings if run_id in (one.request, *one.outdated)), None)
     if landing is None or landing.state in ENDED:
         return run_id
     if not is_yes:
         return landing.request if landing.state == "waiting" else run_id
-    # A seat's `LandingController` changes the stored state of its branches.
+
     controllers = host.find(LandingControllers)
     if controllers is None or (controller := controllers.latest(handle)) is None:
         raise Refused("not_so", f"{handle} is just starting; try again", exit=1)
@@ -43,8 +43,8 @@ async def expect_shown(
 ) -> Landing:
     """Raise Refused if a yes would pass over an objection that the approver was not shown.
 
-    The error quotes the objections. Otherwise, return `landing`, the branch's stored state, as it
-    is now. There are two cases:
+    The error quotes the objections. Otherwise, return the landing as it is now. There are two
+    cases:
 
     - A yes to the request `run_id` is refused if that request has been replaced.
     - A yes without a request is refused if someone other than its giver `by` has an objection that

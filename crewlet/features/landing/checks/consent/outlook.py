@@ -10,7 +10,7 @@ from crewlet.features.landing.checks.machine import sentences
 from crewlet.features.landing.checks.machine.consent import Consent
 from crewlet.features.landing.checks.machine.landing import ENDED, Item, Landing, new_landing
 from crewlet.features.landing.checks.storage.landings import LandingStore
-from crewlet.features.work.tracker.reads.trail import Traced
+from crewlet.features.work.tracker.reads.ancestry import TracedItem
 from crewlet.features.work.tracker.results import Detail
 from crewlet.framework.feature import Host
 
@@ -19,11 +19,13 @@ async def consent_on(host: Host, item: Detail) -> Consent:
     """Return the item's objections and `automerge`. Raises LogRefusal and StoreUnavailable."""
     reads = ReadCache(host, exact=False)
     landings = await LandingStore(host.store).of_item(item.id)
-    return await consent_from(reads, landing_for(host, (await reads.trail(item.key))[0], landings))
+    return await consent_from(
+        reads, landing_for(host, (await reads.ancestry(item.key))[0], landings)
+    )
 
 
-def landing_for(host: Host, item: Traced, landings: Sequence[Landing]) -> Landing:
-    """Return the stored state of the assignee's open branch for the item, or a blank stand-in.
+def landing_for(host: Host, item: TracedItem, landings: Sequence[Landing]) -> Landing:
+    """Return the assignee's open landing for the item, or a blank stand-in.
 
     The stand-in needs a seat, because `automerge` counts only if its giver may approve that seat's
     work. It takes the first seat that merges: the assignee, else the assignee of one of the item's

@@ -1,7 +1,7 @@
 """Gathers what a person needs to decide on a merge, for `crewlet review` and the dashboard.
 
 Each branch gets one `Review`: the agent's summary, the check's result, why the node asks, and what
-people have written. It is built from the branch's stored state, a `Landing`.
+people have written. It is built from the branch's `Landing`.
 """
 
 from actors.admin import Caller
@@ -11,7 +11,6 @@ from crewlet.features.landing.checks.machine import sentences
 from crewlet.features.landing.checks.machine.acts import listing_of
 from crewlet.features.landing.checks.machine.evidence import Review
 from crewlet.features.landing.checks.machine.landing import Landing
-from crewlet.features.landing.checks.machine.verdict import Finding
 from crewlet.features.landing.checks.people.views import as_read, work_of
 from crewlet.features.landing.checks.recording.messages import person_named
 from crewlet.features.landing.checks.storage.landings import LandingStore
@@ -62,7 +61,7 @@ async def _review(host: Host, landing: Landing, reader: str) -> Review:
         base=landing.base,
         commit=landing.head,
         summary=landing.account,
-        check=_result_only(check),
+        check=check.outcome,
         why=f"{_why_it_asks(landing)} {sentences.not_kept(words, reader)}".strip(),
         findings=check.doubt,
         quotes=check.quotes,
@@ -84,16 +83,6 @@ def _title_keys(landing: Landing) -> tuple[str, ...]:
     if landing.keys:
         return landing.keys
     return (landing.helps,) if landing.helps else ()
-
-
-def _result_only(check: Finding) -> str:
-    """Return the check's result, without the two other parts of `check.text`.
-
-    That text also says why the work was not merged (`obstacle`), and what in the change needs a
-    person (`doubt`). A review shows those in fields of their own.
-    """
-    without_obstacle = check.held_by("").text
-    return " ".join(without_obstacle.replace(check.doubt, "").split())
 
 
 def _why_it_asks(landing: Landing) -> str:

@@ -1,12 +1,8 @@
 """Stores the acts of people that bear on a merge: a note to a turn, a stop, a no, `automerge`.
 
 Commands elsewhere in the node call `ConsentService` when a person does one of these. It finds the
-act's *place*, which is the item or conversation that the act belongs to, and stores a mark there:
-who did what, and when. Before a merge, the node reads the marks of all places that the work
-descends from (its *lineage*).
-
-A `Giver` is the person who sets `automerge`, with their rights. A `Verdict` here is a person's
-answer to a request, and not the result of a check.
+item or conversation that the act belongs to, and stores there who did what, and when. Before a
+merge, the node reads the acts in all items and conversations that the work descends from.
 """
 
 from collections.abc import Sequence
@@ -82,7 +78,7 @@ class ConsentService(Consents):
         await mentions.record_on_named(self._host, others, self._words("", by, event_id))
 
     def _words(self, operation: str, by: str, event_id: str = "") -> Act:
-        """Return the mark for a possible objection that a person has just made."""
+        """Return the act for a possible objection that a person has just made."""
         name = person_named(self._host.company(), by)
         now = self._host.clock.now()
         return Act(effect="words", by=name, at=now, operation=operation, event_id=event_id)
@@ -101,7 +97,7 @@ class ConsentService(Consents):
     async def refuse(
         self, handle: str, conversations: Sequence[str], by: str, at: datetime
     ) -> None:
-        """Store a person's no to a merge in each of these places of the seat `handle`."""
+        """Store a person's no to a merge in each of these conversations of the seat `handle`."""
         name = person_named(self._host.company(), by)
         no = Act(effect="no", by=name, at=at, operation="workspace.refuse")
         for conversation in conversations:
@@ -185,9 +181,9 @@ class ConsentService(Consents):
         then count as later than the `automerge`, and end it.
         """
         # Imported here, so that loading this module does not load the tracker.
-        from crewlet.features.landing.checks.people.holds import HoldFinder
+        from crewlet.features.landing.checks.people.tracker_reader import TrackerReader
 
-        return await HoldFinder(self._host, "", exact=True).latest_position()  # this needs no seat
+        return await TrackerReader(self._host, exact=True).latest_position()
 
     async def automerge_run(self, run: Run, giver: Giver) -> None:
         await self.automerge_in(run.handle, await self._conversation_of(run), giver)
@@ -206,7 +202,7 @@ def _needs_record(run: Run, verdict: Verdict) -> bool:
     """Whether this answer to a question or a call is words that no message will record.
 
     Each answer to a question is words, and so is a reason for refusing a call. In a chat, a text
-    comes to the seat with the run's end, and gets its mark like any other message there.
+    comes to the seat with the run's end, and is recorded like any other message there.
     """
     assert run.request is not None
     if run.request.tool == PLAN:  # the tracker records each answer to a plan
@@ -218,7 +214,7 @@ def _needs_record(run: Run, verdict: Verdict) -> bool:
 
 
 def conversations_of(landing: Landing) -> list[str]:
-    """Return the places that store a person's decision on this branch.
+    """Return the conversations that store a person's decision on this branch.
 
     Those are the items that the agent has called finished, else all items of the branch, else the
     conversation of its last turn.

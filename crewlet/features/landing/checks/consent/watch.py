@@ -1,7 +1,7 @@
 """Keeps each open request to merge up to date with what people do around its work.
 
 A new comment on the item's goal must appear in the request, and a new `automerge` may end the
-request. Finding those means reading the work's *lineage*: all items and conversations that it
+request. Finding those means reading all items and conversations that it
 descends from. That takes many calls to the store, so a few cheap signs of change are compared
 first.
 """
@@ -18,7 +18,7 @@ from crewlet.features.landing.checks.machine.consent import Consent
 from crewlet.features.landing.checks.machine.inputs import RequestRefreshed
 from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.merging.controller import LandingController, is_in_turn
-from crewlet.features.landing.checks.people.holds import HoldFinder
+from crewlet.features.landing.checks.people.tracker_reader import TrackerReader
 from crewlet.features.landing.checks.recording.recorder import Recorder
 
 ANSWER_S: Final = 10.0
@@ -51,12 +51,12 @@ class LineageWatch:
     def __init__(self, controller: LandingController) -> None:
         self._controller = controller
         self._host = controller.host
-        self._seen: dict[str, _Seen] = {}  # by the id of the branch's stored state
+        self._seen: dict[str, _Seen] = {}  # by the landing's id
 
     async def look(self, landing: Landing, merge: str, *, is_full: bool) -> None:
         """Read the branch's lineage if it may have changed, and update the branch's request.
 
-        `landing` is the branch's stored state, and `merge` is the seat's `workspace.merge`. With
+        `merge` is the seat's `workspace.merge`. With
         `is_full`, the lineage is read even if the signs are unchanged. They do not show a message
         that still waits in a mailbox, or an act that another node has recorded.
 
@@ -96,7 +96,7 @@ class LineageWatch:
     async def _signs(self, landing: Landing, item_ids: tuple[str, ...]) -> _Signs:
         recorder = self._host.find(Recorder)
         acts_stored = recorder.news if recorder else 0
-        last_change = await HoldFinder(self._host, landing.seat, exact=False).last_change(item_ids)
+        last_change = await TrackerReader(self._host, exact=False).last_change(item_ids)
         return _Signs(
             landing.changed_at, last_change, acts_stored, is_in_turn(self._controller, landing)
         )

@@ -324,8 +324,8 @@ async def checkouts_of(url: str) -> list[OwnCheckout]:
         return []
     if not is_checkout(url) and not (folder / "worktrees").exists():
         return []
-    place = ("-C", str(folder), *bare_options(folder))
-    listing = await git(None, *place, "worktree", "list", "--porcelain")
+    options = ("-C", str(folder), *bare_options(folder))
+    listing = await git(None, *options, "worktree", "list", "--porcelain")
     found: list[OwnCheckout] = []
     for entry in listing.split("\n\n"):
         facts = dict(line.partition(" ")[::2] for line in entry.split("\n"))

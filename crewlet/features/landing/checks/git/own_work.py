@@ -1,8 +1,8 @@
 """Keeps commits that are not an item's own out of its merge.
 
 If a person removes a commit from the base, an agent's branch may still have it, and its merge would
-bring it back. So the branch is rebuilt without it, like a rebase: a *replay*. If the branch
-contains another unmerged branch, the node asks a person.
+bring it back. So the branch is rebased without it: its own commits are replayed on the base. If the
+branch contains another unmerged branch, the node asks a person.
 """
 
 import asyncio
@@ -48,8 +48,8 @@ async def own_work(
 ) -> OwnWork:
     """Replay and push the branch if it has commits that the base has lost.
 
-    `tips` has the latest commits of the branch and its base, and `landing` is the branch's stored
-    state. `check_fence` raises if this node has lost the seat. Other errors are those of `Trials`.
+    `tips` has the latest commits of the branch and its base. `check_fence` raises if this node has
+    lost the seat. Other errors are those of `Trials`.
     """
     if not trials.spec.merges or not tips.base:
         return OwnWork(tips)

@@ -1,6 +1,6 @@
 """Finds out why a person should look at work that has passed its check.
 
-Such a reason is a *doubt*. Work has none, and so may merge by itself, if it:
+There is no such doubt, and the work may merge by itself, if it:
 
 - passes the tests as the base has them, and not only its own version of them;
 - neither turns tests off nor shortens them;

@@ -12,7 +12,7 @@ from crewlet.agents.workspaces.repository import Repository
 from crewlet.features.landing.checks.git.listing import listing_of
 
 _WRITTEN: Final = re.compile(r":[^\0]* (?!0+ )([0-9a-f]+) [A-Z]+\0([^\0]+)\0")
-"""The new object and the path in a landing of `git log --raw -z`. A deletion has no new object."""
+"""The new object and the path in a line of `git log --raw -z`. A deletion has no new object."""
 
 
 async def unseen_files(

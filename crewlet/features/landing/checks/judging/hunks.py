@@ -54,8 +54,8 @@ def read_hunks(patch: str) -> dict[tuple[str, str], list[Hunk]]:
     for line in patch.split("\n"):
         if objects := _OBJECTS.match(line):
             hunks = files[objects[1], objects[2]] = []
-        elif place := _RANGE.match(line):
-            hunks.append(Hunk(int(place[1]) - (0 if place[2] else 1), [], []))
+        elif header := _RANGE.match(line):
+            hunks.append(Hunk(int(header[1]) - (0 if header[2] else 1), [], []))
         elif hunks and line.startswith("-"):
             hunks[-1].old.append(line[1:])
         elif hunks and line.startswith("+"):

@@ -74,20 +74,20 @@ class Judge:
                 return _with_markers(head, marked)
             ran = await self._trials.run(checkout, tips)
         await self._on_ran(ran)
-        place = f"on {head[:7]} with {base}"
+        tested_on = f"on {head[:7]} with {base}"
         # A sentence for each submodule that the checkout could not update, or ''.
         lacking = one_line(" ".join(checkout.unfilled.values()), 600)
         if ran.failure:
-            return (await self._failed(tips, ran, place)).adding(lacking)
-        found = passed_by(ran, head, f"{named(self._spec.check)} {place}").adding(lacking)
+            return (await self._failed(tips, ran, tested_on)).adding(lacking)
+        found = passed_by(ran, head, f"{named(self._spec.check)} {tested_on}").adding(lacking)
         if self._spec.merges and not self._is_approved:
             work = Candidate(tips, commit, changes, self._start, self._undone)
             found = await with_doubt(found, self._trials, work)
         return structs.replace(found.adding(doubt), tested=commit, doubt=found.doubt or doubt)
 
-    async def _failed(self, tips: Tips, ran: Ran, place: str) -> Finding:
+    async def _failed(self, tips: Tips, ran: Ran, tested_on: str) -> Finding:
         """Return the failure, after a run on the base alone has shown if the work is to blame."""
-        text = f"{CHECK_FAILED}: {ran.failure} {place}."
+        text = f"{CHECK_FAILED}: {ran.failure} {tested_on}."
         found = Finding(verdict="failed", head=tips.head, text=text, output=ran.output)
         found = structs.replace(found, timed_out=ran.timed_out, in_setup=ran.in_setup)
         # A base that has passed before may fail now, as when a service or a registry is down.

@@ -106,12 +106,12 @@ class NodeFiles:
         """Yield the files that a script names or imports. Other files yield nothing."""
         if not (source := _script(file)):
             return
-        places = [file.parent, self._folder]
+        folders = [file.parent, self._folder]
         for name in set(_WORD.findall(source.decode(errors="replace"))):
-            for place in places if re.search(r"[./]", name) else ():
-                yield from _files_called(name.lstrip("/"), place)  # as in "$HERE"/lib.sh
+            for folder in folders if re.search(r"[./]", name) else ():
+                yield from _files_called(name.lstrip("/"), folder)  # as in "$HERE"/lib.sh
         for level, name in _imports(source):
-            roots = [*places, *self._import_roots, *_editable_roots(name)]
+            roots = [*folders, *self._import_roots, *_editable_roots(name)]
             yield from _modules(name, file.parents[level - 1 : level] if level else roots)
 
 

@@ -1,15 +1,13 @@
 """Follows a branch's work back to each item and conversation that led to it.
 
-These *places* are the work's lineage, and a person's objection in any of them holds its merge. From
-an item the walk goes up to its goals, and to the place of each turn that filed or changed it. From
-a colleague's question it goes to the place of the turn that asked.
+A person's objection in any of these ancestors holds the merge. From an item the walk goes up to its
+goals, and to wherever a turn ran that filed or changed it. From a colleague's question it goes to
+where that was asked.
 
-Each place also says where its *task* ends: the part in which people ordered the work. Only what
-they wrote later can be an objection.
+Each ancestor also says up to when people were still ordering the work. Only what they wrote later
+can be an objection.
 
-An `Origin` points to a place, and the walk begins at the branch's own, its *roots*. A `Trail` is
-what the tracker has of an item and of the goals above it. An item's `filing` is the act that
-created it.
+An `Origin` points to an ancestor. The walk begins at the branch's own items and conversations.
 """
 
 from collections import defaultdict
@@ -27,17 +25,17 @@ from crewlet.features.landing.checks.machine.acts import Act
 from crewlet.features.landing.checks.machine.consent import Edge, name_of_item
 from crewlet.features.landing.checks.machine.landing import NEVER, Landing
 from crewlet.features.landing.checks.storage.acts import ORIGINS, Origin, key_of, was_asked
-from crewlet.features.work.tracker.reads.trail import Traced
+from crewlet.features.work.tracker.reads.ancestry import TracedItem
 from crewlet.framework.domains.seats import is_person
 from crewlet.sources.native import TRACKER
 from crewlet.storage.statelog.domain import Rejected
 from crewlet.turns.context import event_of_log
 
 MAX_ANCESTORS: Final = 50
-"""The most places that one walk follows. Beyond that, a person decides."""
+"""The most ancestors that one walk follows. Beyond that, a person decides."""
 
 type Relation = Literal["own", "goal", "origin"]
-"""How a place relates to the branch.
+"""How an ancestor relates to the branch.
 
 - `own`: the branch was made for this item or in this conversation.
 - `goal`: an item above the branch's own item.
@@ -54,7 +52,7 @@ class AncestorItem(Struct, frozen=True):
     work, and only later ones can be objections.
     """
 
-    item: Traced
+    item: TracedItem
     relation: Relation
     task: int
 
@@ -96,7 +94,7 @@ class AncestorConversation(Struct, frozen=True):
 
 
 def roots_of(landing: Landing) -> list[Origin]:
-    """Return the places where the walk begins: the branch's own items and conversations."""
+    """Return the ancestors where the walk begins: the branch's own items and conversations."""
     source = landing.source
     names = list(landing.worked_in or (landing.chat,))
     if landing.has_edits:
@@ -117,9 +115,9 @@ def roots_of(landing: Landing) -> list[Origin]:
 
 
 class Ancestors:
-    """Collects the places of one lineage in `items` and `conversations`, by their names.
+    """Collects the ancestors of one lineage in `items` and `conversations`, by their names.
 
-    `links` lead from each place to those that it descends from.
+    `links` lead from each ancestor to those that it descends from.
     `gaps` has a phrase for each part that cannot be read, such as "ENG-1, which was purged".
     Methods raise LogRefusal and StoreUnavailable.
     """
@@ -133,13 +131,13 @@ class Ancestors:
         self._host = reads.host
 
     async def walk(self, roots: Iterable[Origin]) -> tuple[str, ...]:
-        """Walk back from each root, and return the names of the roots' places."""
+        """Walk back from each root, and return the names of the roots' ancestors."""
         return tuple([await self._follow(root, "own", set()) for root in roots])
 
     async def _link(
         self, name: str, origin: Origin, seen: set[str], position: int = 0, *, is_filing: bool
     ) -> None:
-        """Walk on from the place `name` to that of a turn which has had a hand in it.
+        """Walk on from the ancestor `name` to that of a turn which has had a hand in it.
 
         A yes flows only from a conversation to what was filed or asked for there. One on an item
         covers its parts, and not what its turns file beside it.
@@ -151,10 +149,10 @@ class Ancestors:
     async def _follow(
         self, origin: Origin, relation: Relation, seen: set[str], filed: int = 0
     ) -> str:
-        """Add the place of `origin` and all that it descends from, and put their names into `seen`.
+        """Add the ancestor at `origin` and all above it, and put their names into `seen`.
 
         If the walk comes from an item that a turn here has filed or changed, `filed` is the
-        position of that write. Otherwise it is 0. Return the place's name, or '' after a gap.
+        position of that write. Otherwise it is 0. Return the ancestor's name, or '' after a gap.
         """
         if len(seen) >= MAX_ANCESTORS:
             self.gaps.append(f"more than {MAX_ANCESTORS} items and conversations that lead to it")
@@ -182,12 +180,12 @@ class Ancestors:
     async def _follow_item(self, key: str, relation: Relation, seen: set[str], filed: int) -> str:
         """Add the item and the goals above it, and walk on to where each was filed."""
         try:
-            trail = await self._reads.trail(key)
+            ancestry = await self._reads.ancestry(key)
         except Rejected:
             self.gaps.append(f"{key}, which was purged")
             return ""
-        first = trail[0]
-        for item in trail:
+        first = ancestry[0]
+        for item in ancestry:
             is_goal = item is not first
             ancestor = AncestorItem(
                 item,
@@ -208,7 +206,7 @@ class Ancestors:
                         )
         return name_of_item(first.id)
 
-    async def _follow_filing(self, item: Traced, seen: set[str]) -> None:
+    async def _follow_filing(self, item: TracedItem, seen: set[str]) -> None:
         if item.purged_goal:
             self.gaps.append(f"the goal {item.purged_goal}, which was purged")
         if not item.filing.turn:
@@ -220,7 +218,7 @@ class Ancestors:
         else:
             self.gaps.append(f"the conversation in which {item.filing.by} has filed {item.key}")
 
-    def end_of_task(self, item: Traced, descendant: int = 0) -> int:
+    def end_of_task(self, item: TracedItem, descendant: int = 0) -> int:
         """Return the position in the tracker's log up to which the item's changes are the order.
 
         That is where the item was first assigned to an agent. Any assignee who is not a person

@@ -7,13 +7,13 @@ decides.
 
 from crewlet.features.landing.checks.lineage.questions import questions_behind
 from crewlet.features.landing.checks.storage.acts import Origin
-from crewlet.features.work.tracker.reads.trail import Traced
+from crewlet.features.work.tracker.reads.ancestry import TracedItem
 from crewlet.framework.feature import Host
 from crewlet.sources.native import TRACKER
 from crewlet.turns.context import log_of_event
 
 
-def filer_of(item: Traced) -> Origin | None:
+def filer_of(item: TracedItem) -> Origin | None:
     """Return the origin of `item`: the other item on which a turn was working when it filed it.
 
     Return None if there is none. The tracker does not record a turn's chat.

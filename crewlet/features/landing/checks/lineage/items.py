@@ -16,10 +16,10 @@ from crewlet.features.landing.checks.lineage.ancestors import AncestorItem
 from crewlet.features.landing.checks.machine.acts import Act, Effect
 from crewlet.features.landing.checks.machine.consent import Blocker
 from crewlet.features.landing.checks.recording.messages import person_named
-from crewlet.features.work.tracker import fields, plans, standing
-from crewlet.features.work.tracker.reads.trail import Blocking, Change, Mention, Part
+from crewlet.features.work.tracker import eligibility, fields, plans
+from crewlet.features.work.tracker.eligibility import STOPPED
+from crewlet.features.work.tracker.reads.ancestry import Blocking, Change, Mention, Part
 from crewlet.features.work.tracker.records import UNDO
-from crewlet.features.work.tracker.standing import STOPPED
 from crewlet.framework.domains.seats import is_agent, is_person
 from crewlet.sources.native import NODE
 
@@ -37,14 +37,14 @@ _QUIET_STEPS: Final = (plans.CHANGED, plans.EDITED, plans.CLEARED)
 """The steps of a plan that say nothing beside the fields that have changed with them."""
 
 
-def act_of(change: standing.Act, text: str, company: Company, effect: Effect = "words") -> Act:
+def act_of(change: eligibility.Act, text: str, company: Company, effect: Effect = "words") -> Act:
     by = person_named(company, change.by)
     return Act(
         effect=effect, by=by, at=change.at, position=change.position, field=change.field, text=text
     )
 
 
-def is_persons(change: standing.Act, company: Company) -> bool:
+def is_persons(change: eligibility.Act, company: Company) -> bool:
     return change.by != NODE and change.is_by_person(lambda name: is_agent(company, name))
 
 
@@ -162,10 +162,10 @@ def _says_something(comment: Change) -> bool:
     return read_comment(comment.text).meaning not in ("courtesy", "go-ahead")
 
 
-def _described(act: standing.Act) -> str:
+def _described(act: eligibility.Act) -> str:
     """Return a text to quote for a change that has none, such as "(moved it from todo to done)"."""
     if text := _TEXTS.get(act.field):
-        return text.format(old=act.old, new=act.new)
+        return text.format(old=act.old, new=act.new).strip()
     parts = (f"{word} {value}" for word, value in (("+", act.new), ("-", act.old)) if value)
     return f"(changed its {act.field}: {', '.join(parts)})"
 
@@ -244,7 +244,7 @@ def lifted_blockers(
             yield f"{what}, which was closed without the work of its part {left[0]}"
 
 
-def _lifting(blocker: Blocking) -> standing.Act | None:
+def _lifting(blocker: Blocking) -> eligibility.Act | None:
     """Return the act with which a turn has closed or unlinked the blocker, if one has."""
     closing, unlinking = blocker.closing, blocker.unlinking
     if unlinking is not None and not unlinking.turn:

@@ -19,7 +19,7 @@ async def questions_behind(host: Host, log: str) -> AsyncIterator[Channel]:
     first_message = event_of_log(log)
     if first_message is None or not is_derived(first_message) or is_named(first_message):
         return  # no question began it, so the week's channels need not be read
-    # A *work key* identifies the messages of a turn. Each channel has that of the turn that asked.
+    # `work_key` identifies the messages of a turn. Each channel has that of the turn that asked.
     by_work_key = {
         work_key([message]): stored.channel
         for stored in await ChannelStore(host.store).all()

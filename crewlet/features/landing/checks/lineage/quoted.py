@@ -9,7 +9,7 @@ from crewlet.features.landing.checks.lineage.ancestors import Ancestors, roots_o
 from crewlet.features.landing.checks.lineage.read_cache import ReadCache
 from crewlet.features.landing.checks.storage.acts import IN_CONVERSATIONS, Origin, conversation_key
 from crewlet.features.landing.checks.storage.landings import BY_ITEM
-from crewlet.features.work.tracker.reads.trail import OPEN_ITEMS, listed_by
+from crewlet.features.work.tracker.reads.ancestry import OPEN_ITEMS, listed_by
 from crewlet.framework.feature import Host
 from crewlet.sources.native import TRACKER
 
@@ -20,7 +20,7 @@ async def items_quoting(host: Host, seat: str, conversation: str) -> list[str]:
     Raises LogRefusal and StoreUnavailable.
     """
     row = await IN_CONVERSATIONS.get(host.store, conversation_key(seat, conversation))
-    # A *mark* records a person's act in the conversation. That of a message has an `event_id`.
+    # The act of a message has an `event_id`.
     if row is None or not any(act.event_id for act in row.acts):
         return []  # no person has written there since work came from it
 

@@ -1,4 +1,4 @@
-"""Reads the tracker, the stored marks and the mailboxes for one decision, each record once."""
+"""Reads the tracker, the stored acts and the mailboxes for one decision, each record once."""
 
 from collections.abc import Sequence
 from contextlib import aclosing, suppress
@@ -17,12 +17,19 @@ from crewlet.features.landing.checks.lineage.elsewhere import ForgeThreads
 from crewlet.features.landing.checks.lineage.rights import may_approve
 from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.storage.acts import IN_CONVERSATIONS, ON_ITEMS, ORIGINS
+from crewlet.features.work.tracker.eligibility import ELIGIBILITY, OfSeat
 from crewlet.features.work.tracker.queries import ItemHistory, OneItem, Show
+from crewlet.features.work.tracker.reads.ancestry import (
+    ANCESTRIES,
+    ANCESTRY,
+    Ancestry,
+    Mention,
+    Names,
+    TracedItem,
+)
 from crewlet.features.work.tracker.reads.dossier import DOSSIER, OfWork
 from crewlet.features.work.tracker.reads.questions import HISTORY, SHOW
-from crewlet.features.work.tracker.reads.trail import TRAIL, TRAILS, Mention, Names, Traced, Trail
 from crewlet.features.work.tracker.schema import STREAM, token
-from crewlet.features.work.tracker.standing import STANDING, OfSeat
 from crewlet.framework.feature import Host
 from crewlet.storage.statelog.answers import Freshness
 from crewlet.storage.statelog.domain import Question, Rejected
@@ -48,14 +55,14 @@ class ReadCache:
             )
         self._exact = exact
         self._answers: dict[tuple[str, bytes], Any] = {}
-        self._items: dict[str, Traced] = {}  # by key and by id
+        self._items: dict[str, TracedItem] = {}  # by key and by id
         self._tables: dict[StoreTable[Any], dict[str, Row[Any] | None]] = {}
         self._mail: dict[str, list[Event | None]] = {}
         self._rights: dict[tuple[Giver, str], bool] = {}
 
     async def preload(self, keys: Sequence[str]) -> None:
-        """Read these items, all marks and all links at once, for decisions on many items."""
-        self._keep(await self.read(TRAILS, Names(names=tuple(keys))))
+        """Read these items, all acts and all links at once, for decisions on many items."""
+        self._keep(await self.read(ANCESTRIES, Names(names=tuple(keys))))
         for table in (ORIGINS, IN_CONVERSATIONS, ON_ITEMS):
             await self.load(table)
         self.forge = self.forge and await self.forge.preloaded()
@@ -68,9 +75,9 @@ class ReadCache:
                 found = await self.read(DOSSIER, OfWork(key=key, seat=landing.seat, since=since))
                 self._answers |= {
                     _name(SHOW, Show(key=key)): found.item,
-                    _name(STANDING, OfSeat(key=key, seat=landing.seat)): found.standing,
+                    _name(ELIGIBILITY, OfSeat(key=key, seat=landing.seat)): found.eligibility,
                     _name(HISTORY, ItemHistory(key=key, since=since)): found.history,
-                    _name(TRAIL, OneItem(key=key)): found.trail,
+                    _name(ANCESTRY, OneItem(key=key)): found.ancestry,
                 }
 
     async def read[A: Struct, R](self, question: Question[A, R], args: A) -> R:
@@ -87,21 +94,21 @@ class ReadCache:
             self._answers[key] = answer.value
         return cast("R", self._answers[key])
 
-    async def trail(self, key: str) -> list[Traced]:
+    async def ancestry(self, key: str) -> list[TracedItem]:
         """Return the item, followed by each goal above it."""
         if key not in self._items:
-            trail = await self.read(TRAIL, OneItem(key=key))
-            self._keep(trail)
-            self._items[key] = trail.items[0]  # the key may be an earlier one
+            ancestry = await self.read(ANCESTRY, OneItem(key=key))
+            self._keep(ancestry)
+            self._items[key] = ancestry.items[0]  # the key may be an earlier one
         found = [self._items[key]]
         for item in found:  # it grows
             known = {one.id for one in found}
             found += (self._items[one.goal] for one in item.goals if one.goal not in known)
         return found
 
-    def _keep(self, trail: Trail) -> None:
-        self._items |= {name: one for one in trail.items for name in (one.key, one.id)}
-        self.mentions |= trail.mentions
+    def _keep(self, ancestry: Ancestry) -> None:
+        self._items |= {name: one for one in ancestry.items for name in (one.key, one.id)}
+        self.mentions |= ancestry.mentions
 
     async def load(self, table: StoreTable[Any]) -> None:
         """Read the whole table, so that `row` needs no further request."""

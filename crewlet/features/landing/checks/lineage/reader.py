@@ -1,9 +1,9 @@
 """The one reader of people's acts: all that was done wherever a branch's work comes from.
 
-The acts come from the tracker, the forge, the stored marks (storage/acts.py), and messages that
+The acts come from the tracker, the forge, the stored acts (storage/acts.py), and messages that
 still wait in a mailbox. If a part cannot be read, the result says so, and a person decides.
 
-`landing` is the branch's stored state. Calls raise LogRefusal and StoreUnavailable.
+Calls raise LogRefusal and StoreUnavailable.
 """
 
 import sys
@@ -43,7 +43,7 @@ from crewlet.features.landing.checks.storage.acts import (
     key_of,
 )
 from crewlet.features.landing.checks.storage.texts import TEXTS
-from crewlet.features.work.tracker.reads.trail import Part
+from crewlet.features.work.tracker.reads.ancestry import Part
 from crewlet.framework.feature import Host
 from crewlet.sources.native import NODE
 from crewlet.storage.history.arguments import ById
@@ -63,7 +63,7 @@ _WITHOUT_TEXT: Final = {
 }
 
 _SEEN_BY_AGENT: Final = ("", "run.answer", "workspace.refuse", "workspace.automerge")
-"""The operations whose marks count as a part of the work's own thread. A note or a stop does not:
+"""The operations whose acts count as a part of the work's own thread. A note or a stop does not:
 no thread shows it, and the agent may never have seen it."""
 
 
@@ -78,7 +78,7 @@ async def consent_from(reads: ReadCache, landing: Landing, *, most: int = MAX_WO
     If the agent has yet to be told an instruction whose text is lost, a person must decide.
     """
     consent = consent_of(await LineageReader(reads, landing).read())
-    # One act may stand in two places. A reply that a run has handed back comes with a second id.
+    # One act may be found twice. A reply that a run has handed back comes with a second id.
     words = [*{one.id: one for one in consent.words}.values()]
     quoted = {one.id: await _with_text(reads.host, landing, one) for one in latest_of(words, most)}
     words = [quoted.get(one.id, one) for one in words]
@@ -109,7 +109,7 @@ async def _with_whole_text(reads: ReadCache, act: Act) -> Act:
 
 
 async def _with_text(host: Host, landing: Landing, act: Act) -> Act:
-    """Return the act with its text, which a mark does not store.
+    """Return the act with its text, which an `ActLog` does not store.
 
     It comes from the landing's quotes, a running turn's unread notes or the event history. It stays
     empty if it was erased or has expired. If it cannot be read for now, the act is cut.
@@ -155,7 +155,7 @@ class LineageReader:
     async def read(self) -> Lineage:
         landing, ancestors = self._landing, self._ancestors
         roots = await ancestors.walk(roots_of(landing))
-        # The landing alone has the yeses by command. Its other acts have a mark or a comment too.
+        # The landing alone has the yeses by command. Its other acts are recorded elsewhere too.
         acts = [
             one for one in landing.acts if one.effect == "yes" and not (one.is_own or one.review)
         ]
@@ -283,7 +283,7 @@ class LineageReader:
     async def _in_conversation(self, ancestor: AncestorConversation) -> list[Act]:
         """Return people's acts in a conversation, including those still in the mailbox.
 
-        The mailbox is read before the stored marks. A message gets its mark before it leaves the
+        The mailbox is read before the stored acts. A message is recorded before it leaves the
         mailbox, so in this order none is missed. One that is found in both counts once.
         """
         landing = self._landing
@@ -295,7 +295,7 @@ class LineageReader:
         where = f"in {'a task' if is_task else ancestor.conversation} of {ancestor.seat}"
         waiting = [] if is_task else await self._waiting_in(ancestor, is_own=is_own)
         key = conversation_key(ancestor.seat, ancestor.conversation)
-        # When a turn files, changes or asks for work, its conversation gets a landing of marks.
+        # When a turn files, changes or asks for work, its conversation gets an `ActLog`.
         must_exist = ancestor.is_origin and not is_task
         stored = await self._act_log(IN_CONVERSATIONS, key, where, must_exist=must_exist)
         if stored.lacks_acts_after(ancestor.since):
@@ -312,7 +312,7 @@ class LineageReader:
         return list(acts.values())
 
     async def _counts(self, recorded: Act, ancestor: AncestorConversation) -> bool:
-        """Whether a mark in a conversation bears on the work.
+        """Whether an act in a conversation bears on the work.
 
         An objection must be later than the message that ordered the work, or have come while that
         was delayed. `automerge` may come with that message. A yes in a chat never counts here,
@@ -344,7 +344,7 @@ class LineageReader:
     async def _act_log(
         self, table: StoreTable[ActLog], key: str, where: str, *, must_exist: bool = False
     ) -> ActLog:
-        """Return a place's stored marks.
+        """Return the stored acts of an item or a conversation.
 
         If the row is damaged, or missing although it `must_exist`, it may have had an objection.
         The result is then empty, and the lineage gets a gap, so that a person decides.
@@ -372,7 +372,7 @@ def _on_forge(act: Act) -> str:
 
 
 def _from_recorded(recorded: Act, where: str, *, is_own: bool) -> Act:
-    """Add to a stored mark how it bears on the work. `is_own` is about its item or conversation."""
+    """Add to a stored act how it bears on the work. `is_own` is about its item or conversation."""
     prefix = {"seat.tell": "in a note to a turn ", "mention": "in a message that bears "}
     return replace(
         recorded,

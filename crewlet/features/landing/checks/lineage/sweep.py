@@ -22,7 +22,7 @@ from crewlet.features.landing.checks.storage.acts import (
     key_of,
 )
 from crewlet.features.landing.checks.storage.landings import LandingStore
-from crewlet.features.work.tracker.reads.trail import OPEN_ITEMS, listed_by
+from crewlet.features.work.tracker.reads.ancestry import OPEN_ITEMS, listed_by
 from crewlet.framework.feature import Host
 from crewlet.sources.native import TRACKER
 from crewlet.turns.context import log_of_event

@@ -16,7 +16,7 @@ from crewlet.sources.native import TRACKER
 
 async def comments_on(reads: ReadCache, landing: Landing, key: str) -> tuple[list[Act], Thread]:
     """Return people's comments on the branch's own item since an agent has it, as `posts_on`."""
-    item = (await reads.trail(key))[0]
+    item = (await reads.ancestry(key))[0]
     ancestor = AncestorItem(item, "own", Ancestors(reads).end_of_task(item))
     acts, thread = await posts_on(reads, landing, ancestor, is_own=True)
     return [one for one in acts if one.field == "comment" and not ancestor.is_task(one)], thread

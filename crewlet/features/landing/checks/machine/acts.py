@@ -123,7 +123,7 @@ class Act(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def id(self) -> str:
-        """It is the same in each read, and for a message in a mailbox and its stored mark."""
+        """It is the same in each read, and for a message in a mailbox and its stored act."""
         if self.field:
             return f"{self.position}.{self.field}"
         facts = (self.effect, self.by, self.at.timestamp(), self.event_id, self.review)

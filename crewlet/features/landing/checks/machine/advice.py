@@ -19,7 +19,7 @@ from crewlet.features.landing.checks.machine.pull import Objections
 class Audience(Struct, frozen=True):
     """Who reads the advice, and where.
 
-    - `approvers` are those whose comment in that place can be a yes.
+    - `approvers` are those whose comment there can be a yes.
     - `logins` maps people's handles to their names on the forge.
     - `has_several`: the item has another request or waiting branch, so an approving comment must
       say which request it means.

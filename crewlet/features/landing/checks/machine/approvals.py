@@ -30,7 +30,7 @@ MAX_USED: Final = 100
 def with_reviews(landing: Landing, seen: PullSnapshot, commits: tuple[str, ...]) -> Landing:
     """Return the landing with the yes that the pull request's reviews give it now, if any.
 
-    `landing` is the branch's stored state, and `seen` is one read of its pull request. `commits`
+    `commits`
     are the head and the earlier heads with the same change; a review of any of them counts. An
     earlier yes by review ends if that review is gone, or an objection still counts against it.
     """

@@ -78,7 +78,7 @@ class Lineage(Struct, frozen=True, kw_only=True):
     waits_for_plan: bool = False
 
     def above(self, ancestor: str, yes_at: datetime | None = None) -> set[str]:
-        """Return the place and all that it descends from.
+        """Return the ancestor and all that it descends from.
 
         With `yes_at`, return only those whose `automerge` of that time would cover it.
         """
@@ -246,7 +246,7 @@ def _is_ended(act: Act, given: Sequence[Act], pieces: Sequence[str], lineage: Li
 
 
 def _may_end(automerge: Act, act: Act, lineage: Lineage) -> bool:
-    """Whether the act is its giver's own earlier one, or a brake, in its own place or a wider one.
+    """Whether the act is its giver's own earlier one, or a brake, on its own item or one above.
 
     A no sticks to its item, so only `automerge` on that item ends it.
     """

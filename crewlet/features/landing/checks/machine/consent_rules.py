@@ -2,13 +2,6 @@
 
 New objections are stored on the landing, the state of the branch. If a person has since set
 `automerge` or approved the goal, the request to merge is withdrawn, because no yes is needed.
-
-A `Consent` is what consent.py concludes from those acts: the objections, and who set `automerge`.
-`ActsRead` and `RequestRefreshed` are the inputs that bring it here. Neither means that a person has
-said yes.
-
-The functions from transitions.py test nothing. Each returns a changed copy of the landing, and is
-named for the result: `submitted(landing)` is the landing once it is left to its pull request.
 """
 
 from typing import Final

@@ -14,7 +14,6 @@ from msgspec import Struct
 
 from crewlet.agents.conversation.log_store import digest_of
 from crewlet.common.wording import counted
-from crewlet.features.approvals.grammar import APPROVE
 from crewlet.features.landing.checks.machine import thread as threads
 from crewlet.features.landing.checks.machine.acts import Act, in_order, second_of
 from crewlet.features.landing.checks.machine.advice import (
@@ -35,7 +34,7 @@ TAG_PREFIX: Final = "hint-"
 NOT_YET: Final = "This is not merged yet:"
 _TO_MERGE: Final = "to merge."
 
-BY_COMMENT: Final = f"Comment `{APPROVE}` {_TO_MERGE}"
+
 BY_REVIEW: Final = f"Approve the pull request in a review without a text {_TO_MERGE}"
 _OWN_REVIEW: Final = "approve in a review without a text"
 
@@ -49,7 +48,7 @@ READ_LATE: Final = timedelta(days=1)
 class Hint(Struct, frozen=True):
     """A reply that tells a person what would merge the work.
 
-    - `post` is what the person wrote. The reply goes to the same place.
+    - `post` is what the person wrote. The reply goes to the same thread.
     - `text` is the whole reply, and `way` is its last sentence, which says what to do.
     - `since` is when the commit passed or last had a yes, valid or not. The same `way` is posted
       only once after that time.
@@ -83,9 +82,9 @@ class Situation(Struct, frozen=True, kw_only=True):
 
 
 def hints(landing: Landing, situation: Situation, audience: Audience) -> list[Hint]:
-    """Return a hint for each place (item, issue, pull request) where a person has written.
+    """Return a hint for each thread (item, issue, pull request) where a person has written.
 
-    `landing` is the stored state of the branch that waits. The hint for the latest post is last.
+    The hint for the latest post is last.
     The list is empty if the work needs nothing from a person.
     """
     if situation.merge == "off" or not threads.is_waiting(landing):
@@ -279,7 +278,7 @@ def _in_words(
     if way.needs_approver:
         return "", _to_merge(f"{yes}, and also {review}," if review else yes)
     if review:
-        is_own = review == _OWN_REVIEW
+        is_own = way.reviewers in ((), (post.by,))
         return "A comment cannot replace that review.", BY_REVIEW if is_own else _to_merge(review)
     if may_comment:
         but = "" if _is_writers(post) else ", but not by a review if they may not push"

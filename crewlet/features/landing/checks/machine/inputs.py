@@ -1,4 +1,4 @@
-"""The inputs of a landing, the stored state of one branch on its way to a merge. No I/O.
+"""The inputs of the state machine that takes a branch to its merge. No I/O.
 
 Each class is one thing that has happened: a turn has pushed, the check has passed, a person has
 decided. rules.py says what each does. pull_inputs.py has those of a pull request.

@@ -1,20 +1,11 @@
 """`Landing`, the stored state of one agent's branch on its way to a merge. No I/O.
 
-A landing usually goes from `pushed` through `passed`, `waiting` (for a person) and `approved` to
-`merged`. With a pull request it is `submitted` instead of `approved`. docs/internals/landing.md has
-all transitions.
+A landing usually goes from `pushed` through `passed` (its check), `waiting` (for a person) and
+`approved` to `merged`. With a pull request it is `submitted` instead of `approved`.
+docs/internals/landing.md has all transitions.
 
-It also stores its *effects*: what the node still has to do, such as asking a person. They are
-written with the state that caused them, so a crash loses none, and each is safe to repeat.
-
-The words of this module:
-
-- The *head* is the branch's latest commit, and the *base* is the branch that it is merged into.
-- A *pass* is a successful check of the head.
-- An agent *claims* its work when it calls it finished, by asking to move the work's item on.
-- A *request* asks a person to merge. A *yes* is a person's approval of one commit.
-- `automerge` is a person's yes in advance. `auto` is the setting `workspace.merge: auto`.
-- The *lander* is the background task that moves landings on between turns.
+It also stores its pending side effects, such as asking a person. They are written with the state
+that caused them, so a crash loses none, and each is safe to repeat.
 """
 
 from datetime import UTC, datetime

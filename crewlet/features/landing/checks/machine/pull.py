@@ -178,10 +178,10 @@ class Comparison(Struct, frozen=True, kw_only=True):
 
 
 class QueueEntry(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A pull request's place in the node's queue of merges (queue.py).
+    """A pull request's entry in the node's queue of merges (queue.py).
 
-    - `since` is when the pull request took the place.
-    - `until` is when the place ends, unless it is renewed.
+    - `since` is when the pull request joined the queue.
+    - `until` is when the entry ends, unless it is renewed.
     - `first_since` is when it reached the front of the queue.
     - `tried` has the commits that the base has had since then.
     - `undecided_since` is since when the forge has been unable to say whether it can merge.
@@ -195,7 +195,7 @@ class QueueEntry(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Setback(Struct, frozen=True):
-    """Why a pull request has lost its place in the node's queue.
+    """Why a pull request has left the node's queue.
 
     `signs` is a digest of its reviews, its CI results and its yes. It may queue again when that
     digest changes. If `kind` is `blocked`, it may also queue again when the forge allows its merge.

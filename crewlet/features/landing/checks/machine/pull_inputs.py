@@ -1,6 +1,6 @@
-"""The events in the life of a pull request, as inputs to its landing. No I/O.
+"""What can happen to a pull request, as inputs to the `Landing` of its branch. No I/O.
 
-A landing is the stored state of one branch on its way to a merge. The main input is `PullSnapshot`,
+The main input is `PullSnapshot`,
 one read of GitHub or Gitea. pull_rules.py says what each input does.
 """
 

@@ -1,14 +1,10 @@
 """The rules for work that is merged through a pull request: opening, following and ending it.
 
-Each function takes the branch's stored state (its landing) and one input of pull_inputs.py, and
-returns the new state. No I/O.
+Each function takes the branch's `Landing` and one input of pull_inputs.py, and returns the new one.
+No I/O.
 
 Such work is `submitted` where other work would be `approved`. The node pushes only approved work to
 the base, so it never goes around the pull request.
-
-The verbs below, from transitions.py, each return a changed landing: `with_state` a state,
-`with_verdict` with a verdict to report, `held` for a reason, and `with_effects` effects that the
-node must still carry out.
 """
 
 from collections.abc import Callable
@@ -319,7 +315,7 @@ def _fetched(landing: Landing, given: pull_inputs.Fetched) -> Landing:
 def _updated(landing: Landing, new: Landing) -> Landing:
     """Carry the state over to `new`, whose head is the node's own merge with the base.
 
-    The change is the same, so the claim, the yes and the place in the queue stay.
+    The change is the same, so the claim, the yes and the entry in the queue stay.
     """
     old = head_of(landing)
     head = Head(

@@ -4,16 +4,16 @@ Each merge moves the base, and so outdates the checks of all other pull requests
 checked again after each merge, ten would need 45 further checks. So they go one at a time:
 
 1. A pull request gets a `QueueEntry` when snapshot.py finds that only its merge is missing.
-2. It waits until no other landing has an earlier place.
+2. It waits until no other landing has an earlier entry.
 3. As the first, it is checked on the current base, unless its last check was on that commit.
-4. The follower asks the forge to merge it. If the forge demands an up-to-date branch, the follower
-   pushes the checked merge, and the pull request stays the first while CI tests that.
+4. The pull watcher asks the forge to merge it. If the forge demands an up-to-date branch, the pull
+   watcher pushes the checked merge, and the pull request stays the first while CI tests that.
 
-The *follower* is the background task that reads pull requests and acts on them (forge/pulls/).
+The pull watcher is in forge/pulls/.
 
-No list is stored. Each landing has its own place, so all seats and nodes find the same order.
+No list is stored. Each landing has its own entry, so all seats and nodes find the same order.
 
-One pull request must not hold up the rest. It loses its place if it fails or needs a person. If
+One pull request must not hold up the rest. It leaves the queue if it fails or needs a person. If
 the forge does not merge it, it also gets a `Setback`: it stays out until a review, a result of CI
 or the yes changes, because another try would end the same way.
 
@@ -48,14 +48,14 @@ MAX_TRIES: Final = 3
 """On how many commits of the base the first in the queue is tried, before a person is asked."""
 
 ENTRY_TTL: Final = timedelta(minutes=12)
-"""How long a place lasts unless a read renews it. So a seat that has stopped blocks no other."""
+"""How long an entry lasts unless a read renews it. So a seat that has stopped blocks no other."""
 
 UNDECIDED_FOR: Final = timedelta(minutes=10)
 """How long the first waits for the forge to work out whether it can merge."""
 
 SLOWER: Final = 3
 GRACE: Final = timedelta(minutes=1)
-"""A check keeps its place for SLOWER times as long as its last run took, plus GRACE."""
+"""A check keeps its entry for SLOWER times as long as its last run took, plus GRACE."""
 
 _LAST: Final = datetime.max.replace(tzinfo=UTC)
 
@@ -72,9 +72,9 @@ def _is_queued(landing: Landing, now: datetime) -> bool:
 
 
 def _rank(landing: Landing, now: datetime) -> tuple[datetime, datetime, str]:
-    """Return the sort key in the queue: the oldest place goes first.
+    """Return the sort key in the queue: the oldest entry goes first.
 
-    A landing that has reached the front stays there, even if an older place is renewed.
+    A landing that has reached the front stays there, even if an older entry is renewed.
     """
     if (entry := head_of(landing).queue_entry) is None:
         return _LAST, _LAST, landing.id
@@ -97,13 +97,13 @@ def after_reading(landing: Landing, seen: PullSnapshot) -> Landing:
 
 
 def _not_ready(landing: Landing, seen: PullSnapshot) -> Landing:
-    """Give up the place, because the work needs more than its merge.
+    """Leave the queue, because the work needs more than its merge.
 
-    The first keeps its place while it goes on without a person, as when CI tests its update.
+    The first keeps its entry while it goes on without a person, as when CI tests its update.
     """
     head = head_of(landing)
     pull = pull_of(landing)
-    if pull.due == "fetch":  # the read after the fetch decides about the place
+    if pull.due == "fetch":  # the read after the fetch decides about the entry
         return landing
     is_first = bool(head.queue_entry and head.queue_entry.first_since) and not seen.waits_in_queue
     has_failed = any(job.state == "red" for job in seen.jobs)
@@ -118,7 +118,7 @@ def _not_ready(landing: Landing, seen: PullSnapshot) -> Landing:
 
 
 def _enqueued(landing: Landing, seen: PullSnapshot) -> Landing:
-    """Take or renew a place. A landing that waits forgets its earlier tries as the first."""
+    """Join the queue, or renew the entry. One that waits forgets its tries as the first."""
     entry = _renewed(
         head_of(landing).queue_entry or QueueEntry(since=seen.at, until=seen.at), seen.at
     )
@@ -148,7 +148,7 @@ def _as_first(landing: Landing, entry: QueueEntry, seen: PullSnapshot) -> Landin
 
 
 def _renewed(entry: QueueEntry, now: datetime) -> QueueEntry:
-    """Renew a place after half of its time, so that most reads write no landing."""
+    """Renew an entry after half of its time, so that most reads write no landing."""
     is_fresh = entry.until - now > ENTRY_TTL / 2
     return entry if is_fresh else replace(entry, until=now + ENTRY_TTL)
 
@@ -242,7 +242,7 @@ def still_in_queue(landing: Landing) -> str:
 
 
 def _set_back(landing: Landing, kind: SetbackKind, why: str, seen: PullSnapshot | None) -> Landing:
-    """Give up the place, and note the facts whose change allows another try."""
+    """Leave the queue, and note the facts whose change allows another try."""
     setback = Setback(kind, why, _digest(landing, seen) if seen else "")
     return _waiting_for_retry(with_head(landing, queue_entry=None, setback=setback), setback)
 

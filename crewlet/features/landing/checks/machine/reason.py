@@ -20,7 +20,7 @@ from crewlet.features.landing.checks.machine.verdict import Finding
 
 
 class Facts(Struct, frozen=True, kw_only=True):
-    """What the node has just read, besides the branch's stored state.
+    """What the node has just read, besides the landing.
 
     - `merge` is the seat's `workspace.merge`, and `found` the check's verdict on the current base.
     - `hold` is what the work must wait for, such as an open question.

@@ -1,11 +1,10 @@
 """The state machine of a branch on its way to a merge: `step` applies one input. No I/O.
 
-The state is a `Landing`, called `landing` here. `given` is the input, and `RULES` at the end names
+The state is a `Landing`. `given` is the input, and `RULES` at the end names
 the function for each. Those for the agent's work, the check and the merge are here; the others are
 in the files beside this one.
 
-__init__.py explains the terms (claim, yes, words, hold, lander), and docs/internals/landing.md
-shows all transitions as a table.
+docs/internals/landing.md shows all transitions as a table.
 """
 
 from collections.abc import Callable, Iterable
@@ -103,7 +102,7 @@ def _started(landing: Landing, given: inputs.Started) -> Landing:
     if len(starts) > MAX_STARTS:
         starts = (*starts[: MAX_STARTS // 2], *starts[-MAX_STARTS // 2 :])
     for item in given.items[:1]:
-        # A branch is *aside* if a seat other than the item's assignee has begun it.
+        # `is_aside` stays set if a seat other than the item's assignee has begun it.
         is_aside = given.is_aside and (landing.is_aside or not (landing.made_for or landing.head))
         landing = replace(landing, made_for=item.id, is_aside=is_aside)
     if given.conversation:

@@ -1,11 +1,11 @@
 """Decides what to do next with a pull request, from one read of its CI and reviews. No I/O.
 
-`landing` is the branch's stored state, and `seen` that read of the forge (GitHub or Gitea).
 
-`CONDITIONS` is an ordered list of obstacles, such as a draft, new commits, red CI or a request for
-changes. Each *line* is a function that returns the new landing, or None if it does not apply. The
-first that applies decides. If none does, the forge is ready, and reason.py decides. A merge then
-still waits for its turn and for a check on the current base: see queue.py.
+
+`CONDITIONS` lists what can stand in the way, such as a draft, new commits, red CI or a request for
+changes. Each is a function that returns the new landing, or None if it does not apply. The first
+that applies decides. If none does, the forge is ready, and reason.py decides. A merge then still
+waits for its turn and for a check on the current base: see queue.py.
 """
 
 from collections.abc import Callable
@@ -74,7 +74,8 @@ def after_reading(landing: Landing, seen: PullSnapshot) -> Landing:
     """Return the landing after one read. Its `pull.due` says what the node does next."""
     landing = with_reviews(_noted(landing, seen), seen, (landing.head, *head_of(landing).earlier))
     # `_protected` sets `lacks_approval` again if it still applies. But after a move of the base an
-    # earlier line decides, so it is kept then. Otherwise each move would request the review anew.
+    # earlier condition decides, so it is kept then. Otherwise each move would request the review
+    # anew.
     has_base_moved = seen.found.head == landing.head and seen.base != pull_of(landing).compared.base
     lacks_approval = pull_of(landing).lacks_approval and has_base_moved and not seen.found.is_draft
     landing = with_pull(landing, due="", lacks_approval=lacks_approval, is_rebased=seen.is_rebased)
@@ -160,7 +161,7 @@ def _noted(landing: Landing, seen: PullSnapshot) -> Landing:
     return with_pull(landing, has_ci=expects_ci)
 
 
-# -- the lines -------------------------------------------------------------------------
+# -- the conditions --------------------------------------------------------------------
 
 
 def _set_aside(landing: Landing, seen: PullSnapshot) -> Landing | None:
@@ -298,7 +299,7 @@ def _queued(landing: Landing, seen: PullSnapshot) -> Landing | None:
 def _new_settings(landing: Landing, seen: PullSnapshot) -> Landing | None:
     """Check the work again if the seat's `workspace` has changed since its check.
 
-    Work with a place in the node's queue is skipped, because the queue checks it in its turn.
+    Work that is in the node's queue is skipped, because the queue checks it in its turn.
     """
     is_due = seen.has_new_settings and head_of(landing).queue_entry is None
     return _doing(landing, "check", "its check") if is_due else None
@@ -345,7 +346,7 @@ CONDITIONS: Final[tuple[Callable[[Landing, PullSnapshot], Landing | None], ...]]
 )
 
 
-# -- what lines read -------------------------------------------------------------------
+# -- what conditions read --------------------------------------------------------------
 
 
 def facts_of(landing: Landing, seen: PullSnapshot) -> Facts:
@@ -390,7 +391,7 @@ def head_of(landing: Landing) -> Head:
     return head if head.commit == landing.head else Head(commit=landing.head)
 
 
-# -- what lines decide -----------------------------------------------------------------
+# -- what conditions decide ------------------------------------------------------------
 
 
 def with_pull(landing: Landing, **changes: Any) -> Landing:

@@ -1,11 +1,9 @@
 """Decides what a comment on waiting work is: a yes, a no, mere courtesy, or words. No I/O.
 
 An item, its issue and its pull request count as one thread. Only an approver's command, such as
-`crewlet approve` (a *go-ahead*), is a yes or a no, and a yes only for a commit that they could see.
-Courtesy, such as "Thanks!", does nothing. All else is *words*: a possible objection, which ends an
-earlier yes. No comment's meaning depends on another.
-
-`landing` is the stored state of the branch that waits.
+`crewlet approve`, is a yes or a no, and a yes only for a commit that they could see. Courtesy, such
+as "Thanks!", does nothing. All else is a possible objection (`words`), which ends an earlier yes.
+No comment's meaning depends on another.
 """
 
 from collections.abc import Sequence

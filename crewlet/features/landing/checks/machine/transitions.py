@@ -1,4 +1,4 @@
-"""The small changes to a branch's stored state, from which the merge rules are built. No I/O.
+"""The small changes to a branch's `Landing`, from which the merge rules are built. No I/O.
 
 Each function returns a changed copy of the `Landing`, and is named for the result:
 `held(landing, hold)` is the landing once it is held. Some add effects, which the node carries out

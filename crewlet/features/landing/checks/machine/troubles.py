@@ -1,7 +1,7 @@
 """Describes the CI problems that an agent cannot mend, and which ones a person has waived.
 
 CI may be silent, too slow, cancelled, or red on the base too. The node then asks a person whether
-to merge without it. Their yes is stored as a *waiver*, which names the jobs, so it does not cover a
+to merge without it. The stored waiver names the jobs, so it does not cover a
 job that goes wrong later. No I/O.
 """
 

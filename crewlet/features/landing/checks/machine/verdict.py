@@ -107,7 +107,7 @@ class CheckNote(Struct, kw_only=True, omit_defaults=True):
     - `conflicts` has the commits of the base with which it had a conflict.
     - `reminded`: the node has asked it to claim again.
     - `needs_person` says why a person must approve. It outlasts the turn, and counts until the
-      branch has a stored state of its own (`has_row`).
+      branch has a landing (`has_row`).
     """
 
     start: int = 0

@@ -12,16 +12,16 @@ from typing import Final
 from msgspec import Struct, field
 
 SLOWER: Final = 3
-"""A branch loses its turn after SLOWER times its usual check, plus GRACE_S."""
+"""A branch loses the lock after SLOWER times its usual check, plus GRACE_S."""
 GRACE_S: Final = 30.0
 
 
 class BaseLock(Struct):
-    """The locks for one base branch. A *turn* here is a branch's turn to merge, not an agent's.
+    """The locks for one base branch.
 
     - `_merging` is held during a branch's last check and its push.
     - `pushing` is held only during the push.
-    - `holder` names the branch whose turn it is, or is empty.
+    - `holder` names the branch that has the first lock, or is empty.
     """
 
     _merging: asyncio.Lock = field(default_factory=asyncio.Lock)
@@ -30,7 +30,7 @@ class BaseLock(Struct):
 
     @asynccontextmanager
     async def held(self, branch: str, usual_s: float) -> AsyncIterator[None]:
-        """Wait for the branch's turn, and hold it during the block.
+        """Wait for the lock, and hold it for the branch during the block.
 
         If the block takes far longer than `usual_s`, it goes on, but the next branch may begin.
         """

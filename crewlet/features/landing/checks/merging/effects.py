@@ -1,7 +1,7 @@
 """Does what the merge rules have decided: comments on items, asks people, wakes the agent.
 
-The rules (machine/) only store such *effects* in the branch's landing. After a crash, an effect may
-be carried out again. So each write gets an id that is derived from the landing, and a repeat
+The rules (machine/) only store such side effects in the branch's landing. After a crash, an effect
+may be carried out again. So each write gets an id that is derived from the landing, and a repeat
 changes nothing.
 """
 

@@ -1,8 +1,8 @@
 """Checks a branch on the current base, and pushes its merge if the rules approve it.
 
-A turn does this after the agent's answer. Outside turns, the seat's background task does (the
-*lander*). `Merger.attempt` is the entry. What people have decided is read after the check and just
-before the push, because a check may take long.
+A turn does this after the agent's answer. Outside turns, background/lander.py does.
+`Merger.attempt` is the entry. What people have decided is read after the check and just before the
+push, because a check may take long.
 """
 
 import hashlib
@@ -52,7 +52,7 @@ async def _ignore(*_: object) -> None:
 
 
 class Merger:
-    """Checks and merges one branch, whose stored state is `landing`.
+    """Checks and merges the branch of one landing.
 
     `report` is called with a phrase for the current activity, and `on_ran` after each run of the
     check's command. `confirm` is called before a verdict is stored, and raises if the turn was

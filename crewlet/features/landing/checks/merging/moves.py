@@ -10,8 +10,8 @@ from crewlet.features.landing.checks.lineage.read_cache import ReadCache
 from crewlet.features.landing.checks.machine.inputs import MovedBack
 from crewlet.features.landing.checks.machine.landing import Item, Landing, Move
 from crewlet.features.landing.checks.merging.controller import LandingController
+from crewlet.features.work.tracker.eligibility import ELIGIBILITY, Act, OfSeat
 from crewlet.features.work.tracker.gate import UNFINISHED
-from crewlet.features.work.tracker.standing import STANDING, Act, OfSeat
 from crewlet.sources.native import NODE
 from crewlet.storage.statelog.domain import Rejected
 
@@ -19,7 +19,7 @@ from crewlet.storage.statelog.domain import Rejected
 async def take_moves(
     controller: LandingController, landing: Landing, *, exact: bool = False
 ) -> Landing:
-    """Apply people's and colleagues' moves to the branch's stored state, and return that.
+    """Apply people's and colleagues' moves to the landing, and return that.
 
     Raises as `LandingController` and `moves_of`.
     """
@@ -39,7 +39,7 @@ async def moves_of(reads: ReadCache, landing: Landing) -> list[Move]:
     moves = []
     for item in (one for one in landing.items if landing.is_stopped_by(one.key)):
         with suppress(Rejected):  # the item was purged, which withdraws the landing
-            acts = (await reads.read(STANDING, OfSeat(key=item.key, seat=landing.seat))).acts
+            acts = (await reads.read(ELIGIBILITY, OfSeat(key=item.key, seat=landing.seat))).acts
             found = [act for act in acts if _is_news(act, item, landing) and _is_back(act, landing)]
             moves += [Move(item.key, act.by, act.at, is_persons=not act.turn) for act in found[-1:]]
     return moves

@@ -1,37 +1,28 @@
 """Finds why passed work must wait for its merge: an unread comment, a question or a blocker.
 
-Such a reason is a *hold*. This reads the branch's items from the tracker. It also finds the items
- that no longer ask for it.
-
-`landing` is the branch's stored state, and a *position* is the place of a change in the tracker's
-log.
+It also finds the items that no longer ask for the work, and how far an agent has read an item.
 """
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from datetime import datetime
 from typing import Final
 
-from msgspec import Struct
-
 from crewlet.events.ids import named_id
 from crewlet.features.approvals.grammar import read_answer
-from crewlet.features.landing.checks.lineage.read_cache import ReadCache
 from crewlet.features.landing.checks.lineage.threads import comments_on
 from crewlet.features.landing.checks.machine import sentences
 from crewlet.features.landing.checks.machine.landing import Hold, Item, Landing, new_landing
 from crewlet.features.landing.checks.people import colleagues
 from crewlet.features.landing.checks.people.items import CLOSED, closer_of, is_work_of
+from crewlet.features.landing.checks.people.tracker_reader import TrackerReader
 from crewlet.features.landing.checks.storage.landings import LandingStore
+from crewlet.features.work.tracker.eligibility import ELIGIBILITY, DroppedGoal, Eligibility, OfSeat
 from crewlet.features.work.tracker.lookup import item_of, note_id, read_item
-from crewlet.features.work.tracker.queries import MAX_PAGE, ItemHistory, OneItem, Show, start_of
-from crewlet.features.work.tracker.reads.questions import HISTORY, SHOW
-from crewlet.features.work.tracker.reads.surroundings import SURROUNDINGS, Surroundings
-from crewlet.features.work.tracker.reads.trail import LAST_ACT, TRAIL, Names, Trail
-from crewlet.features.work.tracker.results import CommentView, Detail, Entry
+from crewlet.features.work.tracker.queries import Show, start_of
+from crewlet.features.work.tracker.reads.questions import SHOW
+from crewlet.features.work.tracker.results import CommentView, Detail
 from crewlet.features.work.tracker.reviews import for_the_node
-from crewlet.features.work.tracker.schema import token
-from crewlet.features.work.tracker.standing import STANDING, DroppedGoal, OfSeat, Standing
 from crewlet.framework.feature import Host
 from crewlet.sources.mentions import mentions
 from crewlet.sources.native import NODE, POSITION, TRACKER
@@ -43,37 +34,21 @@ from crewlet.turns.messages.cancelled import has_cancelled
 TASK_FIELDS: Final = ("title", "body")
 
 
-class ItemRecord(Struct, frozen=True):
-    """An item's history, and the item with its comments.
-
-    `changes` are read first, so each comment among them is also in `item`.
-    """
-
-    changes: Sequence[Entry]
-    item: Detail
-
-
-class HoldFinder:
-    """Reads the items of one seat. Methods raise LogRefusal, Rejected and StoreUnavailable.
-
-    With `exact`, a read sees every confirmed write. Without, it is cheaper, but sees only the
-    writes that this node knows of. Each record is read once, so make a new one for each decision.
-    `seat` may be '' for the plain reads of an item, such as `trail` and `thread`.
-    """
+class HoldFinder(TrackerReader):
+    """Reads the items of one seat."""
 
     def __init__(self, host: Host, seat: str, *, exact: bool) -> None:
         self._host = host
         self._seat = seat
         self._exact = exact
-        self.reads = ReadCache(host, exact=exact)
-        self._read = self.reads.read
+        super().__init__(host, exact=exact)
 
     async def lost(self, landing: Landing) -> tuple[str, ...]:
         """Return the keys of the landing's items that no longer ask for the seat's work."""
         lost = []
         for known in landing.items:
             with suppress(Rejected):  # it was purged
-                item = await self.thread(known.key)
+                item = await self.item(known.key)
                 if item.id == known.id and is_work_of(item, self._seat):
                     continue
             lost.append(known.key)
@@ -89,29 +64,12 @@ class HoldFinder:
         if asker := await colleagues.cancelled_asker(self._host, landing.source.conversation):
             return f"It was done for a task of {asker} that was cancelled, so a person decides."
         for key in landing.claims:
-            item = await self._read(STANDING, OfSeat(key=key, seat=self._seat))
+            item = await self._read(ELIGIBILITY, OfSeat(key=key, seat=self._seat))
             if goal := unwanted_goal(item):
                 return sentences.goal_dropped(key, goal.key)
             if item.is_for_outsider:
                 return sentences.filed_for_outsider(key)
         return ""
-
-    async def around(self, key: str) -> Surroundings:
-        """Return facts about the items around this one, such as the assignees of its parts."""
-        return await self._read(SURROUNDINGS, OneItem(key=key))
-
-    async def trail(self, key: str) -> Trail:
-        """Return the item and each goal above it, with people's changes and their blockers."""
-        return await self._read(TRAIL, OneItem(key=key))
-
-    async def last_change(self, item_ids: Iterable[str]) -> int:
-        """Return the position of the last change to any of these items, or 0."""
-        ids = tuple(item_ids)
-        return await self._read(LAST_ACT, Names(names=ids)) if ids else 0
-
-    async def latest_position(self) -> int:
-        """Return the position of the last change to any item of the tracker, or 0."""
-        return await self._read(LAST_ACT, Names())
 
     async def _has_stopped_task(self, landing: Landing) -> bool:
         tasks = [named_id(landing.seat, id) for id in landing.tasks]
@@ -134,28 +92,9 @@ class HoldFinder:
         if item is None or any(part.state not in CLOSED for part in item.children):
             return False
         for part in (one for one in item.children if one.state == "done"):
-            if closer_of(await self.thread(part.key)) not in ("", self._seat):
+            if closer_of(await self.item(part.key)) not in ("", self._seat):
                 return True
         return False
-
-    async def thread(self, key: str) -> Detail:
-        """Return the item with its latest comments."""
-        return await self._read(SHOW, Show(key=key))
-
-    async def record(self, key: str) -> ItemRecord:
-        """Return all changes of the item, and the item with as many comments as one read gives."""
-        changes = await self._changes(key, 0)
-        return ItemRecord(changes, await self._read(SHOW, Show(key=key, comments=MAX_PAGE)))
-
-    async def comment_at(self, key: str, position: int) -> str:
-        """Return the number of the comment at a position, or '' unless that is only a comment."""
-        fields = await self.changes_at(key, position)
-        return fields["comment"].new or "" if fields.keys() - {"followers"} == {"comment"} else ""
-
-    async def changes_at(self, key: str, position: int) -> dict[str, Entry]:
-        """Return what one write has changed, by field."""
-        page = await self._read(HISTORY, ItemHistory(key=key, since=token(position - 1), limit=1))
-        return {one.field: one for one in page.changes if start_of(one.position) == position}
 
     async def first(self, landing: Landing) -> Hold | None:
         """Return the first thing that the work must wait for, or None.
@@ -189,18 +128,13 @@ class HoldFinder:
         unread = await self._unread(words)
         return max([read, *(one for one in words if not unread or one < unread[0])])
 
-    async def position_at(self, key: str, moment: datetime) -> int:
-        """Return the position of the item's last change up to that moment, or 0."""
-        earlier = [one for one in await self._changes(key, 0) if _time(one) <= moment]
-        return start_of(earlier[-1].position) if earlier else 0
-
     async def words(self, key: str, after: int) -> list[int]:
         """Return the positions of the later changes that are meant for the agent."""
         changes = await self._changes(key, after)
         changes = [one for one in changes if one.by not in (self._seat, NODE)]
         if not changes:
             return []
-        item = await self.thread(key)
+        item = await self.item(key)
         for_others = (
             one for one in item.comments if _is_for_another(one, item.comments, self._seat)
         )
@@ -228,13 +162,8 @@ class HoldFinder:
         notes = await self._host.ledger.worked(self._seat, [*map(note_id, words)])
         return [position for position in words if note_id(position) not in notes]
 
-    async def _changes(self, key: str, after: int) -> list[Entry]:
-        page = await self._read(HISTORY, ItemHistory(key=key, since=token(after) if after else ""))
-        rest = await self._changes(key, start_of(page.next or "")) if page.more else []
-        return [*page.changes, *rest]
 
-
-def unwanted_goal(item: Standing) -> DroppedGoal | None:
+def unwanted_goal(item: Eligibility) -> DroppedGoal | None:
     """Return the item's dropped goal, unless a person has said since that the item goes on."""
     goal = item.dropped_goal
     return goal if goal and read_answer(goal.answer).answer != "yes" else None
@@ -277,7 +206,3 @@ def _is_reply(comment: CommentView, asked: str, questions: set[int], seat: str) 
         return comment.by == asked
     is_passed_on = bool({name.lower() for name in mentions(comment.text)} - {seat})
     return comment.answers in questions or (comment.by == asked and not is_passed_on)
-
-
-def _time(entry: Entry | CommentView) -> datetime:
-    return datetime.fromisoformat(entry.at)

@@ -12,7 +12,7 @@ from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.machine.undo import Target
 from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.work.tracker.lookup import read_item
-from crewlet.features.work.tracker.records import NO_REASON, UndoStep
+from crewlet.features.work.tracker.records import UndoStep
 from crewlet.framework.feature import Host
 from crewlet.sources.native import NODE
 from crewlet.storage.statelog.domain import Rejected
@@ -29,7 +29,7 @@ async def note_undo(
     """Note that `by` wants these items' work out. From now on, that is a no."""
     author = Author(name=by, role=OPERATOR)
     for one in targets:
-        await _note(host, author, one.key, "undo", revert, reason or NO_REASON)
+        await _note(host, author, one.key, "undo", revert, reason)
 
 
 async def note_undone(host: Host, repo: str, targets: Sequence[Target], commit: str) -> None:
@@ -58,7 +58,7 @@ async def after_merge(host: Host, landing: Landing) -> None:
 
 
 async def _restore(host: Host, key: str, commit: str, merges: Sequence[str] = ()) -> None:
-    """End the mark `undone` of the item, and of each goal above it. `merges` are back as well.
+    """End the state `undone` of the item, and of each goal above it. `merges` are back as well.
 
     A goal whose own work was undone keeps its mark, because a part's merge does not return that.
     """

@@ -1,8 +1,8 @@
 """Decides whether a chat message objects to the work that began in its chat, or allows it.
 
-The result is a list of *marks*, each with who and when. "Thanks!" gives none, `crewlet approve` a
-yes, and `crewlet automerge` a yes in advance. Any other text is *words*, which make the node ask
-before a merge. No I/O.
+The result is a list of acts, each with who and when. "Thanks!" gives none, `crewlet approve` a yes,
+and `crewlet automerge` a yes in advance. Any other text is a possible objection (`words`), which
+makes the node ask before a merge. No I/O.
 """
 
 from typing import Final
@@ -22,7 +22,7 @@ from crewlet.sources.known_events import is_harmless
 from crewlet.turns.runs.events import ENDS
 
 GUEST: Final = "a guest"
-"""The name in a mark for a writer who has no seat in the company."""
+"""The name in an act for a writer who has no seat in the company."""
 
 
 def person_named(company: Company, name: str) -> str:
@@ -36,7 +36,7 @@ def person_named(company: Company, name: str) -> str:
 
 
 def acts_in(event: Event, seat: str, company: Company) -> list[Act]:
-    """Return the marks for one message in the seat's mailbox.
+    """Return the acts for one message in the seat's mailbox.
 
     A message can give two: "Use tabs" with the last line `crewlet automerge` gives words and
     `automerge`. Messages of agents and bots in a chat give none.
@@ -50,7 +50,7 @@ def acts_in(event: Event, seat: str, company: Company) -> list[Act]:
 
 
 def _of_task(event: Event, seat: str, company: Company) -> list[Act]:
-    """Return the marks for a task that someone has sent to the seat.
+    """Return the acts for a task that someone has sent to the seat.
 
     The text and the `sender` of a task can be anything. So `automerge` is taken only from the
     task's flag, and only if the node has recorded who sent it (`signed`).
@@ -66,7 +66,7 @@ def _of_task(event: Event, seat: str, company: Company) -> list[Act]:
 
 
 def _of_notification(event: Event, seat: str, company: Company) -> list[Act]:
-    """Return the marks for a message from a vendor, such as a post in a chat.
+    """Return the acts for a message from a vendor, such as a post in a chat.
 
     Only an approver can give a yes. From any other person, `crewlet approve` (a "go-ahead") and
     `crewlet automerge` count as words.

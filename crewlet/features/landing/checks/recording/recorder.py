@@ -1,11 +1,11 @@
 """Records where filed items and questions come from, and who writes in those conversations.
 
 Before a merge, the node looks for objections wherever the work came from. Only the node that runs a
-seat sees its turns and messages, so it stores them here: an *origin* when a turn files an item or
-asks a colleague, and a *mark* when a person writes. Both belong to a *place*: an item, a
-conversation, or a task outside any conversation. An item's place has the name `TRACKER:KEY`.
+seat sees its turns and messages, so it stores them here: an `Origin` when a turn files an item or
+asks a colleague, and an `Act` when a person writes. An item counts as the conversation
+`TRACKER:KEY`, and a task outside any conversation as one of its own.
 
-A conversation gets a stored row of marks only when it needs one: a turn there has a checkout, work
+A conversation gets an `ActLog` only when it needs one: a turn there has a checkout, work
 descends from it, a task is delayed in it, a person sets `automerge` there, or a person acts on one
 of its turns. The seat's node remembers which conversations have a row, so a message in any other
 costs no call to the store.
@@ -60,7 +60,7 @@ from crewlet.turns.notes.inbox import fate_id, is_told
 from crewlet.turns.pending import PendingTurn
 
 AGAIN_S: Final = 2.0
-"""How long messages are deferred if their marks cannot be stored."""
+"""How long messages are deferred if their acts cannot be stored."""
 
 
 @dataclass
@@ -84,7 +84,7 @@ class Running:
 class _Seat:
     """What this node remembers of a seat's conversations, while it holds the lease `fence`.
 
-    `unkept` has the marks of the latest messages in conversations without a row. They are stored if
+    `unkept` has the acts of the latest messages in conversations without a row. They are stored if
     the conversation gets one, as when the turn on those messages files an item.
     """
 
@@ -93,9 +93,9 @@ class _Seat:
 
 
 class Recorder:
-    """Stores origins and marks. Methods raise StoreUnavailable.
+    """Stores origins and acts. Methods raise StoreUnavailable.
 
-    `running` has this node's turns, by id. `news` counts this node's writes of marks, so that a
+    `running` has this node's turns, by id. `news` counts this node's writes of acts, so that a
     caller can tell cheaply whether anything has changed.
     """
 
@@ -103,11 +103,11 @@ class Recorder:
         self.running: dict[str, Running] = {}
         self.news = 0
         self.listeners: list[Callable[[str], None]] = []
-        """Each is called with the stored key of a row whose marks this node has changed."""
+        """Each is called with the stored key of a row whose acts this node has changed."""
         self._host = host
         self._seats: dict[str, _Seat] = {}
         self._keys: set[str] = set()
-        """The store keys of the conversations that have a row of marks."""
+        """The store keys of the conversations that have an `ActLog`."""
         self._watch: Watch | None = None
         self._watching = asyncio.Lock()
 
@@ -118,7 +118,7 @@ class Recorder:
     # -- messages -----------------------------------------------------------------------
 
     async def take_messages(self, work: PendingTurn) -> Defer | None:
-        """Store the marks of arriving messages, or defer the messages if the store is down.
+        """Store the acts of arriving messages, or defer the messages if the store is down.
 
         It must run before the hooks that remove a person's answer to a request from the messages.
         It returns None to let the turn go on.
@@ -128,7 +128,7 @@ class Recorder:
         for event in map(event_of, work.messages):
             by_conversation[conversation_identity(event)].append(event)
         try:
-            # A task outside any conversation is a place of its own. Its text orders the work and
+            # A task outside any conversation counts as one itself. Its text orders the work and
             # is no objection, so only its `automerge` is stored.
             for event in by_conversation.pop("", ()):
                 acts = acts_in(event, handle, self._host.company())
@@ -146,7 +146,7 @@ class Recorder:
     async def _keep(
         self, handle: str, conversation: str, events: Sequence[Event], fence: Fence | None
     ) -> None:
-        """Store the marks of these messages if the conversation needs a row, else remember them."""
+        """Store the acts of these messages if the conversation needs a row, else remember them."""
         company = self._host.company()
         acts = [one for event in events for one in acts_in(event, handle, company)]
         acts = [one for one in acts if one.effect != "yes"]  # it answers only one request
@@ -191,7 +191,7 @@ class Recorder:
                 self._keys.add(key)
 
     async def _add_if_row_exists(self, seat: _Seat, key: str, acts: Sequence[Act]) -> None:
-        """Add these marks and those in memory to the conversation's row, but create no row."""
+        """Add these acts and those in memory to the conversation's row, but create no row."""
         acts = [*seat.unkept.get(key, ()), *acts]
 
         def added(row: ActLog | None) -> ActLog | None:
@@ -223,14 +223,14 @@ class Recorder:
                 await self._change(handle, conversation, lambda row: row)
 
     def has_act_log(self, handle: str, conversation: str) -> bool:
-        """Whether the conversation may have a row of marks. It is True if this node cannot tell."""
+        """Whether the conversation may have an `ActLog`. It is True if this node cannot tell."""
         seat = self._seats.get(handle)
         return seat is None or conversation_key(handle, conversation) in self._keys
 
     # -- acts ---------------------------------------------------------------------------
 
     async def record(self, handle: str, conversation: str, *acts: Act) -> None:
-        """Store marks in a place. Unless that is an item, call this only on the seat's node."""
+        """Store acts in a conversation. Unless it is an item's, call this on the seat's node."""
         kind, _, key = conversation.partition(":")
         if kind != TRACKER:
             await self._change(handle, conversation, lambda row: row.adding(*acts))
@@ -252,7 +252,7 @@ class Recorder:
     async def _change(
         self, handle: str, conversation: str, change: Callable[[ActLog], ActLog]
     ) -> None:
-        """Change or create a conversation's row, and add the marks that were only in memory."""
+        """Change or create a conversation's row, and add the acts that were only in memory."""
         key = conversation_key(handle, conversation)
         seat = self._seats.get(handle)
         unkept = seat.unkept.get(key, []) if seat else []
@@ -285,10 +285,10 @@ class Recorder:
                 del self.running[turn.turn_id]
 
     async def _record_restored_notes(self, turn: Turn) -> None:
-        """Store marks for the unread notes of a repeated turn.
+        """Store acts for the unread notes of a repeated turn.
 
         A person's note to a turn survives a crash, but the node may have died before it stored the
-        note's mark.
+        note's act.
         """
         for note in _unread_notes(turn) if turn.attempt > 1 else ():
             by = person_named(self._host.company(), note.by)
@@ -358,7 +358,7 @@ class Recorder:
     async def _open_task(self, running: Running, *channels: str) -> Origin:
         """Return the turn's origin, and note in its conversation that its work is still open.
 
-        That gives the conversation a row, so later messages there are stored as marks. `channels`
+        That gives the conversation a row, so later messages there are stored as acts. `channels`
         are the ids of the turn's new questions to colleagues.
         """
         turn = running.turn
@@ -374,7 +374,7 @@ class Recorder:
         return origin
 
     async def _origin_of(self, running: Running) -> Origin:
-        """Describe the turn. If `since` stays NEVER, each message in its place counts as later."""
+        """Describe the turn. If `since` stays NEVER, each message in its conversation counts."""
         turn = running.turn
         since = NEVER
         if running.landing is not None and running.landing.chat == conversation_in(turn):

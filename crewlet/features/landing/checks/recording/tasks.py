@@ -1,10 +1,9 @@
 """Finds the message in a chat that ordered a turn's work. Each later one may be an objection.
 
-That message is the earliest one whose work is still open. This module calls it the *task*, although
-it need not come from `send` or `request`.
+That message is the earliest one whose work is still open.
 
 Ada writes "Add a flag", and the lead files an item. She then writes "Merge nothing today", and the
-lead files another. The first item is still open, so "Add a flag" is the task of both items, and her
+lead files another. The first item is still open, so "Add a flag" has ordered both items, and her
 second message holds the merge of both.
 """
 
@@ -74,7 +73,7 @@ async def open_among(host: Host, turn: Turn, tasks: Sequence[OpenTask]) -> tuple
 async def _with_open_items(host: Host, turns: Sequence[str]) -> set[str]:
     """Return those of these turn ids whose turn has filed or changed an item that is still open."""
     # Imported here, so that loading this module does not load the tracker.
-    from crewlet.features.work.tracker.reads.trail import OPEN_WRITES, listed_by
+    from crewlet.features.work.tracker.reads.ancestry import OPEN_WRITES, listed_by
 
     return set(await listed_by(host.state_logs, OPEN_WRITES, turns))
 

@@ -1,7 +1,7 @@
 """Writes the lines that the node adds to an agent's answer after a check. No I/O.
 
 The lines give the check's result, what the turn has pushed, and the next step. In the functions,
-`landing` is the branch's stored state, `found` is the check's result, and `pushed` is the finished
+`found` is the check's result, and `pushed` is the finished
 line about the push.
 """
 

@@ -1,4 +1,4 @@
-"""Takes an agent's `done` or `review` on an item only as a *claim* that its work is finished.
+"""Takes an agent's `done` or `review` on an item only as a claim that its work is finished.
 
 The item keeps its state. The node sets the claimed one once the work has passed its check, so that
 no agent can close an item with failing work.

@@ -55,7 +55,7 @@ async def helped_item(host: Host, turn: Turn) -> WorkItem | None:
     if turn.work_item is not None or not _was_asked(turn):
         return None
     task = (await origin_of(host.store, turn)).conversation
-    # The branch's stored state is tried first, because it outlasts the question's record.
+    # The landing is tried first, because it outlasts the question's record.
     for landing in await LandingStore(host.store).help_for(task):
         if landing.helps and landing.source.conversation == task:
             return WorkItem(backend=TRACKER, id=landing.helps)

@@ -1,9 +1,9 @@
 """Checks the work behind one answer of an agent, and returns what goes back to the agent.
 
-It stores what the turn has called finished (its *claims*), and has the branch checked. A failure,
+It stores what the turn has called finished, and has the branch checked. A failure,
 or a reminder to call new work finished, is new input for the same turn.
 
-`landing` is the branch's stored state, and `note` is what this turn remembers across a crash.
+`note` is what this turn remembers across a crash.
 """
 
 from datetime import datetime

@@ -19,7 +19,7 @@ from crewlet.features.landing.checks.git.diff import diff_of
 from crewlet.features.landing.checks.git.trial import workspaces_of
 from crewlet.features.landing.checks.machine import sentences
 from crewlet.features.landing.checks.machine.landing import AgentReview, Landing
-from crewlet.features.landing.checks.people.holds import HoldFinder
+from crewlet.features.landing.checks.people.tracker_reader import TrackerReader
 from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.work.tracker import reviews
 from crewlet.features.work.tracker.lookup import item_of, read_item
@@ -74,7 +74,7 @@ async def told(host: Host, turn: Turn) -> Told:
         or (opinion := landing.open_review) is None
     ):
         return Told()
-    item = await HoldFinder(host, landing.seat, exact=False).thread(opinion.key)
+    item = await TrackerReader(host, exact=False).item(opinion.key)
     if (question := _question(opinion, item.comments)) is None or question.answered_in:
         return Told()
     repository = await workspaces_of(turn).repository(job_of(turn).spec)
@@ -106,11 +106,11 @@ async def verdict_on(host: Host, landing: Landing, asked: AgentReview) -> AgentR
     An overdue review gets the verdict `none`. An exact read of the tracker is costly, so it only
     confirms what a cheap one has found.
     """
-    known = await HoldFinder(host, landing.seat, exact=False).thread(asked.key)
+    known = await TrackerReader(host, exact=False).item(asked.key)
     is_overdue = await _is_overdue(host, landing, asked.reviewer)
     if verdict_in(known.comments, asked) is None and not is_overdue:
         return None
-    item = await HoldFinder(host, landing.seat, exact=True).thread(asked.key)
+    item = await TrackerReader(host, exact=True).item(asked.key)
     given = verdict_in(item.comments, asked)
     return replace(asked, verdict="none") if given is None and is_overdue else given
 
@@ -166,8 +166,8 @@ async def skip_needless(host: Host, work: PendingTurn) -> None:
         if source != TRACKER or POSITION not in facts:
             continue
         host.state_logs.raise_floor(Position.parse(facts[POSITION]))
-        items = HoldFinder(host, seat, exact=False)
-        item = await items.thread(key)
+        items = TrackerReader(host, exact=False)
+        item = await items.item(key)
         number = await items.comment_at(key, start_of(facts[POSITION]))
         if why := _why_needless(item, seat, number, facts.get("reason") == FOLLOWED):
             await skip_message(host, work, message, why)

@@ -37,7 +37,7 @@ from crewlet.features.landing.checks.upgrade import records
 from crewlet.features.landing.checks.upgrade.fields import was_overlooked
 from crewlet.features.landing.checks.upgrade.step import SEARCHED, WORK
 from crewlet.features.work.tracker.lookup import read_item
-from crewlet.features.work.tracker.reads.trail import OPEN_ITEMS, listed_by
+from crewlet.features.work.tracker.reads.ancestry import OPEN_ITEMS, listed_by
 from crewlet.features.work.tracker.results import Detail
 from crewlet.framework.feature import Host
 from crewlet.sources.native import TRACKER

@@ -13,7 +13,7 @@ from crewlet.features.landing.checks.machine import sentences
 from crewlet.features.landing.checks.machine.evidence import Work
 from crewlet.features.landing.checks.machine.landing import Item, Landing, LastTurn, State
 from crewlet.features.landing.checks.machine.verdict import Finding
-from crewlet.features.landing.checks.people.holds import HoldFinder
+from crewlet.features.landing.checks.people.tracker_reader import TrackerReader
 from crewlet.features.landing.checks.upgrade.fields import with_made_for
 from crewlet.features.landing.checks.upgrade.step import WORK
 from crewlet.features.work.tracker.lookup import read_item
@@ -56,7 +56,7 @@ async def from_work(host: Host, item: Detail, work: Work, repo: str) -> Landing:
         state=_STATES.get(work.verdict, "pushed"),
         is_aside=work.seat not in assignees_of(item),
         starts=(work.start,) if work.start else (),
-        items=await _items(host, work.seat, (item.key,), "", host.clock.now()),
+        items=await _items(host, (item.key,), "", host.clock.now()),
         mender="person",
     )
     return with_made_for(replace(landing, source=_source_of_item(item.key, landing.id)))
@@ -86,7 +86,7 @@ async def from_request(
         claim=asked.commit,
         base=asked.base,
         starts=(asked.start,),
-        items=await _items(host, run.handle, asked.items, "review", read_at),
+        items=await _items(host, asked.items, "review", read_at),
         source=await _source_of_run(host, run),
         needs_person=sentences.ASKED_BEFORE,
         request=run.run_id,
@@ -121,14 +121,12 @@ def assignees_of(item: Detail) -> set[str | None]:
     return {item.assignee, *(one.old for one in item.history if one.field == "assignee")}
 
 
-async def _items(
-    host: Host, seat: str, keys: Sequence[str], claim: str, at: datetime
-) -> tuple[Item, ...]:
+async def _items(host: Host, keys: Sequence[str], claim: str, at: datetime) -> tuple[Item, ...]:
     """Return the items, each with `claim`, and as read up to the time `at`.
 
     A purged item gets no id, which makes its landing be withdrawn.
     """
-    tracker = HoldFinder(host, seat, exact=True)
+    tracker = TrackerReader(host, exact=True)
     items = []
     for key in keys:
         item = await read_item(host.state_logs, key)

@@ -15,7 +15,7 @@ from crewlet.features.landing.forge import issues
 from crewlet.features.landing.forge.intake.filing import author_of
 from crewlet.features.landing.forge.intake.round import Round
 from crewlet.features.landing.forge.links import ForgeLink, WrittenYes
-from crewlet.features.landing.forge.posts import Wording, wordings_of
+from crewlet.features.landing.forge.posts import PostDigest, digests_of
 from crewlet.features.landing.polling.deliveries import Delivery, seconds
 from crewlet.features.landing.polling.other_posts import ENTRY
 from crewlet.features.landing.polling.poller import Thread
@@ -40,7 +40,7 @@ class Edits:
         link = await self._round.links.of_item(self._item.id)
         listed = self._thread.issue
         if listed and self._thread.number == link.issue:
-            if not link.is_strangers and link.wording != issues.wording_of(listed):
+            if not link.is_strangers and link.wording != issues.digest_of_issue(listed):
                 await self._take_issue(link)
         elif self._thread.number == link.pull and listed.get("state") == "open":
             await self._take_description(link.description)
@@ -55,20 +55,22 @@ class Edits:
         await round.host.disabled.confirm()
         if await round.people.standing(author_of(issue)) != "writer":
             return
-        wording = issues.wording_of(issue)
+        wording = issues.digest_of_issue(issue)
         if link.wording not in ("", wording):  # with '', no earlier text is known to compare
             edit = self._edit(wording, author_of(issue), seconds(issue, "updated_at"))
             await self._tell(edit, issues.edit_of(issue), is_writers=True)
         await round.links.change(self._item.id, lambda link: replace(link, wording=wording))
 
-    async def _take_description(self, known: Wording) -> None:
+    async def _take_description(self, known: PostDigest) -> None:
         """Copy the pull request's new description, unless only apps have edited it."""
         round, number = self._round, self._thread.number
         if known.digest == issues.digest_of_body(fields.text(self._thread.issue, "body")):
             return
         if not (pull := await round.forge.issue(number)):  # the list may be older than the link
             return
-        new = Wording(issues.digest_of_body(fields.text(pull, "body")), seconds(pull, "updated_at"))
+        new = PostDigest(
+            issues.digest_of_body(fields.text(pull, "body")), seconds(pull, "updated_at")
+        )
         if known.digest not in ("", new.digest):
             since = max(known.changed_at, seconds(pull, "created_at"))
             edits = await round.forge.description_edits(number, since)
@@ -126,5 +128,5 @@ class Edits:
 
 
 def _lost(yeses: list[WrittenYes], history: list[Delivery]) -> list[WrittenYes]:
-    standing = {(id, one.digest) for id, one in wordings_of(history).items()} if yeses else set()
+    standing = {(id, one.digest) for id, one in digests_of(history).items()} if yeses else set()
     return [one for one in yeses if (one.post, one.digest) not in standing]

@@ -1,8 +1,7 @@
 """Files, reassigns, drops and reopens the item of an issue, as people ask on the forge.
 
-A person gives an issue to an agent by a label, by assigning it, or by reopening it: a *hand-over*.
-That counts only from a *writer*, a person who may push or has a role. A *thread* is an issue or a
-pull request, and an item's *link* is the stored record of its threads (links.py).
+A person hands an issue over to an agent by a label, by assigning it, or by reopening it. That
+counts only if they may push, or have a role. The item's `ForgeLink` then records its issue.
 """
 
 from collections.abc import Collection, Sequence
@@ -20,7 +19,7 @@ from crewlet.features.landing.forge.copying import number_of, sender_of
 from crewlet.features.landing.forge.intake import hand_over
 from crewlet.features.landing.forge.intake.round import Round
 from crewlet.features.landing.forge.links import Quoted, repository_key
-from crewlet.features.landing.forge.posts import post_of, wordings_of
+from crewlet.features.landing.forge.posts import digests_of, post_of
 from crewlet.features.landing.forge.vendors.client import if_allowed, unless_refused
 from crewlet.features.landing.polling.deliveries import AT_ONCE_S, Delivery
 from crewlet.features.landing.polling.poller import NotYet
@@ -167,7 +166,7 @@ class Filing:
         by = max(map(self._people.author, logins), key=lambda person: person.guest)
         by = replace(by, outsider=is_strangers)  # items that are filed for it inherit this
         # Each try quotes these posts anew, so a crash after this write loses none.
-        await self._links.add_wordings(self._address, number_of(event), wordings_of(earlier))
+        await self._links.add_digests(self._address, number_of(event), digests_of(earlier))
         if item := await self._board.file(new, by, self._round.op_id(event)):
             for one in quoted:  # the quotes are a part of the task, but a no counts however early
                 if read_comment(fields.text(post_of(one), "body")).meaning == "no":
@@ -206,7 +205,7 @@ class Filing:
         """Store that the item belongs to the event's issue, in both directions."""
         number = number_of(event)
         facts = {"repository": repository_key(self._address), "issue": number, "replies_to": number}
-        facts |= {"handed_by": sender_of(event), "wording": issues.wording_of(issue)}
+        facts |= {"handed_by": sender_of(event), "wording": issues.digest_of_issue(issue)}
         await self._links.change(
             item.id, lambda link: replace(link, **facts, is_strangers=is_strangers)
         )
@@ -260,7 +259,7 @@ class Filing:
         record = Quoted(
             after=item.history[-1].position if item.history else "",
             threads={
-                number: wordings_of(one for one in quoted if number_of(one) == number)
+                number: digests_of(one for one in quoted if number_of(one) == number)
                 for number in set(map(number_of, quoted))
             },
         )
@@ -296,8 +295,8 @@ class Filing:
         """
         if post.at > since + 2 * AT_ONCE_S:
             return False
-        known = await self._links.wordings(self._address, number_of(post)) or {}
-        return wordings_of([post]).items() <= known.items()
+        known = await self._links.digests(self._address, number_of(post)) or {}
+        return digests_of([post]).items() <= known.items()
 
     async def _change(self, event: Delivery, item: Detail, **changes: Any) -> None:
         """Update the item in the name of the person who caused the event."""

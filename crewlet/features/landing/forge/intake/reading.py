@@ -2,7 +2,7 @@
 
 Nothing is applied twice. The poll's cursor records the events that are done, and posts.py the
 comments and reviews. Each write also has an id from its event, so a repeat after a crash changes
-nothing. A *thread* is one issue or pull request.
+nothing.
 filing.py takes the events, copying.py the posts and edits.py what no list has. ages.py decides
 what is too old.
 """
@@ -27,7 +27,7 @@ from crewlet.features.landing.forge.intake.filing import ENDINGS, HAND_OVERS, Fi
 from crewlet.features.landing.forge.intake.round import Round
 from crewlet.features.landing.forge.links import ForgeLink
 from crewlet.features.landing.forge.people import ONLY_HOLDING
-from crewlet.features.landing.forge.posts import PostDigests, Wording
+from crewlet.features.landing.forge.posts import PostDigest, PostDigests
 from crewlet.features.landing.forge.vendors.client import Forge
 from crewlet.features.landing.polling.cursors import Cursor
 from crewlet.features.landing.polling.deliveries import AT_ONCE_S, EDITED_AT, Delivery
@@ -94,11 +94,11 @@ class Intake:
         round = self._round
         if (item := await round.item_of(thread.number)) is None or _is_open(item):
             return
-        known = await self._links.wordings(self._address, thread.number) or {}
+        known = await self._links.digests(self._address, thread.number) or {}
         for one in posts.unread(await round.posts_in(thread.history), known, round.ages.on_forge):
             if await round.people.standing(sender_of(one.post)) in ("writer", *ONLY_HOLDING):
                 await (await round.copying(one.post, item)).note()
-                await self._links.add_wordings(self._address, thread.number, one.wordings)
+                await self._links.add_digests(self._address, thread.number, one.digests)
 
     async def _is_pull(self, number: int) -> bool:
         """Whether the number is an open item's pull request.
@@ -188,7 +188,7 @@ class Intake:
         written = await self._round.posts_in(history)
         item = await self._round.item_of(thread.number) if written else None
         refusal = ""
-        if len(posts.wordings_of(written)) > posts.MAX_POSTS:
+        if len(posts.digests_of(written)) > posts.MAX_POSTS:
             refusal = f"it has over {posts.MAX_POSTS:,} posts" if _is_open(item) else ""
         elif item is not None and _is_open(item):
             refusal = await self._copy_unread(thread, written, item)
@@ -202,7 +202,7 @@ class Intake:
     async def _copy_unread(self, thread: Thread, written: Sequence[Delivery], item: Detail) -> str:
         """Copy each post that is new or edited to the item. Return why one was refused, or ''.
 
-        The thread's *wordings* are digests that record which text of each post was copied. `taken`
+        The stored digests record which text of each post was copied. `taken`
         has the new ones that are not saved yet.
         """
         link = await self._links.of_item(item.id)
@@ -211,7 +211,7 @@ class Intake:
         if quoted and has_quoted(await self._round.board.changes_after(item, quoted.after)):
             await self._links.settle_quoted(self._address, item.id, quoted)
         taken: PostDigests = {}
-        if (known := await self._links.wordings(self._address, thread.number)) is None:
+        if (known := await self._links.digests(self._address, thread.number)) is None:
             known = _known_by_time(thread, written, link, self._round.ages.filed(item))
             taken |= known
         refusal = ""
@@ -223,16 +223,16 @@ class Intake:
                     break
                 try:
                     await self._copy(thread, one.post, current)
-                    taken |= one.wordings
+                    taken |= one.digests
                 except (Rejected, ValueError) as error:  # it would hold up all later events
                     refusal = f"the tracker refuses a post of `{sender_of(one.post)}`: {error}"
-                # Each save rewrites all wordings, so a long thread saves less often.
+                # Each save rewrites all digests, so a long thread saves less often.
                 if taken and len(taken) * ENTRIES_PER_SAVE >= len(written):
-                    await self._links.add_wordings(self._address, thread.number, taken)
+                    await self._links.add_digests(self._address, thread.number, taken)
                     taken = {}
         finally:
             if taken:
-                await self._links.add_wordings(self._address, thread.number, taken)
+                await self._links.add_digests(self._address, thread.number, taken)
         return refusal
 
     async def _copy(self, thread: Thread, post: Delivery, item: Detail) -> None:
@@ -253,7 +253,7 @@ class Intake:
     async def _take_acts(self, thread: Thread, item: Detail) -> None:
         """Copy new acts without a text, such as labels, to the item.
 
-        They are remembered among the thread's wordings, like posts, so that each is copied once.
+        They are remembered among the thread's digests, like posts, so that each is copied once.
         """
         round = self._round
         landings = await LandingStore(round.host.store).of_item(item.id)
@@ -265,7 +265,7 @@ class Intake:
         }
         vendor, filed_at = self._address.vendor, round.ages.filed(item)
         found = acts.words_among(vendor, thread.history, filed_at, self._seat_for, titles)
-        known = (await self._links.wordings(self._address, thread.number) if found else None) or {}
+        known = (await self._links.digests(self._address, thread.number) if found else None) or {}
         for one in (one for one in found if one.id not in known):
             await round.host.disabled.confirm()
             standing = await round.people.standing(sender_of(one))
@@ -278,8 +278,8 @@ class Intake:
                     await copying.of_act(
                         text, round.op_id(one), is_writers=is_writers, hidden=whole
                     )
-            taken = {one.id: Wording("", one.at)}
-            await self._links.add_wordings(self._address, thread.number, taken)
+            taken = {one.id: PostDigest("", one.at)}
+            await self._links.add_digests(self._address, thread.number, taken)
 
     def _seat_for(self, change: Payload) -> str:
         round = self._round
@@ -289,14 +289,14 @@ class Intake:
 def _known_by_time(
     thread: Thread, written: Sequence[Delivery], link: ForgeLink, filed_at: float
 ) -> PostDigests:
-    """Work out which posts an item already has, for a thread without stored wordings.
+    """Work out which posts an item already has, for a thread without stored digests.
 
     A link from before 0.6.0 has none. No migration can add them, as only the forge has the ids.
     """
     copied = {one.at.timestamp() for one in link.copies}
     until = filed_at + AT_ONCE_S if thread.number == link.issue else 0
     old = (one for one in written if not thread.is_news(one))
-    return posts.wordings_of(one for one in old if one.at in copied or one.at <= until)
+    return posts.digests_of(one for one in old if one.at in copied or one.at <= until)
 
 
 def _is_open(item: Detail | None) -> bool:

@@ -19,7 +19,7 @@ from crewlet.features.landing.forge.intake.lineage import read_again
 from crewlet.features.landing.forge.pulls import presenting, queueing, reading, reviewers
 from crewlet.features.landing.forge.pulls.comparison import compare
 from crewlet.features.landing.forge.pulls.ending import ending_of
-from crewlet.features.landing.forge.pulls.opening import close_twins
+from crewlet.features.landing.forge.pulls.opening import close_duplicates
 from crewlet.features.landing.forge.pulls.visit import Visit
 from crewlet.features.work.tracker.items import OPEN_STATES
 from crewlet.features.work.tracker.writes.commands import UPDATE, UpdateItem
@@ -41,7 +41,7 @@ class Following:
 
     async def run(self) -> None:
         """Read the pull request and do the due step, until nothing is due or nothing changes."""
-        await close_twins(self._visit)
+        await close_duplicates(self._visit)
         for _ in range(STEPS):
             due = await self._read()
             before = self._visit.landing

@@ -1,11 +1,8 @@
 """Gives a landing exactly one open pull request.
 
-A landing is the stored state of an agent's branch on its way to a merge, and a forge is GitHub or
-Gitea.
-
 A request to open one may succeed although the node gets no reply. So each try is stored before it
-is sent. The next try first waits, and searches for the earlier one's result. If a second pull
-request (a *twin*) still appears, it is closed.
+is sent. The next try first waits, and searches for the earlier one's result. If a duplicate still
+appears, it is closed.
 """
 
 from functools import partial
@@ -24,7 +21,7 @@ from crewlet.features.landing.forge.intake.reading import Intake
 from crewlet.features.landing.forge.issues import digest_of_body
 from crewlet.features.landing.forge.links import ForgeLink, repository_key
 from crewlet.features.landing.forge.markup import printable
-from crewlet.features.landing.forge.posts import Wording
+from crewlet.features.landing.forge.posts import PostDigest
 from crewlet.features.landing.forge.pulls.visit import Visit
 from crewlet.features.landing.forge.vendors import times
 from crewlet.features.landing.forge.vendors.client import unless_refused
@@ -59,15 +56,15 @@ async def open_once(visit: Visit) -> None:
         await visit.apply(pull_inputs.Left())
 
 
-async def close_twins(visit: Visit) -> None:
+async def close_duplicates(visit: Visit) -> None:
     """Close any second pull request that one of the node's earlier tries has opened."""
     if visit.pull.tries < 2:
         return
     for one in await _of_branch(visit):
-        is_twin = (
+        is_duplicate = (
             one.number != visit.pull.number and description.marker_of(visit.landing) in one.body
         )
-        if is_twin and one.state == "open":
+        if is_duplicate and one.state == "open":
             await visit.forge.edit_pull(one.number, state="closed")
 
 
@@ -125,7 +122,7 @@ async def _open(visit: Visit) -> PullRequest:
 async def _note_description(visit: Visit, body: str) -> None:
     """Store which description the node has written, so that a later edit is noticed."""
     now = visit.host.clock.now() + visit.forge.api.skew
-    written = Wording(digest_of_body(body), now.timestamp())
+    written = PostDigest(digest_of_body(body), now.timestamp())
     for item in visit.landing.items:
         await visit.forges.links.change(item.id, lambda link: replace(link, description=written))
 

@@ -1,8 +1,8 @@
 """Makes the pull requests for one base branch merge one at a time.
 
-There are two queues. The fleet keeps one for each base, and a pull request's *place* is its
-position in that. A forge may also have a merge queue of its own, which a pull request enters when
-it is merged there. This module reads the first, and takes a pull request out of the second.
+There are two queues. The fleet keeps one for each base. A forge may also have a merge queue of its
+own, which a pull request enters when it is merged there. This module reads the first, and takes a
+pull request out of the second.
 
 A `Visit` is one look of the node at a pull request, and `PullSnapshot` is what that look has found.
 """
@@ -29,7 +29,7 @@ FAILURE_CHARS: Final = 300
 async def with_queue_position(visit: Visit, seen: PullSnapshot) -> PullSnapshot:
     """Return a copy of `seen` that says whether another pull request is ahead in our queue.
 
-    The other branches are read only if this one has a place or is otherwise ready to merge.
+    The other branches are read only if this one is queued or is otherwise ready to merge.
     """
     is_in_queue = _is_in_queue(visit.landing) or _is_in_queue(
         queue.after_reading(visit.landing, seen)
@@ -43,7 +43,7 @@ async def with_queue_position(visit: Visit, seen: PullSnapshot) -> PullSnapshot:
 async def is_overtaken(visit: Visit) -> bool:
     """Whether another pull request turns out to go first.
 
-    Two may both have found the queue empty. Once both places are stored, the earlier one wins.
+    Two may both have found the queue empty. Once both entries are stored, the earlier one wins.
     """
     return _is_in_queue(visit.landing) and await _is_another_ahead(visit)
 

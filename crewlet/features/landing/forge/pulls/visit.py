@@ -13,7 +13,7 @@ from crewlet.features.landing.forge.vendors.client import Forge
 
 
 class Visit:
-    """One look at a pull request. `landing` is its branch's stored state, as of the last `apply`.
+    """One look at a pull request. `landing` is as of the last `apply`.
 
     Code that uses it may raise PostFailed, and the errors of `LandingController` and `Trials`.
     """

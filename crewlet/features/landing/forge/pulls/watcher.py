@@ -1,4 +1,4 @@
-"""The follower is the background task that takes each pull request of a seat to its merge.
+"""The background task that watches each pull request of a seat, and takes it to its merge.
 
 It visits them in turn: opening.py opens one, and following.py reads it and acts. It calls no model.
 """
@@ -35,7 +35,7 @@ log = structlog.get_logger(__name__)
 class _Situation(NamedTuple):
     """What is watched between two visits. If any of it changes, the next visit comes at once.
 
-    `landing` is the branch's stored state, or None once its pull request has ended. `news` is a
+    `landing` is None once its pull request has ended. `news` is a
     counter that a webhook or a merge raises.
     """
 
@@ -45,7 +45,7 @@ class _Situation(NamedTuple):
 
 
 class PullWatcher:
-    """The follower of one seat. It runs while this node has the seat."""
+    """Watches one seat's pull requests. It runs while this node has the seat."""
 
     def __init__(self, forges: Forges, controller: LandingController, lease: SeatLease) -> None:
         self._forges = forges

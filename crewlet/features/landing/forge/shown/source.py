@@ -114,7 +114,7 @@ class _Source:
                 language = _LANGUAGE.findall(token.info)[0]
                 self._put(start, start + 1, BLOCK + escape(opening + language))
             case "code_block" if parent.type == "table_close" and self._lines[start - 1].strip():
-                raise _DoubtError  # Gitea takes it for a landing
+                raise _DoubtError  # Gitea takes it for a row
             case "definition" if parent.type == "footnote_open":
                 raise _DoubtError
             case "definition":
@@ -133,7 +133,7 @@ class _Source:
         self._html[start:end] = [f"{html}\n", *[""] * (end - start - 1)]
 
     def _cells(self, index: int) -> Iterator[str]:
-        """Yield the cells of the table landing that opens at the token `index`.
+        """Yield the cells of the table row that opens at the token `index`.
 
         The parser has dropped the cells beyond the header's width, as a forge does.
         """

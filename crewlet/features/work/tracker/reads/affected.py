@@ -1,4 +1,4 @@
-"""Finds the items whose trail (trail.py) may have changed since a position in the tracker's log."""
+"""Finds the items whose `Ancestry` may have changed since a position in the tracker's log."""
 
 from typing import Final
 
@@ -7,7 +7,7 @@ from msgspec import Struct
 from crewlet.features.work.tracker.arguments import Arguments
 from crewlet.features.work.tracker.items import by_id, find
 from crewlet.features.work.tracker.links import dependents_of
-from crewlet.features.work.tracker.reads.trail import KEY
+from crewlet.features.work.tracker.reads.ancestry import KEY
 from crewlet.features.work.tracker.schema import NAME
 from crewlet.storage.statelog.domain import Question, Tables
 
@@ -40,7 +40,7 @@ class Affected(Struct, frozen=True):
 
 
 def _affected(tables: Tables, args: Since) -> Affected:
-    """A trail has an item, its goals, its parts, its blockers, and the texts that name those."""
+    """A ancestry has an item, its goals, its parts, its blockers, and the texts that name those."""
     [(last,)] = tables.all("SELECT coalesce(max(position), 0) FROM history", ())
     if last == args.position:
         return Affected(last)

@@ -7,12 +7,12 @@ from typing import Final
 
 from msgspec import Struct
 
+from crewlet.features.work.tracker.eligibility import ELIGIBILITY, Eligibility, OfSeat
 from crewlet.features.work.tracker.queries import ItemHistory, OneItem, Show
+from crewlet.features.work.tracker.reads.ancestry import ANCESTRY, Ancestry
 from crewlet.features.work.tracker.reads.questions import HISTORY, SHOW
-from crewlet.features.work.tracker.reads.trail import TRAIL, Trail
 from crewlet.features.work.tracker.results import Detail, History
 from crewlet.features.work.tracker.schema import NAME
-from crewlet.features.work.tracker.standing import STANDING, OfSeat, Standing
 from crewlet.storage.statelog.domain import Question, Tables
 
 
@@ -24,20 +24,20 @@ class OfWork(OfSeat, kw_only=True):
 
 class Dossier(Struct, frozen=True):
     item: Detail
-    standing: Standing
+    eligibility: Eligibility
     history: History
-    trail: Trail
+    ancestry: Ancestry
 
 
 def _dossier(tables: Tables, args: OfWork) -> Dossier:
     return Dossier(
         SHOW.run(tables, Show(key=args.key)),
-        STANDING.run(tables, args),
+        ELIGIBILITY.run(tables, args),
         HISTORY.run(tables, ItemHistory(key=args.key, since=args.since)),
-        TRAIL.run(tables, OneItem(key=args.key)),
+        ANCESTRY.run(tables, OneItem(key=args.key)),
     )
 
 
 DOSSIER: Final = Question[OfWork, Dossier](
-    NAME, "dossier", OfWork, Dossier, TRAIL.scope, _dossier, point=True
+    NAME, "dossier", OfWork, Dossier, ANCESTRY.scope, _dossier, point=True
 )

@@ -14,12 +14,12 @@ from msgspec.structs import replace
 
 from crewlet.features.work.tracker.arguments import Arguments
 from crewlet.features.work.tracker.budgets import has_guessed_cost, parts_cost
+from crewlet.features.work.tracker.eligibility import Act, last_acts, since_questions
 from crewlet.features.work.tracker.items import PARTS, Item, find, former_keys_of
 from crewlet.features.work.tracker.reads.listing import summary_of
 from crewlet.features.work.tracker.reads.undoing import undone_of
 from crewlet.features.work.tracker.results import Summary, Undone
 from crewlet.features.work.tracker.schema import NAME
-from crewlet.features.work.tracker.standing import Act, last_acts, since_questions
 from crewlet.sources.native import NODE
 from crewlet.storage.statelog.broker_time import moment
 from crewlet.storage.statelog.domain import Question, Row, Tables

@@ -14,6 +14,7 @@ import msgspec
 
 from crewlet.features.work.tracker.arguments import Arguments
 from crewlet.features.work.tracker.budgets import LIMITS, covering, has_guessed_cost, parts_cost
+from crewlet.features.work.tracker.eligibility import ELIGIBILITY
 from crewlet.features.work.tracker.items import (
     OPEN_STATES,
     PARTS,
@@ -54,7 +55,6 @@ from crewlet.features.work.tracker.results import (
     TurnView,
 )
 from crewlet.features.work.tracker.schema import GUESSED, NAME, time_text, token
-from crewlet.features.work.tracker.standing import STANDING
 from crewlet.storage.statelog.domain import Question, Row, Tables, Value
 
 MAX_CHILDREN: Final = 100
@@ -307,7 +307,7 @@ QUESTIONS: Final[tuple[Question[Any, Any], ...]] = (
     SEARCH,
     COST,
     LIMITS,
-    STANDING,
+    ELIGIBILITY,
     PRIORITY_OF,
     SHOW,
     HISTORY,

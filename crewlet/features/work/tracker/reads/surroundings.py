@@ -13,11 +13,11 @@ from typing import Final
 
 from msgspec import Struct
 
+from crewlet.features.work.tracker.eligibility import Act
 from crewlet.features.work.tracker.items import Item, by_id, by_key, find, paths_of_key
 from crewlet.features.work.tracker.links import blockers_of
 from crewlet.features.work.tracker.queries import OneItem
 from crewlet.features.work.tracker.schema import NAME
-from crewlet.features.work.tracker.standing import Act
 from crewlet.sources.native import NODE
 from crewlet.storage.statelog.broker_time import moment
 from crewlet.storage.statelog.domain import Question, Tables

@@ -9,7 +9,7 @@ from msgspec import Struct
 from crewlet.features.work.tracker.items import PARTS, Item, by_id, by_key
 from crewlet.features.work.tracker.links import dependents_of
 from crewlet.features.work.tracker.queries import OneItem
-from crewlet.features.work.tracker.records import NO_REASON, RESTORED, UNDO, UNDONE
+from crewlet.features.work.tracker.records import RESTORED, UNDO, UNDONE
 from crewlet.features.work.tracker.results import Undone
 from crewlet.features.work.tracker.schema import NAME, time_text
 from crewlet.storage.statelog.domain import Question, Row, Tables
@@ -58,7 +58,7 @@ def undone_of(tables: Tables, item_id: str) -> Undone | None:
     asked = ("", "")
     for step, by, at_us, old, new in tables.all(_STEPS, (item_id,)):
         if step == UNDO:
-            asked = (by, "" if new == NO_REASON else new)
+            asked = (by, new)
         elif step == UNDONE:
             merges = (*(found.merges if found else ()), *old.split())
             found = Undone(asked[0], time_text(at_us), asked[1], new, merges)

@@ -23,6 +23,7 @@ from crewlet.features.work.tracker.arguments import (
     TurnCost,
     UpdateByPerson,
 )
+from crewlet.features.work.tracker.eligibility import FILED_FOR, STOPPED, check_not_overruled
 from crewlet.features.work.tracker.items import (
     BLOCKERS,
     OPEN_STATES,
@@ -53,7 +54,6 @@ from crewlet.features.work.tracker.records import (
     TurnRecord,
 )
 from crewlet.features.work.tracker.schema import NAME
-from crewlet.features.work.tracker.standing import FILED_FOR, STOPPED, check_not_overruled
 from crewlet.features.work.tracker.writes import plans as planning
 from crewlet.features.work.tracker.writes.apply import result_of
 from crewlet.features.work.tracker.writes.comments import only_question, with_choice

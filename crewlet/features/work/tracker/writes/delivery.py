@@ -12,10 +12,10 @@ from msgspec.structs import replace
 
 from crewlet.common.wording import KEEP_AUTOMERGE, argument
 from crewlet.company import Company
+from crewlet.features.work.tracker.eligibility import STOPPED
 from crewlet.features.work.tracker.items import OPEN_STATES, Item, by_id
 from crewlet.features.work.tracker.plans import PLAN
 from crewlet.features.work.tracker.schema import NAME, packed
-from crewlet.features.work.tracker.standing import STOPPED
 from crewlet.features.work.tracker.writes.plan_wakes import within_plans
 from crewlet.features.work.tracker.writes.wakes import answer_call, metadata_of, subject_of
 from crewlet.features.work.wakes.delivery import taker_of

@@ -12,9 +12,9 @@ from typing import Final
 from msgspec.structs import replace
 
 from crewlet.features.work.tracker.arguments import CreateByPerson
+from crewlet.features.work.tracker.eligibility import ELIGIBILITY, OfSeat
 from crewlet.features.work.tracker.items import OPEN_STATES
 from crewlet.features.work.tracker.lookup import read_item
-from crewlet.features.work.tracker.standing import STANDING, OfSeat
 from crewlet.framework.domains.parts import Access
 from crewlet.sources.native import TRACKER
 from crewlet.storage.statelog.domain import Rejected
@@ -38,7 +38,7 @@ async def _is_on_marked_item(access: Access, turn: Turn) -> bool:
     if turn.work_item is None or turn.work_item.backend != TRACKER:
         return False
     try:
-        item = await access.read(STANDING, OfSeat(key=turn.work_item.id, seat=turn.seat.handle))
+        item = await access.read(ELIGIBILITY, OfSeat(key=turn.work_item.id, seat=turn.seat.handle))
     except Rejected:  # it was purged
         return False
     return item.value.is_for_outsider

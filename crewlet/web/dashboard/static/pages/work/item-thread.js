@@ -80,7 +80,7 @@ function whatChanged({ field, old, new: now }) {
   const value = (text) => bold(SHOWN_AS.get(field)?.(text) ?? text);
   if (field === "created") return "filed it";
   if (field === "hold") return [`put its merge on hold until a person says yes: ${now}`];
-  if (field === "undo") return [`wants its merged work undone: ${now}`];
+  if (field === "undo") return [`wants its merged work undone: ${now || "(no reason given)"}`];
   if (field === "undone") return ["noted its work as undone in ", bold(now.slice(0, 7))];
   if (field === "restored") return ["noted merged work again, since ", bold(now.slice(0, 7))];
   if (field === "plan") return [`${now} the plan`];

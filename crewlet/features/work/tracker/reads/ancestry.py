@@ -1,9 +1,9 @@
-"""Reads an item's *trail*: what people did to it and to the goals above it, and its blockers.
+"""Reads what people did to an item and to the items above it, and what blocks each of them.
 
 The node reads this before a merge, to find a person's objection, or a blocker that an agent has
 closed or removed. The queries here only collect those facts; `landing.checks.lineage` judges them.
 
-Each change of an item is an `Act`, with its *position* in the tracker's log. An act with a `turn`
+Each change of an item is an `Act`, with its position in the tracker's log. An act with a `turn`
 was made in an agent's turn. People's acts have none.
 """
 
@@ -20,6 +20,7 @@ from msgspec import Struct
 
 from crewlet.features.work.tracker import plans
 from crewlet.features.work.tracker.arguments import Arguments
+from crewlet.features.work.tracker.eligibility import FILED_FOR, Act
 from crewlet.features.work.tracker.items import (
     Item,
     by_id,
@@ -32,7 +33,6 @@ from crewlet.features.work.tracker.items import (
 from crewlet.features.work.tracker.queries import OneItem
 from crewlet.features.work.tracker.reads.surroundings import GOAL_YES
 from crewlet.features.work.tracker.schema import NAME, STREAM
-from crewlet.features.work.tracker.standing import FILED_FOR, Act
 from crewlet.sources.native import NODE
 from crewlet.storage.statelog.answers import Freshness
 from crewlet.storage.statelog.broker_time import moment
@@ -128,8 +128,8 @@ class Membership(Struct, frozen=True):
     until: datetime | None
 
 
-class Traced(Struct, frozen=True, kw_only=True):
-    """What the trail has of one item.
+class TracedItem(Struct, frozen=True, kw_only=True):
+    """What the ancestry has of one item.
 
     - `filing` is the act that created it.
     - `filed_on`: if a turn created it, the key of the item that this turn was working on, which is
@@ -167,13 +167,13 @@ class Traced(Struct, frozen=True, kw_only=True):
     waits_for_plan: bool
 
 
-class Trail(Struct, frozen=True):
+class Ancestry(Struct, frozen=True):
     """The items that were asked for, followed by all goals above them.
 
     `mentions` has the texts that may name these items or their parts, by the id of the named one.
     """
 
-    items: tuple[Traced, ...]
+    items: tuple[TracedItem, ...]
     mentions: dict[str, list[Mention]]
 
 
@@ -183,17 +183,17 @@ class Names(Arguments, kw_only=True):
     names: tuple[str, ...] = ()
 
 
-def _trail(tables: Tables, args: OneItem) -> Trail:
-    return _trail_of(tables, [by_key(tables, args.key)])
+def _ancestry(tables: Tables, args: OneItem) -> Ancestry:
+    return _ancestry_of(tables, [by_key(tables, args.key)])
 
 
-def _trails(tables: Tables, args: Names) -> Trail:
+def _ancestries(tables: Tables, args: Names) -> Ancestry:
     items = filter(None, (find(tables, key) for key in args.names))
-    return _trail_of(tables, sorted(items, key=lambda one: one.opened))
+    return _ancestry_of(tables, sorted(items, key=lambda one: one.opened))
 
 
-def _trail_of(tables: Tables, items: list[Item]) -> Trail:
-    found: dict[str, Traced] = {}
+def _ancestry_of(tables: Tables, items: list[Item]) -> Ancestry:
+    found: dict[str, TracedItem] = {}
     parts = _Parts(tables)
     for item in items:  # it grows
         if item.id not in found:
@@ -201,7 +201,7 @@ def _trail_of(tables: Tables, items: list[Item]) -> Trail:
             items += (by_id(tables, one.goal) for one in traced.goals if one.goal not in found)
     ids = {*found, *(part.id for one in found.values() for part in one.parts)}
     since = min((one.opened for one in items), default=0)
-    return Trail(tuple(found.values()), _mentions(tables, ids, since) if items else {})
+    return Ancestry(tuple(found.values()), _mentions(tables, ids, since) if items else {})
 
 
 _TEXTS: Final = f"""SELECT * FROM (SELECT item, key, at_us, position, author, field, CASE field
@@ -300,8 +300,8 @@ def _goals(tables: Tables, item: Item, acts: Sequence[Act]) -> tuple[tuple[Membe
     return tuple(reversed(goals)), purged
 
 
-def _traced(tables: Tables, item: Item, parts: _Parts) -> Traced:
-    # One query serves most fields, because a list of 500 items reads as many trails.
+def _traced(tables: Tables, item: Item, parts: _Parts) -> TracedItem:
+    # One query serves most fields, because a list of 500 items reads as many ancestries.
     acts = _acts(
         tables, item.id, "field IN ('created', 'state', 'assignee', 'parent', 'blocked_by')"
     )
@@ -323,7 +323,7 @@ def _traced(tables: Tables, item: Item, parts: _Parts) -> Traced:
     )
     plan = min(tags_of(tables, item, plans.PLAN), default="")
     steps = plans.steps_of(tables, plan) if plan else ()
-    return Traced(
+    return TracedItem(
         id=item.id,
         key=item.key,
         is_open=bool(item.open),
@@ -462,12 +462,12 @@ def _all(tables: Tables, args: Names) -> tuple[str, ...]:
     return ()
 
 
-TRAIL: Final = Question(NAME, "trail", OneItem, Trail, _scope, _trail, point=True)
+ANCESTRY: Final = Question(NAME, "trail", OneItem, Ancestry, _scope, _ancestry, point=True)
 LAST_ACT: Final = Question(NAME, "last_act", Names, int, _all, _last_act)
-TRAILS: Final = Question(NAME, "trails", Names, Trail, _all, _trails)
+ANCESTRIES: Final = Question(NAME, "trails", Names, Ancestry, _all, _ancestries)
 OPEN_ITEMS: Final = Question(NAME, "open_items", Names, list[str], _all, _open_items)
 OPEN_WRITES: Final = Question(NAME, "open_writes", Names, list[str], _all, _open_writes)
-TRAIL_QUESTIONS: Final = (TRAIL, TRAILS, LAST_ACT, OPEN_ITEMS, OPEN_WRITES)
+TRAIL_QUESTIONS: Final = (ANCESTRY, ANCESTRIES, LAST_ACT, OPEN_ITEMS, OPEN_WRITES)
 
 
 async def listed_by(

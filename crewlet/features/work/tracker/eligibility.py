@@ -1,8 +1,7 @@
-"""Reads an item's *standing*: the facts that decide whether a seat may work on it now.
+"""Reads the facts that decide whether a seat may work on an item now.
 
 Those are the item's state, its assignee, and who last changed them. This module also refuses a
-model's write that would undo a person's decision. A *part* is a child item, and the items above it
-are its *goals*. An *outsider* is a person who is not a member of the company.
+model's write that would undo a person's decision.
 """
 
 # ruff: noqa: S608 - statements are built from constants; all values are bound
@@ -78,7 +77,7 @@ class DroppedGoal(Struct, frozen=True):
     answer: str
 
 
-class Standing(Struct, frozen=True, kw_only=True):
+class Eligibility(Struct, frozen=True, kw_only=True):
     """The facts about the item `key` that decide whether `seat` may work on it.
 
     - `changed` is the log position of the item's latest change.
@@ -106,7 +105,7 @@ class Standing(Struct, frozen=True, kw_only=True):
     plan_wait: Act | None = None
 
 
-def _standing(tables: Tables, args: OfSeat) -> Standing:
+def _eligibility(tables: Tables, args: OfSeat) -> Eligibility:
     item = by_key(tables, args.key)
     parent = by_id(tables, item.parent) if item.parent else None
     item_and_seat = (item.id, args.seat)
@@ -119,7 +118,7 @@ def _standing(tables: Tables, args: OfSeat) -> Standing:
     )
     # Read two lists, each with its own limit, so that many comments cannot push a decision out.
     acts = dict.fromkeys([*_acts(tables, item, _DECIDING), *_acts(tables, item, _OUTSIDE_TURNS)])
-    return Standing(
+    return Eligibility(
         key=item.key,
         seat=args.seat,
         state=item.state,
@@ -228,7 +227,9 @@ def _scope(tables: Tables, args: OneItem) -> tuple[str, ...]:
     return paths_of_key(tables, args.key)
 
 
-STANDING: Final = Question(NAME, "standing", OfSeat, Standing, _scope, _standing, point=True)
+ELIGIBILITY: Final = Question(
+    NAME, "standing", OfSeat, Eligibility, _scope, _eligibility, point=True
+)
 STRANGERS_COPY: Final = Question(
     NAME, "strangers_copy", OneItem, str, _scope, _strangers_copy, point=True
 )
