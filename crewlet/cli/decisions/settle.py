@@ -22,7 +22,7 @@ Three kinds of JSON object occur here. A `row` is an entry of the person's inbox
 - `mergeable`: a yes would merge it now. `approved`: it has a yes, and the merge is still to come.
 - `state` is `pushed` (with its agent), `failed` (in its check or merge), `held` (by a question or a
   blocker, for example), `approved` (about to be merged), `submitted` (to its pull request),
-  `merged` or `withdrawn` (its item was closed or reassigned). `landing.checks.machine.row` has all.
+  `merged` or `withdrawn` (its item was closed or reassigned). `Landing.state` has all.
 
 `data` is the node's data folder. `StateCall(data, True, {})` is a client of the tracker that writes
 when it is called, and has no options. The public functions return rows to print, or raise Failed.

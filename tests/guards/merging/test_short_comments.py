@@ -11,11 +11,11 @@ from crewlet.features.landing.checks.machine.landing import HandledComment, Pass
 from crewlet.features.landing.checks.machine.objections import objections
 from crewlet.features.landing.checks.machine.snapshot import with_pull
 from crewlet.features.landing.checks.machine.thread import (
-    Asked,
+    AskedRequest,
     Thread,
     answers_request,
     is_waiting,
-    judged,
+    with_effect_on_merge,
 )
 from tests.features.landing.checks.exploration import having
 from tests.guards.merging.rows import (
@@ -33,7 +33,7 @@ from tests.guards.merging.rows import (
     stop,
 )
 
-OPEN = Asked(run_id=REQUEST, of=("ada",), since=at(10.5))
+OPEN = AskedRequest(run_id=REQUEST, of=("ada",), since=at(10.5))
 OTHER = replace(OPEN, run_id="approval-aaaaaaaaaa")
 
 
@@ -53,7 +53,7 @@ def thread(**more):
 
 def does(landing, post, is_asked=False, **more):
     more.setdefault("requests", (OPEN,) if landing.request else ())
-    return judged(landing, thread(**more), post, is_asked=is_asked).handled
+    return with_effect_on_merge(landing, thread(**more), post, is_asked=is_asked).handled
 
 
 @pytest.mark.parametrize(("command", "effect"), [("go-ahead", "yes"), ("no", "no")])
@@ -88,7 +88,7 @@ def test_the_answer_to_another_request_merges_nothing():
 def test_a_yes_to_a_call_ends_no_hold():
     def holders(*posts, is_asked=False):
         whole = thread(requests=(OTHER,))
-        acts = (judged(SUBMITTED, whole, one, is_asked=is_asked) for one in posts)
+        acts = (with_effect_on_merge(SUBMITTED, whole, one, is_asked=is_asked) for one in posts)
         return objections(SUBMITTED, having(*acts)).by
 
     assert holders(post("go-ahead")) == ()

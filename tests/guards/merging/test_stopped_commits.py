@@ -9,7 +9,7 @@ from crewlet.features.landing.checks.machine.pull import Pull, PullRequest, Revi
 from crewlet.features.landing.checks.machine.reason import AskPerson, Facts, ruling
 from crewlet.features.landing.checks.machine.rules import step
 from crewlet.features.landing.checks.machine.snapshot import with_pull
-from crewlet.features.landing.checks.machine.thread import Thread, judged
+from crewlet.features.landing.checks.machine.thread import Thread, with_effect_on_merge
 from crewlet.features.landing.forge.status_text import of_open
 from tests.features.landing.checks.exploration import ITEM, answered, work
 from tests.guards.merging.rows import DONE, PASS, PULL, SUBMITTED, YES, at, expect, remark
@@ -72,7 +72,10 @@ def test_a_go_ahead_from_before_a_closing_makes_auto_ask_even_before_it_is_taken
     landing = step(closed(SUBMITTED, 90.5), pull_inputs.Reopened(found))
     for second, effect in [(86, "words"), (87, "yes")]:
         post = remark(second, "ada", thread=2, reading=Reading("go-ahead"))
-        assert judged(landing, Thread(approvers=["ada"], merge="auto"), post).effect == effect
+        assert (
+            with_effect_on_merge(landing, Thread(approvers=["ada"], merge="auto"), post).effect
+            == effect
+        )
 
 
 def test_the_status_comment_names_a_review_only_if_one_helps():

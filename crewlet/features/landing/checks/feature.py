@@ -28,7 +28,7 @@ from crewlet.features.landing.checks.git.trial import named, workspaces_of
 from crewlet.features.landing.checks.machine import sentences
 from crewlet.features.landing.checks.machine.landing import ENDED, Landing
 from crewlet.features.landing.checks.merging.controller import LandingController, LandingControllers
-from crewlet.features.landing.checks.people.requests import merge_of
+from crewlet.features.landing.checks.people.requests import asked_merge_of
 from crewlet.features.landing.checks.recording.recorder import consent_at_start
 from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.landing.checks.turn.claims import Claims, can_mend, has_checkout
@@ -131,7 +131,7 @@ class Checks:
     def needs_lander(self, handle: str) -> bool:
         """Whether the seat has a repository, or still has a request to merge."""
         spec = self._host.company().workspaces.get(handle)
-        return bool(spec and spec.repo) or any(map(merge_of, self._host.runs.of(handle)))
+        return bool(spec and spec.repo) or any(map(asked_merge_of, self._host.runs.of(handle)))
 
     async def land(self, handle: str, lease: SeatLease) -> None:
         from crewlet.features.landing.checks.background.lander import Lander
@@ -140,7 +140,7 @@ class Checks:
 
     async def take_answer(self, run: Run) -> None:
         """Apply a person's answer to a merge request at once, if the seat's controller is here."""
-        if merge_of(run) and (controller := self.controllers.latest(run.handle)):
+        if asked_merge_of(run) and (controller := self.controllers.latest(run.handle)):
             from crewlet.features.landing.checks.consent import answers
 
             with suppress(BrokerError, CrewletError, TimeoutError):  # the lander tries again

@@ -17,7 +17,7 @@ from crewlet.features.approvals.grammar import APPROVE, has_words, read_comment,
 from crewlet.features.approvals.names import own_names
 from crewlet.features.landing.checks.machine.acts import Act, Effect, second_of
 from crewlet.features.landing.checks.machine.thread import was_shown
-from crewlet.features.landing.checks.people.requests import merge_of
+from crewlet.features.landing.checks.people.requests import asked_merge_of
 from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.landing.checks.storage.texts import Text, keep_text
 from crewlet.features.landing.forge import issues
@@ -102,7 +102,7 @@ class Copying:
         requests = await self._open_requests() if is_yes else []
         later = [run for run in requests if self._written_at < second_of(run.opened_at)]
         # A newer request that is not about a merge, as for a tool call, must not get this yes.
-        if not all(map(merge_of, later)):
+        if not all(map(asked_merge_of, later)):
             await self._reply("early", TOO_EARLY.format(login=sender_of(self._one)))
             return
         if not read.run_id and any(map(_needs_id, requests)):
@@ -272,7 +272,7 @@ class Copying:
 
 def _needs_id(run: Run) -> bool:
     """Whether the request is about a tool call or a plan, which no thread shows."""
-    return run.request is not None and run.request.kind == "approval" and not merge_of(run)
+    return run.request is not None and run.request.kind == "approval" and not asked_merge_of(run)
 
 
 def _with_copy(link: ForgeLink, copy: Copy) -> ForgeLink:

@@ -30,7 +30,7 @@ _ADDS: Final = {
     "labeled": ("labels", "label", "name"),
     "review_requested": ("requested_reviewers", "requested_reviewer", "login"),
 }
-"""For an action: the item's list that it adds to, the added value, and what identifies that."""
+"""For an action: the thread's list that it adds to, the added value, and what identifies that."""
 
 _OF_GITEA: Final = {
     "comment": "commented",
@@ -86,16 +86,16 @@ def of_gitea(entry: Payload, reviews: Sequence[Payload]) -> Payload:
 def deliveries(
     issue: Payload, pull: Payload, timeline: Sequence[Payload], line_comments: Sequence[Payload]
 ) -> list[Delivery]:
-    """Return the item's whole history, oldest first. `pull` is empty for an issue."""
+    """Return the thread's whole history, oldest first. `pull` is empty for an issue."""
     opening = _change(issue, pull, {"actor": issue.get("user"), **_dated(issue)}, "opened")
-    item = opening.payload["pull_request" if pull else "issue"]
-    item |= {"state": "open", "merged": False} if pull else {"state": "open"}
+    thread = opening.payload["pull_request" if pull else "issue"]
+    thread |= {"state": "open", "merged": False} if pull else {"state": "open"}
     for entry in timeline:
         # What was added later has an event of its own, and must not wake a seat twice.
         if entry.get("event") in _ADDS and seconds(entry, "created_at") > opening.at + AT_ONCE_S:
             listed, added, name = _ADDS[entry["event"]]
             later = fields.text(entry, added, name)
-            item[listed] = [one for one in fields.items(item, listed) if one.get(name) != later]
+            thread[listed] = [one for one in fields.items(thread, listed) if one.get(name) != later]
     found = [opening, *_of_timeline(issue, pull, timeline)]
     for comment in line_comments:
         found.append(_comment("pull_request_review_comment", comment, {"pull_request": pull}))
@@ -118,25 +118,25 @@ def _of_timeline(issue: Payload, pull: Payload, timeline: Sequence[Payload]) -> 
 
 
 def _change(issue: Payload, pull: Payload, entry: Payload, action: str) -> Delivery:
-    """Return the webhook for a change of the item, such as `labeled` or `closed`."""
-    item = {**(pull or issue), "updated_at": entry.get("created_at")}
+    """Return the webhook for a change of the thread, such as `labeled` or `closed`."""
+    thread = {**(pull or issue), "updated_at": entry.get("created_at")}
     if action in ("closed", "reopened"):
-        item["state"] = "closed" if action == "closed" else "open"
+        thread["state"] = "closed" if action == "closed" else "open"
     payload = {key: entry[key] for key in _SUBJECTS if entry.get(key)}
     payload |= {"action": action, "sender": entry.get("actor")}
     event, key = ("pull_request", "pull_request") if pull else ("issues", "issue")
     at = seconds(entry, "created_at")
-    return Delivery(f"{action}-{entry.get('id')}", at, event, {**payload, key: item})
+    return Delivery(f"{action}-{entry.get('id')}", at, event, {**payload, key: thread})
 
 
-def _comment(event: str, comment: Payload, item: Payload) -> Delivery:
+def _comment(event: str, comment: Payload, thread: Payload) -> Delivery:
     """Return the webhook for a comment.
 
     An edited one gets the action `edited`, because another user may have changed its text.
     """
     at = seconds(comment, "created_at")
     edited = event == "issue_comment" and seconds(comment, "updated_at") > at + AT_ONCE_S
-    payload = {"action": "edited" if edited else "created", "comment": comment, **item}
+    payload = {"action": "edited" if edited else "created", "comment": comment, **thread}
     if edited:
         payload["changes"] = {"body": {"from": ""}}  # so that its mentions are new
     # A line comment is dated when it is drafted, and changed when its review is submitted.

@@ -22,8 +22,8 @@ from crewlet.features.landing.checks.machine.landing import (
 )
 from crewlet.features.landing.checks.machine.pull import Comparison, Job, PullRequest, Review
 from crewlet.features.landing.checks.machine.pull_rules import is_read
-from crewlet.features.landing.checks.machine.thread import Asked, Thread
-from crewlet.features.landing.checks.machine.transitions import stamped
+from crewlet.features.landing.checks.machine.thread import AskedRequest, Thread
+from crewlet.features.landing.checks.machine.transitions import timestamped
 from crewlet.turns.runs.request import Verdict
 from tests.features.landing.checks.exploration import (
     HOLD,
@@ -122,7 +122,7 @@ class Play:
                 self.write(event.by, MEANINGS[event.what], PLACES.index(event.place))
 
     def _give(self, given):
-        landing = stamped(rules.step(self.landing, given), self.now)
+        landing = timestamped(rules.step(self.landing, given), self.now)
         if self.requests and landing.state != "waiting":
             self.requests = ()
             self._note("withdrawn")
@@ -131,7 +131,7 @@ class Play:
         ):
             self._note("failed")
         if Ask() in landing.effects:
-            self.requests = (Asked(run_id=landing.request, of=(APPROVER,), since=self.now),)
+            self.requests = (AskedRequest(run_id=landing.request, of=(APPROVER,), since=self.now),)
             self._note("asked")
         if landing.is_offered:
             self._end_chase()
@@ -197,7 +197,7 @@ class Play:
     def _judged(self, post):
         is_asked = post.at in self.answers
         return (
-            thread.judged(self.landing, self._thread, post, is_asked=is_asked)
+            thread.with_effect_on_merge(self.landing, self._thread, post, is_asked=is_asked)
             if post.field
             else post
         )

@@ -15,7 +15,11 @@ from crewlet.features.landing.checks.machine.acts import Act
 from crewlet.features.landing.checks.machine.advice import Audience
 from crewlet.features.landing.checks.machine.landing import NEVER, HandledComment, Pass
 from crewlet.features.landing.checks.machine.pull import Head, Pull, PullRequest, Review
-from crewlet.features.landing.checks.machine.thread import Asked, Thread, judged
+from crewlet.features.landing.checks.machine.thread import (
+    AskedRequest,
+    Thread,
+    with_effect_on_merge,
+)
 from crewlet.features.landing.checks.machine.verdict import Finding
 from crewlet.features.landing.checks.upgrade.fields import upgraded
 from crewlet.turns.runs.request import Verdict
@@ -42,7 +46,7 @@ IN_CI = replace(
     passed=Pass(at=at(0), shown_at=at(0)),
 )
 ASKING = replace(IN_CI, state="waiting", request=ID)
-REQUEST = Asked(run_id=ID, of=("ada",), since=at(0))
+REQUEST = AskedRequest(run_id=ID, of=("ada",), since=at(0))
 
 
 def approved(second):
@@ -67,12 +71,14 @@ def thread(lines):
 def last_effect(row, lines, *requests):
     requests = requests or ((REQUEST,) if row.request else ())
     facts = Thread(approvers=["ada"], merge="ask", requests=requests)
-    return judged(row, facts, thread(lines)[-1]).handled
+    return with_effect_on_merge(row, facts, thread(lines)[-1]).handled
 
 
 def hints(row, posts, approvers=("ada",), merge="ask", **audience):
     facts = Thread(approvers=["ada"], merge=merge)
-    acts = (judged(row, facts, one) if one.field == "comment" else one for one in posts)
+    acts = (
+        with_effect_on_merge(row, facts, one) if one.field == "comment" else one for one in posts
+    )
     situation = hint.Situation(consent=having(*acts), merge=merge, now=at(99))
     return hint.hints(row, situation, Audience(approvers, **audience))
 

@@ -8,7 +8,7 @@ import pytest
 from crewlet.features.landing.checks.machine.evidence import Work
 from crewlet.features.landing.checks.machine.landing import Item, Landing
 from crewlet.features.landing.checks.machine.pull import Comparison, Pull
-from crewlet.features.landing.checks.machine.transitions import stamped
+from crewlet.features.landing.checks.machine.transitions import timestamped
 from crewlet.features.landing.checks.machine.verdict import Finding
 from crewlet.features.landing.checks.merging.controller import LandingControllers
 from crewlet.features.landing.checks.merging.merger import settings_of
@@ -39,7 +39,7 @@ async def submit(scene, number=1, handle="dev", **more):
     scene.forge.protect(approvals=1)
     scene.forge.server.run_workflow(check.head, "success")
     controller = scene.host.find(LandingControllers).latest(handle)
-    await controller.store.write(None, stamped(row, scene.host.clock.now()), 0)
+    await controller.store.write(None, timestamped(row, scene.host.clock.now()), 0)
     await controller.load()
 
 

@@ -21,7 +21,7 @@ from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.merging.controller import LandingController
 from crewlet.features.landing.checks.people import colleagues
 from crewlet.features.landing.checks.people.holds import HoldFinder
-from crewlet.features.landing.checks.people.requests import merge_of
+from crewlet.features.landing.checks.people.requests import asked_merge_of
 from crewlet.features.work.tracker.lookup import read_item
 from crewlet.framework.feature import Host
 
@@ -163,7 +163,7 @@ async def has_mail(host: Host, seat: str) -> bool:
 
 async def _is_suspended(host: Host, landing: Landing) -> bool:
     """Whether a turn that could work on the branch waits for the end of a long run."""
-    for origin in (run.origin for run in host.runs.of(landing.seat) if not merge_of(run)):
+    for origin in (run.origin for run in host.runs.of(landing.seat) if not asked_merge_of(run)):
         if origin.conversation_identity in landing.conversations:
             return True
         if await colleagues.continues(host, landing.seat, origin.turn_id, landing.source):

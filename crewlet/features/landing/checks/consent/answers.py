@@ -27,7 +27,8 @@ async def take(controller: LandingController, run: Run) -> None:
     The request is then ended, unless the branch still waits for it or for the merge that it
     approved.
     """
-    asked = requests.merge_of(run)  # the commit and base, or None if it is no request to merge
+    # The commit and base, or None if it is no request to merge.
+    asked = requests.asked_merge_of(run)
     if asked is None or run.request is None or run.request.used_in:
         return
     verdict = run.request.verdict
@@ -109,6 +110,6 @@ async def take_from_mail(controller: LandingController, work: PendingTurn) -> No
     for message in work.messages:
         if (event := event_of(message)).type in ENDS:
             run = await controller.host.runs.find(controller.seat, event.value("run_id", str, ""))
-            if run is not None and requests.merge_of(run):
+            if run is not None and requests.asked_merge_of(run):
                 await take(controller, run)
                 work.finish([message.id])

@@ -18,14 +18,14 @@ from crewlet.errors import CorruptEvent
 from crewlet.events import decode
 from crewlet.features.approvals.namesakes import namesake_of
 from crewlet.features.landing.checks.lineage.reader import consent_from
-from crewlet.features.landing.checks.lineage.threads import merge_of as mode_of
+from crewlet.features.landing.checks.lineage.threads import merge_mode_of
 from crewlet.features.landing.checks.machine.advice import Audience
 from crewlet.features.landing.checks.machine.consent import name_of_item
 from crewlet.features.landing.checks.machine.hint import Hint, Situation, for_reply, hints
 from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.machine.thread import is_waiting
 from crewlet.features.landing.checks.people.items import ItemWriter
-from crewlet.features.landing.checks.people.requests import merge_of
+from crewlet.features.landing.checks.people.requests import asked_merge_of
 from crewlet.features.landing.checks.people.tracker_reader import ItemRecord, TrackerReader
 from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.work.tracker.queries import start_of
@@ -55,7 +55,7 @@ async def hints_on(
     record = await tracker.record(key)
     situation = Situation(
         consent=await consent_from(tracker.reads, landing, most=0),
-        merge=mode_of(host, landing),
+        merge=merge_mode_of(host, landing),
         now=host.clock.now(),
         ancestor=name_of_item(record.item.id),
     )
@@ -86,7 +86,7 @@ def _is_for(landing: Landing, run: Run) -> bool:
 
     Its id is not enough, because a landing is stored just before its request opens or ends.
     """
-    asked = merge_of(run)
+    asked = asked_merge_of(run)
     return run.run_id == landing.request or (asked is not None and asked.landing == landing.id)
 
 

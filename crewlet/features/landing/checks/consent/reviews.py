@@ -11,6 +11,7 @@ from crewlet.features.landing.checks.machine import sentences
 from crewlet.features.landing.checks.machine.acts import listing_of
 from crewlet.features.landing.checks.machine.evidence import Review
 from crewlet.features.landing.checks.machine.landing import Landing
+from crewlet.features.landing.checks.people.requests import items_in_title, title_of
 from crewlet.features.landing.checks.people.views import as_read, work_of
 from crewlet.features.landing.checks.recording.messages import person_named
 from crewlet.features.landing.checks.storage.landings import LandingStore
@@ -49,13 +50,12 @@ async def _review(host: Host, landing: Landing, reader: str) -> Review:
     """Describe one checked branch. `reader` names the person who will see the review."""
     assert landing.check is not None
     check = landing.check
-    found = [await read_item(host.state_logs, key, stale=True) for key in _title_keys(landing)]
-    items = [item for item in found if item is not None]
+    items = await items_in_title(host, landing)
     consent, words = await read_for_review(ReadCache(host, exact=False), landing)
     return Review(
         request=landing.request if landing.state == "waiting" else "",
         key=items[0].key if items and landing.keys else "",
-        title="; ".join(f"{item.key}: {item.title}" for item in items) or landing.branch,
+        title=title_of(items) or landing.branch,
         seat=landing.seat,
         branch=landing.branch,
         base=landing.base,
@@ -72,17 +72,6 @@ async def _review(host: Host, landing: Landing, reader: str) -> Review:
         file_count=landing.work.file_count,
         pull_request=landing.pull.url if landing.pull else "",
     )
-
-
-def _title_keys(landing: Landing) -> tuple[str, ...]:
-    """Return the keys of the items that give the review its title.
-
-    A branch that an agent made at a colleague's request has no item of its own. It takes the title
-    of the item that the colleague works on, if there is one.
-    """
-    if landing.keys:
-        return landing.keys
-    return (landing.helps,) if landing.helps else ()
 
 
 def _why_it_asks(landing: Landing) -> str:

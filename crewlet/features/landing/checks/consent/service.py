@@ -17,7 +17,7 @@ from crewlet.events.bodies.tasks import Giver
 from crewlet.features.landing.checks.lineage.rights import may_approve, signer_of
 from crewlet.features.landing.checks.machine.acts import Act
 from crewlet.features.landing.checks.machine.landing import Landing
-from crewlet.features.landing.checks.people.requests import merge_of
+from crewlet.features.landing.checks.people.requests import asked_merge_of
 from crewlet.features.landing.checks.recording import mentions
 from crewlet.features.landing.checks.recording.messages import person_named
 from crewlet.features.landing.checks.recording.recorder import Recorder
@@ -84,7 +84,7 @@ class ConsentService(Consents):
         return Act(effect="words", by=name, at=now, operation=operation, event_id=event_id)
 
     async def before_verdict(self, run: Run, verdict: Verdict) -> None:
-        if merge_of(run):  # a request to merge
+        if asked_merge_of(run):  # a request to merge
             if verdict.answer != "yes":
                 await self.refuse(
                     run.handle, [await self._conversation_of(run)], verdict.by, verdict.at
@@ -131,12 +131,12 @@ class ConsentService(Consents):
     async def giver(self, caller: Caller, *, handle: str = "", key: str = "") -> Giver:
         if (giver := self.signer(caller)) is None:
             raise Refused("not_approver", f"{caller.user} is no approver, so cannot set automerge")
-        item = await self.open_item(key) if key else None
+        item = await self.existing_item(key) if key else None
         if why := await self.why_it_covers_nothing(giver, handle, item):
             raise Refused("not_so", f"automerge would cover nothing: {why}")
         return giver
 
-    async def open_item(self, key: str) -> Detail:
+    async def existing_item(self, key: str) -> Detail:
         """Read the item, whatever its state. Raises Refused if there is none, and LogRefusal."""
         if (item := await read_item(self._host.state_logs, key)) is None:
             raise Refused("not_found", f"there is no item {key[:SHOWN]!r}")
@@ -168,7 +168,7 @@ class ConsentService(Consents):
         return ""
 
     async def automerge_item(self, key: str, giver: Giver, position: int = 0) -> None:
-        item = await self.open_item(key)
+        item = await self.existing_item(key)
         now = self._host.clock.now()
         position = position or await self._latest_position()
         act = Act(effect="automerge", by=giver.name, at=now, position=position, giver=giver)

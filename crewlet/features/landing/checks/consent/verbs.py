@@ -134,7 +134,7 @@ async def consent(host: Host, args: OfItem, caller: Caller) -> Rows:
     from crewlet.features.landing.checks.consent.outlook import consent_on
 
     try:
-        item = await _consents(host).open_item(args.key)  # this reads a closed item too
+        item = await _consents(host).existing_item(args.key)
         found = await consent_on(host, item)
     except LogRefusal as error:
         raise refused(error) from None
@@ -162,7 +162,7 @@ async def automerge_in(host: Host, args: OfConversation, caller: Caller) -> Rows
     kind, _, key = args.conversation.partition(":")
     try:
         if kind == TRACKER:
-            found = await consent_on(host, await _consents(host).open_item(key))
+            found = await consent_on(host, await _consents(host).existing_item(key))
         else:
             blank = replace(
                 new_landing("", agent_of(host.company(), args.handle).handle, ""),
@@ -186,7 +186,7 @@ def _consents(host: Host) -> ConsentService:
 
 async def _read_unless_closed(consents: ConsentService, key: str) -> Detail:
     """Read the item. Raises Refused if there is none, or if it is closed."""
-    item = await consents.open_item(key)
+    item = await consents.existing_item(key)
     if item.state in CLOSED:
         raise Refused("not_so", f"{item.key} is {item.state}; reopen it first")
     return item

@@ -2,8 +2,7 @@
 
 A new comment on the item's goal must appear in the request, and a new `automerge` may end the
 request. Finding those means reading all items and conversations that it
-descends from. That takes many calls to the store, so a few cheap signs of change are compared
-first.
+descends from. That takes many calls to the store, so a cheap fingerprint is compared first.
 """
 
 from datetime import datetime
@@ -29,7 +28,7 @@ two would ask the approvers again about the commit that one of them is refusing.
 approves in that time is still shown the refusal, because each approval reads the lineage again."""
 
 
-class _Signs(Struct, frozen=True):
+class _Fingerprint(Struct, frozen=True):
     """Values that are cheap to read. While they stay equal, the lineage is not read again."""
 
     landing_changed_at: datetime
@@ -39,10 +38,10 @@ class _Signs(Struct, frozen=True):
 
 
 class _Seen(Struct, frozen=True):
-    """The items of a lineage, and its signs, at the last read."""
+    """The items of a lineage, and its fingerprint, at the last read."""
 
     item_ids: tuple[str, ...]
-    signs: _Signs
+    fingerprint: _Fingerprint
 
 
 class LineageWatch:
@@ -57,18 +56,22 @@ class LineageWatch:
         """Read the branch's lineage if it may have changed, and update the branch's request.
 
         `merge` is the seat's `workspace.merge`. With
-        `is_full`, the lineage is read even if the signs are unchanged. They do not show a message
-        that still waits in a mailbox, or an act that another node has recorded.
+        `is_full`, the lineage is read even if the fingerprint is unchanged. That does not show a
+        message that still waits in a mailbox, or an act that another node has recorded.
 
         Raises the errors of `LandingController` and `read_consent`.
         """
         seen = self._seen.get(landing.id)
-        if seen and not is_full and seen.signs == await self._signs(landing, seen.item_ids):
+        if (
+            seen
+            and not is_full
+            and seen.fingerprint == await self._fingerprint(landing, seen.item_ids)
+        ):
             return
         ancestors = Ancestors(ReadCache(self._host, exact=False))
         await ancestors.walk(roots_of(landing))
         item_ids = tuple(one.item.id for one in ancestors.items.values())
-        signs = await self._signs(landing, item_ids)
+        fingerprint = await self._fingerprint(landing, item_ids)
         async with self._controller.locked(landing) as apply:
             if self._controller.landings.get(landing.id) != landing:
                 return  # the branch has changed meanwhile; the next look has its new state
@@ -81,7 +84,7 @@ class LineageWatch:
                 RequestRefreshed(consent, "" if is_in_turn(self._controller, landing) else merge)
             )
         self._seen = {id: one for id, one in self._seen.items() if id in self._controller.landings}
-        self._seen[landing.id] = _Seen(item_ids, signs)
+        self._seen[landing.id] = _Seen(item_ids, fingerprint)
 
     def _has_new_no(self, landing: Landing, consent: Consent) -> bool:
         """Whether a refusal is less than ANSWER_S old, and no request has quoted it yet."""
@@ -93,10 +96,10 @@ class LineageWatch:
         )
         return any(abs(now - one.at).total_seconds() < ANSWER_S for one in unshown)
 
-    async def _signs(self, landing: Landing, item_ids: tuple[str, ...]) -> _Signs:
+    async def _fingerprint(self, landing: Landing, item_ids: tuple[str, ...]) -> _Fingerprint:
         recorder = self._host.find(Recorder)
         acts_stored = recorder.news if recorder else 0
         last_change = await TrackerReader(self._host, exact=False).last_change(item_ids)
-        return _Signs(
+        return _Fingerprint(
             landing.changed_at, last_change, acts_stored, is_in_turn(self._controller, landing)
         )

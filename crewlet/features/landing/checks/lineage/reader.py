@@ -28,7 +28,7 @@ from crewlet.features.landing.checks.lineage.ancestors import (
     roots_of,
 )
 from crewlet.features.landing.checks.lineage.read_cache import MAX_READ, ReadCache
-from crewlet.features.landing.checks.lineage.threads import merge_of, posts_on
+from crewlet.features.landing.checks.lineage.threads import merge_mode_of, posts_on
 from crewlet.features.landing.checks.machine.acts import Act, is_later, latest_of
 from crewlet.features.landing.checks.machine.consent import MAX_WORDS, Consent, Lineage, consent_of
 from crewlet.features.landing.checks.machine.landing import NEVER, Landing
@@ -220,7 +220,7 @@ class LineageReader:
         acts += items.undos_around(ancestor, known, self._company)
         # Only under `auto` does an approver's yes on a goal end the words there.
         has_goal_yes = (
-            ancestor.relation == "goal" and merge_of(self._reads.host, self._landing) == "auto"
+            ancestor.relation == "goal" and merge_mode_of(self._reads.host, self._landing) == "auto"
         )
         goal = item.key if has_goal_yes else ""
         return [

@@ -9,7 +9,11 @@ from crewlet.features.landing.checks.lineage.ancestors import AncestorItem, Ance
 from crewlet.features.landing.checks.lineage.read_cache import ReadCache
 from crewlet.features.landing.checks.machine.acts import Act
 from crewlet.features.landing.checks.machine.landing import Landing
-from crewlet.features.landing.checks.machine.thread import Asked, Thread, judged
+from crewlet.features.landing.checks.machine.thread import (
+    AskedRequest,
+    Thread,
+    with_effect_on_merge,
+)
 from crewlet.framework.feature import Host
 from crewlet.sources.native import TRACKER
 
@@ -34,7 +38,7 @@ async def posts_on(
     if reads.forge is not None:
         acts, login = await reads.forge.complete(item.id, acts)
     thread = Thread(
-        approvers=company.approvers_of(landing.seat), merge=merge_of(reads.host, landing)
+        approvers=company.approvers_of(landing.seat), merge=merge_mode_of(reads.host, landing)
     )
     if not acts:
         return acts, thread
@@ -54,13 +58,13 @@ async def posts_on(
             return act if is_own or act.effect != "yes" else replace(act, effect="courtesy")
         act, is_asked = replace(act, reading=read[act.position]), act.position in answers
         if is_own:
-            return judged(landing, thread, act, is_asked=is_asked)
+            return with_effect_on_merge(landing, thread, act, is_asked=is_asked)
         return items.elsewhere(act, ancestor, thread.approvers, is_asked=is_asked)
 
     return [*map(with_effect, acts)], thread
 
 
-def merge_of(host: Host, landing: Landing) -> str:
+def merge_mode_of(host: Host, landing: Landing) -> str:
     """Return the `workspace.merge` that applies to the branch. A pull request has its own."""
     spec = host.company().workspaces.get(landing.seat)
     return (
@@ -68,7 +72,7 @@ def merge_of(host: Host, landing: Landing) -> str:
     )
 
 
-async def _requests(host: Host, landing: Landing, key: str) -> list[Asked]:
+async def _requests(host: Host, landing: Landing, key: str) -> list[AskedRequest]:
     """Return the requests that a command on this item could be meant for.
 
     A request that has ended is included if a comment answered it that the landing has not handled.
@@ -83,5 +87,7 @@ async def _requests(host: Host, landing: Landing, key: str) -> list[Asked]:
         verdict = run.request.verdict
         if not run.over or (verdict and verdict.event_id and verdict.event_id not in taken):
             until = verdict.at if verdict else None
-            found.append(Asked(run_id=run.run_id, of=run.of, since=run.opened_at, until=until))
+            found.append(
+                AskedRequest(run_id=run.run_id, of=run.of, since=run.opened_at, until=until)
+            )
     return found

@@ -14,7 +14,7 @@ from crewlet.features.landing.checks.machine.pull_inputs import PullSnapshot
 from crewlet.features.landing.checks.machine.transitions import posted, with_effects, with_state
 from crewlet.turns.contract.branch import listed
 
-MAX_HEARD: Final = 100
+MAX_SENT: Final = 100
 """How many ids of reviews that the agent was sent a pull request remembers."""
 TEXT_CHARS: Final = 12_000
 """The most characters of reviews that the agent is sent at once."""
@@ -26,7 +26,7 @@ ADVICE: Final = (
 )
 
 
-def unheard(landing: Landing, seen: PullSnapshot) -> list[BotReview]:
+def unsent(landing: Landing, seen: PullSnapshot) -> list[BotReview]:
     """Return the bots' reviews that the agent has yet to get.
 
     Comments on lines go back only once, because a bot finds more in each new commit.
@@ -48,11 +48,11 @@ def sent_back(landing: Landing, seen: PullSnapshot) -> Landing | None:
     """
     pull = landing.pull
     assert pull is not None
-    reviews = unheard(landing, seen)
+    reviews = unsent(landing, seen)
     if not reviews or pull.rounds >= seen.retries or pull.head.is_foreign:
         return None
     heard = SentBotReviews(
-        reviews=(*pull.heard.reviews, *(one.id for one in reviews))[-MAX_HEARD:],
+        reviews=(*pull.heard.reviews, *(one.id for one in reviews))[-MAX_SENT:],
         lines=pull.heard.lines or any(one.has_lines for one in reviews),
         commit=landing.head,
         turn=landing.source.origin.turn_id,
@@ -89,7 +89,7 @@ def doubt(landing: Landing, seen: PullSnapshot) -> str:
     """Say why `auto` must ask, or return ''."""
     if objecting := [one for one in seen.bots if one.objects]:
         return f"{_names(objecting)} requests changes, so a person decides."
-    if reviews := unheard(landing, seen):
+    if reviews := unsent(landing, seen):
         return f"The agent has not read the review of {_names(reviews)}, so a person decides."
     return ""
 

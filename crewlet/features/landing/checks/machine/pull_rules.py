@@ -13,7 +13,6 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from crewlet.events.bodies import WorkItem
 from crewlet.features.landing.checks.machine import bots, pull_inputs, queue, sentences
 from crewlet.features.landing.checks.machine.acts import CLOCK_ERROR, Act
 from crewlet.features.landing.checks.machine.approvals import with_reviews
@@ -53,6 +52,7 @@ from crewlet.features.landing.checks.machine.transitions import (
     instructing_agent,
     merged,
     needing_yes,
+    on_item,
     submitted,
     with_act,
     with_check,
@@ -64,7 +64,6 @@ from crewlet.features.landing.checks.machine.transitions import (
     withdrawn,
 )
 from crewlet.features.landing.checks.machine.verdict import Finding
-from crewlet.sources.native import TRACKER
 
 JUDGED: Final[tuple[State, ...]] = ("submitted", "waiting", "declined", "failed")
 """The states in which all of a read of the forge counts, such as CI. In others, only reviews do."""
@@ -163,14 +162,8 @@ def counted_failure(landing: Landing, given: Failed) -> tuple[Landing, Failed]:
 def _filed(landing: Landing, given: pull_inputs.Filed) -> Landing:
     """Attach the new item. From now on, the work goes back to the agent in the item's turns."""
     _expect(landing, "submitted")
-    conversation = f"{TRACKER}:{given.item.key}"
-    origin = replace(
-        landing.source.origin,
-        partition_key=conversation,
-        conversation_identity=conversation,
-        work_item=WorkItem(backend=TRACKER, id=given.item.key),
-    )
-    source = replace(landing.source, origin=origin, conversation=conversation)
+    origin = on_item(landing.source.origin, given.item.key)
+    source = replace(landing.source, origin=origin, conversation=origin.conversation_identity)
     landing = replace(landing, items=(given.item,), source=source)
     if landing.is_claimed or pull_of(landing).merge == "auto":
         return landing

@@ -17,7 +17,7 @@ from crewlet.features.landing.checks.machine.acts import Act, CommentEffect, Eff
 from crewlet.features.landing.checks.machine.landing import MERGEABLE, Landing
 
 
-class Asked(Struct, frozen=True, kw_only=True):
+class AskedRequest(Struct, frozen=True, kw_only=True):
     """A request that has asked people to approve the work.
 
     - `run_id` names the request, and `of` are the people who were asked.
@@ -43,10 +43,12 @@ class Thread(Struct, frozen=True, kw_only=True):
 
     approvers: Sequence[str]
     merge: str
-    requests: Sequence[Asked] = ()
+    requests: Sequence[AskedRequest] = ()
 
 
-def judged(landing: Landing, thread: Thread, post: Act, *, is_asked: bool = False) -> Act:
+def with_effect_on_merge(
+    landing: Landing, thread: Thread, post: Act, *, is_asked: bool = False
+) -> Act:
     """Return the comment with its effect. With `is_asked`, it answers a question on the item.
 
     A comment that the landing has already handled (`taken`) keeps the effect that it had then.

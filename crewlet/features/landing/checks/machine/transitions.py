@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from crewlet.common.redaction import redacted_for_storage
 from crewlet.common.wording import with_work
+from crewlet.events.bodies import WorkItem
 from crewlet.features.approvals.approvals import run_id_of
 from crewlet.features.landing.checks.machine import sentences
 from crewlet.features.landing.checks.machine.acts import Act, is_later, latest_of
@@ -40,6 +41,7 @@ from crewlet.features.landing.checks.machine.pull import Pull
 from crewlet.features.landing.checks.machine.reason import AskPerson, InstructAgent
 from crewlet.features.landing.checks.machine.verdict import Finding
 from crewlet.sources.native import TRACKER
+from crewlet.turns.runs.state_machine import Origin
 
 ENDED_OUTPUT_CHARS: Final = 1000
 """How much of the check's output a merged or withdrawn landing keeps."""
@@ -74,6 +76,15 @@ def with_state(landing: Landing, state: State) -> Landing:
     return replace(landing, state=state, hold=None, in_turn=False, reason="", left_at=None)
 
 
+def on_item(origin: Origin, key: str) -> Origin:
+    """Return the origin of a turn that runs in the conversation of the item `key`."""
+    conversation = f"{TRACKER}:{key}"
+    item = WorkItem(backend=TRACKER, id=key)
+    return replace(
+        origin, partition_key=conversation, conversation_identity=conversation, work_item=item
+    )
+
+
 def with_check(landing: Landing, found: Finding) -> Landing:
     return replace(landing, work=replace(landing.work, check=found))
 
@@ -83,7 +94,7 @@ def with_verdict(landing: Landing, found: Finding) -> Landing:
     return with_effects(with_check(landing, found), Record(replace(found, output="")))
 
 
-def stamped(landing: Landing, now: datetime) -> Landing:
+def timestamped(landing: Landing, now: datetime) -> Landing:
     """Put the current time into a changed landing, because the rules have no clock.
 
     It also notes when the work first passed and was first shown. A yes from before that is void.

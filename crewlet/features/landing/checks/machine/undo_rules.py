@@ -7,7 +7,6 @@ the command is its yes, and no agent gets a failure until a person asks for that
 from msgspec.structs import replace
 
 from crewlet.common.wording import CHECK_FAILED
-from crewlet.events.bodies import WorkItem
 from crewlet.features.landing.checks.machine import inputs, sentences
 from crewlet.features.landing.checks.machine.acts import Act
 from crewlet.features.landing.checks.machine.landing import (
@@ -21,6 +20,7 @@ from crewlet.features.landing.checks.machine.transitions import (
     MAX_ACTS,
     approved,
     needing_yes,
+    on_item,
     with_effects,
     with_new_work,
     with_state,
@@ -28,7 +28,6 @@ from crewlet.features.landing.checks.machine.transitions import (
     with_yes,
 )
 from crewlet.features.landing.checks.machine.verdict import Finding
-from crewlet.sources.native import TRACKER
 from crewlet.turns.contract.branch import listed
 from crewlet.turns.runs.state_machine import Origin
 
@@ -58,13 +57,8 @@ def filed(landing: Landing, given: inputs.UndoFiled) -> Landing:
     """Make the revert the work of its new item, so that a turn there gets its branch."""
     if landing.undo is None or landing.items:
         return landing
-    conversation = f"{TRACKER}:{given.item.key}"
-    origin = Origin(
-        turn_id=landing.id,
-        partition_key=conversation,
-        conversation_identity=conversation,
-        work_item=WorkItem(backend=TRACKER, id=given.item.key),
-    )
+    origin = on_item(Origin(turn_id=landing.id), given.item.key)
+    conversation = origin.conversation_identity
     source = LastTurn(
         origin=origin, conversation=conversation, began=landing.undo.at, is_trusted=True
     )

@@ -22,7 +22,7 @@ from crewlet.features.landing.checks.git.repositories import is_same_repo
 from crewlet.features.landing.checks.machine import rules
 from crewlet.features.landing.checks.machine.inputs import Input, Moved, Stale
 from crewlet.features.landing.checks.machine.landing import NEVER, Landing, new_landing
-from crewlet.features.landing.checks.machine.transitions import stamped
+from crewlet.features.landing.checks.machine.transitions import timestamped
 from crewlet.features.landing.checks.merging.base_lock import BaseLock, BaseLocks
 from crewlet.features.landing.checks.merging.effects import carry_out
 from crewlet.features.landing.checks.storage.landings import LandingStore
@@ -145,7 +145,7 @@ class LandingController:
         old = stored or default
         if given is None or (new := rules.step(old, given)) == stored:
             return old
-        new = stamped(new, self.host.clock.now())
+        new = timestamped(new, self.host.clock.now())
         revision = await self._write(stored, new, revision)
         if new.effects:
             new, _ = await self._settle(new, revision)

@@ -1,7 +1,9 @@
 """The request that asks a person to merge, and the message that sends work back to its agent."""
 
+from collections.abc import Iterable
 from contextlib import suppress
 from datetime import timedelta
+from typing import TYPE_CHECKING
 
 import msgspec
 from msgspec.structs import replace
@@ -34,8 +36,11 @@ from crewlet.turns.runs.state_machine import (
     Withdrawn,
 )
 
+if TYPE_CHECKING:
+    from crewlet.features.work.tracker.results import Detail
 
-def merge_of(run: Run | None) -> Publication | None:
+
+def asked_merge_of(run: Run | None) -> Publication | None:
     """Return what the run asks a person to merge, or None if it is no request to merge."""
     if run is None or run.request is None or run.request.tool != MERGE:
         return None
@@ -47,9 +52,8 @@ async def ask(host: Host, landing: Landing, fence: Fence | None) -> None:
     if await host.runs.find(landing.seat, landing.request) is not None:
         return
     company = host.company()
-    request = replace(
-        _request(landing), title=await _title(host, landing), agent_said=landing.account
-    )
+    title = title_of(await items_in_title(host, landing))
+    request = replace(_request(landing), title=title, agent_said=landing.account)
     await _save_origin(host, landing)
     await host.runs.ask_person(
         landing.seat,
@@ -62,11 +66,14 @@ async def ask(host: Host, landing: Landing, fence: Fence | None) -> None:
     )
 
 
-async def _title(host: Host, landing: Landing) -> str:
-    """Return the keys and titles of the landing's items, or of the item that it helps with."""
+async def items_in_title(host: Host, landing: Landing) -> list[Detail]:
+    """Return the landing's items. Work at a colleague's request takes the colleague's item."""
     keys = filter(None, landing.keys or [landing.helps])
-    items = [await read_item(host.state_logs, key, stale=True) for key in keys]
-    return "; ".join(f"{item.key}: {item.title}" for item in items if item is not None)
+    return [item for key in keys if (item := await read_item(host.state_logs, key, stale=True))]
+
+
+def title_of(items: Iterable[Detail]) -> str:
+    return "; ".join(f"{item.key}: {item.title}" for item in items)
 
 
 def _request(landing: Landing) -> Request:

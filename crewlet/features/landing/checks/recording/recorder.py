@@ -84,12 +84,12 @@ class Running:
 class _Seat:
     """What this node remembers of a seat's conversations, while it holds the lease `fence`.
 
-    `unkept` has the acts of the latest messages in conversations without a row. They are stored if
-    the conversation gets one, as when the turn on those messages files an item.
+    `in_memory` has the acts of the latest messages in conversations without a row. They are stored
+    if the conversation gets one, as when the turn on those messages files an item.
     """
 
     fence: Fence | None
-    unkept: dict[str, list[Act]] = field(default_factory=dict)
+    in_memory: dict[str, list[Act]] = field(default_factory=dict)
 
 
 class Recorder:
@@ -136,14 +136,16 @@ class Recorder:
                     await self.record(handle, log_of_event(event.id), *automerges)
             for conversation, events in by_conversation.items():
                 if not conversation.startswith(f"{TRACKER}:"):  # an item has its own history
-                    await self._keep(handle, conversation, events, work.partition.fence)
+                    await self._store_or_remember(
+                        handle, conversation, events, work.partition.fence
+                    )
         except UnreadableRow:
             return None  # before a merge, the damaged row makes the node ask a person
         except StoreUnavailable as error:
             return Defer(f"a person's words could not be recorded: {error}", AGAIN_S)
         return None
 
-    async def _keep(
+    async def _store_or_remember(
         self, handle: str, conversation: str, events: Sequence[Event], fence: Fence | None
     ) -> None:
         """Store the acts of these messages if the conversation needs a row, else remember them."""
@@ -165,24 +167,27 @@ class Recorder:
         elif acts and key in self._keys:
             await self._add_if_row_exists(seat, key, acts)
         if acts and key not in self._keys:
-            seat.unkept.pop(key, None)  # so that the dict stays in order of use, the oldest first
-            seat.unkept[key] = acts
-            if len(seat.unkept) > tasks.MAX_TASKS:
-                del seat.unkept[next(iter(seat.unkept))]
+            # So that the dict stays in order of use, the oldest first.
+            seat.in_memory.pop(key, None)
+            seat.in_memory[key] = acts
+            if len(seat.in_memory) > tasks.MAX_TASKS:
+                del seat.in_memory[next(iter(seat.in_memory))]
 
     async def _seat(self, handle: str, fence: Fence | None) -> _Seat:
         store = self._host.store
         async with self._watching:
             if self._watch is None:
                 prefix = IN_CONVERSATIONS.stored_key()
-                self._watch = await store.watch(IN_CONVERSATIONS.bucket, prefix, self._hear)
+                self._watch = await store.watch(
+                    IN_CONVERSATIONS.bucket, prefix, self._on_row_changed
+                )
         seat = self._seats.get(handle)
         if seat is None or seat.fence != fence:  # another node may have had the seat meanwhile
             self._keys.update(await IN_CONVERSATIONS.keys(store, f"{handle}."))
             seat = self._seats[handle] = _Seat(fence)
         return seat
 
-    def _hear(self, entry: Entry) -> None:
+    def _on_row_changed(self, entry: Entry) -> None:
         """Note a new or an erased row. Any node makes one when it delays a task."""
         if key := IN_CONVERSATIONS.key_in(entry.key):
             if entry.gone:
@@ -192,7 +197,7 @@ class Recorder:
 
     async def _add_if_row_exists(self, seat: _Seat, key: str, acts: Sequence[Act]) -> None:
         """Add these acts and those in memory to the conversation's row, but create no row."""
-        acts = [*seat.unkept.get(key, ()), *acts]
+        acts = [*seat.in_memory.get(key, ()), *acts]
 
         def added(row: ActLog | None) -> ActLog | None:
             return row and row.adding(*acts)
@@ -202,7 +207,7 @@ class Recorder:
         if changed.value is None:  # the sweep of old rows has erased it
             self._keys.discard(key)
         else:
-            seat.unkept.pop(key, None)
+            seat.in_memory.pop(key, None)
 
     async def before_delay(self, handle: str, task: Event) -> None:
         """Give a delayed task's conversation a row, for what people write until the task is due."""
@@ -255,10 +260,10 @@ class Recorder:
         """Change or create a conversation's row, and add the acts that were only in memory."""
         key = conversation_key(handle, conversation)
         seat = self._seats.get(handle)
-        unkept = seat.unkept.get(key, []) if seat else []
+        in_memory = seat.in_memory.get(key, []) if seat else []
 
         def changed(row: ActLog) -> ActLog:
-            row = change(row.adding(*unkept))
+            row = change(row.adding(*in_memory))
             return replace(row, at=max(row.at, self._host.clock.now()))
 
         new = ActLog(began=self._host.clock.now())
@@ -266,7 +271,7 @@ class Recorder:
         self._announce(IN_CONVERSATIONS.stored_key(key))
         self._keys.add(key)
         if seat is not None:
-            seat.unkept.pop(key, None)
+            seat.in_memory.pop(key, None)
 
     # -- turns --------------------------------------------------------------------------
 

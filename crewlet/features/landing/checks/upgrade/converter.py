@@ -26,12 +26,12 @@ from crewlet.features.landing.checks.machine.landing import Item, Landing, new_l
 from crewlet.features.landing.checks.machine.transitions import (
     CUT_CHARS,
     quoted,
-    stamped,
+    timestamped,
     with_words,
 )
 from crewlet.features.landing.checks.merging.by_hand import is_merged_or_deleted
 from crewlet.features.landing.checks.people import colleagues
-from crewlet.features.landing.checks.people.requests import merge_of
+from crewlet.features.landing.checks.people.requests import asked_merge_of
 from crewlet.features.landing.checks.storage.landings import KEPT, LandingStore
 from crewlet.features.landing.checks.upgrade import records
 from crewlet.features.landing.checks.upgrade.fields import was_overlooked
@@ -63,7 +63,7 @@ class Converter:
             await self._complete(landing, was_searched=landing.seat in searched)
         recorded = await records.by_item(host)
         for run in sorted(await host.runs.all(), key=lambda run: run.opened_at, reverse=True):
-            asked = merge_of(run)
+            asked = asked_merge_of(run)
             if asked and not asked.landing and await self._is_unhandled(run):
                 await self._add(await records.from_request(host, run, asked, recorded))
         for key, branches in recorded.items():
@@ -90,9 +90,9 @@ class Converter:
         now = self._host.clock.now()
         new = await self._with_quotes(old) if old.is_open and old.words is None else old
         if not was_searched and was_overlooked(new) and now - new.changed_at < KEPT:
-            new = stamped(leftover_rules.with_pass(new), now)
+            new = timestamped(leftover_rules.with_pass(new), now)
         if await self._is_unoffered_help(new):
-            new = stamped(rules.step(new, Stranded((), may_have_guests(self._host))), now)
+            new = timestamped(rules.step(new, Stranded((), may_have_guests(self._host))), now)
         if new != old and old.changed_at <= self._began:
             stored, revision = await self._store.read(old.id)
             if stored == old:
@@ -164,7 +164,7 @@ class Converter:
                 if stored.changed_at > self._began or not records.replaces(new, stored):
                     return
                 new = records.on_top_of(new, stored)
-            await self._store.write(stored, stamped(new, self._host.clock.now()), revision)
+            await self._store.write(stored, timestamped(new, self._host.clock.now()), revision)
 
     def _repo_of(self, seat: str) -> str:
         spec = self._host.company().workspaces.get(seat)

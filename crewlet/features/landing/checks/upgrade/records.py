@@ -8,10 +8,10 @@ from msgspec.structs import replace
 
 from crewlet.agents.conversation.log_store import digest_of
 from crewlet.agents.conversation.origins import saved_origin
-from crewlet.events.bodies import WorkItem
 from crewlet.features.landing.checks.machine import sentences
 from crewlet.features.landing.checks.machine.evidence import Work
 from crewlet.features.landing.checks.machine.landing import Item, Landing, LastTurn, State
+from crewlet.features.landing.checks.machine.transitions import on_item
 from crewlet.features.landing.checks.machine.verdict import Finding
 from crewlet.features.landing.checks.people.tracker_reader import TrackerReader
 from crewlet.features.landing.checks.upgrade.fields import with_made_for
@@ -19,7 +19,6 @@ from crewlet.features.landing.checks.upgrade.step import WORK
 from crewlet.features.work.tracker.lookup import read_item
 from crewlet.features.work.tracker.results import Detail
 from crewlet.framework.feature import Host
-from crewlet.sources.native import TRACKER
 from crewlet.turns.context import log_of_event
 from crewlet.turns.runs.publication import Publication
 from crewlet.turns.runs.state_machine import Origin, Run
@@ -59,7 +58,9 @@ async def from_work(host: Host, item: Detail, work: Work, repo: str) -> Landing:
         items=await _items(host, (item.key,), "", host.clock.now()),
         mender="person",
     )
-    return with_made_for(replace(landing, source=_source_of_item(item.key, landing.id)))
+    origin = on_item(Origin(turn_id=landing.id), item.key)
+    source = LastTurn(origin=origin, conversation=origin.conversation_identity, step=landing.id)
+    return with_made_for(replace(landing, source=source))
 
 
 async def from_request(
@@ -146,14 +147,3 @@ async def _source_of_run(host: Host, run: Run) -> LastTurn:
         is_trusted=saved is not None and saved.insiders,
         posts=host.company().posts_answers(run.handle),
     )
-
-
-def _source_of_item(key: str, turn_id: str) -> LastTurn:
-    conversation = f"{TRACKER}:{key}"
-    origin = Origin(
-        turn_id=turn_id,
-        partition_key=conversation,
-        conversation_identity=conversation,
-        work_item=WorkItem(backend=TRACKER, id=key),
-    )
-    return LastTurn(origin=origin, conversation=conversation, step=turn_id)
