@@ -9,7 +9,7 @@ import pytest
 from actors.system.clock import SystemClock
 from crewlet.company.sections.forge import address_of
 from crewlet.features.landing.forge.vendors.connection import connect
-from crewlet.features.landing.polling.history import Histories
+from crewlet.features.landing.polling.history import HistoryReader
 from crewlet.features.landing.polling.other_posts import ENTRY
 from crewlet.features.outbound.failure import PostFailed
 from tests.features.landing.checks.shop import claim, work
@@ -34,7 +34,9 @@ def history(forge, number):
     async def read():
         address = address_of("gitea", forge.clone_url)
         async with connect(address, forge.server.tokens["triage"], SystemClock()) as client:
-            return await Histories(client.api, REPO, all_words=True).of(await client.issue(number))
+            return await HistoryReader(client.api, REPO, all_words=True).of(
+                await client.issue(number)
+            )
 
     payloads = (one.payload for one in asyncio.run(read()) if one.event != ENTRY)
     return [

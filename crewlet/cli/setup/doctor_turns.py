@@ -40,7 +40,7 @@ from crewlet.events import Event
 from crewlet.events.bodies import AccessRefused
 from crewlet.features.coding.tools.preparation import prepared
 from crewlet.features.coding.tools.shell import Shell, last_words, output_of
-from crewlet.features.landing.checks.git.trial import Ran, Trials, named, workspaces_of
+from crewlet.features.landing.checks.git.trial import CheckRunner, Ran, named, workspaces_of
 from crewlet.features.landing.checks.turn.claims import has_checkout
 from crewlet.features.landing.polling import feature as polling
 from crewlet.features.landing.tool_trials.scope import operator_scope
@@ -309,7 +309,7 @@ class _Probe:
         """
         handle = turn.seat.handle
         state_of(turn).before_setup = None  # this node's caches are thrown away
-        trials = Trials(job_of(turn), spec)
+        trials = CheckRunner(job_of(turn), spec)
         ran = await trials.run_on_base(await trials.fetch(workspace.branch)) if spec.check else None
         if ran is None or ran.in_setup or ran.timed_out:
             await prepared(turn, shell)

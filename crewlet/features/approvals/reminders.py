@@ -57,7 +57,7 @@ def wait_after(notices: int, remind_s: float) -> timedelta:
     return timedelta(seconds=remind_s * 2 ** min(notices - 1, DOUBLINGS))
 
 
-class Reminders:
+class ReminderSender:
     """Has one task for each seat of this node that has an open request."""
 
     def __init__(self, host: Host, notifier: Notifier) -> None:

@@ -12,7 +12,7 @@ from crewlet.errors import StoreUnavailable
 from crewlet.features.outbound.earlier_posts import earlier_posts
 from crewlet.features.outbound.line_comments import with_line_comments
 from crewlet.features.outbound.poster import Items, Poster
-from crewlet.features.outbound.unanswered import Unanswered
+from crewlet.features.outbound.unanswered import UnansweredNotices
 from crewlet.framework.feature import Host, Parts
 from crewlet.turns.attempt import Stopped
 from crewlet.turns.context import node_context
@@ -28,7 +28,7 @@ async def setup(host: Host) -> Parts:
     poster = Poster(host.company, host.clock, find_items=find_items)
     hooks = TurnHooks(wrap=(partial(with_line_comments, poster),))
     hooks += TurnHooks(wrap=(partial(post_answer, poster),)).only_for(_may_post)
-    unanswered = Unanswered(host, poster)
+    unanswered = UnansweredNotices(host, poster)
     return Parts(
         hooks=hooks + TurnHooks(ended=(unanswered.after_turn,)),
         listeners=(unanswered.hear,),

@@ -52,7 +52,7 @@ TOLD: Final = StoreTable(UNFINISHED, "told.{id}", MARK, erasure="no_text")
 """The messages that have had a notice."""
 
 
-class Unanswered:
+class UnansweredNotices:
     """Stores and posts these notices. Each method is safe to repeat."""
 
     def __init__(self, host: Host, poster: Poster) -> None:

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from crewlet.company import parse_company
 from crewlet.features.approvals.grammar import (
     Answer,
-    Reading,
+    ParsedComment,
     has_words,
     named_keys,
     read_answer,
@@ -66,12 +66,12 @@ def test_the_whole_comment_decides(meaning):
 
 
 def test_a_command_keeps_its_request_and_its_reason():
-    assert read_comment(f"{YES} {ID}") == Reading("go-ahead", "", ID)
-    assert read_comment(f"> Reply `{YES} {ID}`\n\n{YES}") == Reading("go-ahead", "", ID)
-    assert read_comment(f"> {OTHER}\n\n{YES} {ID}") == Reading("go-ahead", "", ID)
-    assert read_comment(f'crewlet refuse {ID} "Ask @kim"') == Reading("no", "Ask @kim", ID)
-    assert read_comment("`crewlet refuse` add VAT") == Reading("no", "add VAT")
-    assert read_comment("crewlet refuse UTF-8 is wrong") == Reading("no", "UTF-8 is wrong")
+    assert read_comment(f"{YES} {ID}") == ParsedComment("go-ahead", "", ID)
+    assert read_comment(f"> Reply `{YES} {ID}`\n\n{YES}") == ParsedComment("go-ahead", "", ID)
+    assert read_comment(f"> {OTHER}\n\n{YES} {ID}") == ParsedComment("go-ahead", "", ID)
+    assert read_comment(f'crewlet refuse {ID} "Ask @kim"') == ParsedComment("no", "Ask @kim", ID)
+    assert read_comment("`crewlet refuse` add VAT") == ParsedComment("no", "add VAT")
+    assert read_comment("crewlet refuse UTF-8 is wrong") == ParsedComment("no", "UTF-8 is wrong")
     assert read_comment(f"{YES} ENG-1").meaning == "words"  # a chat has no key
 
 

@@ -58,7 +58,7 @@ async def test_the_store_keeps_the_later_wording_and_the_newest_posts(monkeypatc
     monkeypatch.setattr(posts, "MAX_POSTS", 1)
     client = MemoryBroker().client("n1")
     await client.start()
-    stored = links.Links(client.store)
+    stored = links.LinkStore(client.store)
     thread = address_of("github", "https://github.com/acme/app"), 1
     assert await stored.wordings(*thread) is None
     await stored.add_wordings(*thread, {})

@@ -9,7 +9,7 @@ from crewlet.features.landing.checks.machine.objections import objections, stand
 from crewlet.features.landing.checks.machine.pull import Objections, PullRequest, Review, Veto
 from crewlet.features.landing.checks.machine.pull_inputs import PullSnapshot
 from crewlet.features.landing.checks.machine.snapshot import with_needs, with_pull
-from crewlet.features.landing.forge.pulls.reviewers import Wanted, wanted_for
+from crewlet.features.landing.forge.pulls.reviewers import WantedReviewers, wanted_for
 from tests.features.landing.checks.exploration import having
 from tests.guards.merging.rows import SUBMITTED, WAITING, YES, at, expect, remark, stop
 from tests.guards.merging.test_reviews import ADAS, BOBS, REVIEWED, read
@@ -105,8 +105,8 @@ def test_a_read_notes_what_the_advice_needs():
 @pytest.mark.certifies(2251)
 def test_a_review_is_requested_only_from_those_whose_approval_helps():
     landing = replace(WAITING, pull=OPEN.pull)
-    assert wanted_for(landing, seen(), ["ada"], (), ["bob"]) == Wanted(("bob",), each=True)
+    assert wanted_for(landing, seen(), ["ada"], (), ["bob"]) == WantedReviewers(("bob",), each=True)
     assert wanted_for(landing, seen(), ["ada"], (), ["bob", ""]) is None
     assert wanted_for(landing, seen(reviews=(BOBS,)), ["ada"], (), ["bob"]) is None
     protected = with_pull(landing, lacks_approval=True)
-    assert wanted_for(protected, seen(), ["ada"], (), [""]) == Wanted(("ada",))
+    assert wanted_for(protected, seen(), ["ada"], (), [""]) == WantedReviewers(("ada",))

@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from crewlet.features.approvals.grammar import Reading
+from crewlet.features.approvals.grammar import ParsedComment
 from crewlet.features.landing.checks.machine.acts import Act
 from crewlet.features.landing.checks.machine.consent import Lineage, consent_of
 from crewlet.features.landing.checks.machine.hint import _is_pending
@@ -39,7 +39,7 @@ OTHER = replace(OPEN, run_id="approval-aaaaaaaaaa")
 
 def post(meaning, seconds=200, by="ada", run_id="", **more):
     return remark(
-        seconds, by, **{"position": seconds, **more}, reading=Reading(meaning, "", run_id)
+        seconds, by, **{"position": seconds, **more}, reading=ParsedComment(meaning, "", run_id)
     )
 
 

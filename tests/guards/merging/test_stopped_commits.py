@@ -2,7 +2,7 @@
 
 from msgspec.structs import replace
 
-from crewlet.features.approvals.grammar import Reading
+from crewlet.features.approvals.grammar import ParsedComment
 from crewlet.features.landing.checks.machine import inputs, pull_inputs, sentences
 from crewlet.features.landing.checks.machine.landing import Move, Pass
 from crewlet.features.landing.checks.machine.pull import Pull, PullRequest, ReviewRequest
@@ -71,7 +71,7 @@ def test_a_go_ahead_from_before_a_closing_makes_auto_ask_even_before_it_is_taken
     found = PullRequest(number=2, head="a", base="main")
     landing = step(closed(SUBMITTED, 90.5), pull_inputs.Reopened(found))
     for second, effect in [(86, "words"), (87, "yes")]:
-        post = remark(second, "ada", thread=2, reading=Reading("go-ahead"))
+        post = remark(second, "ada", thread=2, reading=ParsedComment("go-ahead"))
         assert (
             with_effect_on_merge(landing, Thread(approvers=["ada"], merge="auto"), post).effect
             == effect

@@ -52,7 +52,7 @@ class World:
             state_logs=None,
         )
         for name in (
-            "Trials",
+            "CheckRunner",
             "Judge",
             "HoldFinder",
             "consent_from",
@@ -138,7 +138,7 @@ class World:
 
     # -- git and the check -------------------------------------------------------------
 
-    def _trials(self, job, spec):
+    def _checkrunner(self, job, spec):
         async def fetch(branch, base):
             self._did("fetch")
             return Tips({HEADS + branch: self.head, HEADS + base: self.base}, branch, base)

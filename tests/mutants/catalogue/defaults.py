@@ -47,13 +47,13 @@ def init_writes_auto(patch: Patches) -> None:
 @TIER.fault(TWO_CHANGES, lines=(843, 1651))
 def a_closed_sandbox_loses_the_exit_code(patch: Patches) -> None:
     """A failed check passes, but only in the sandbox that `init` writes."""
-    run = trial.Trials.run
+    run = trial.CheckRunner.run
 
     async def lenient(self, checkout, tips):
         ran = await run(self, checkout, tips)
         return replace(ran, failure="") if self._spec.is_closed else ran
 
-    patch.set(trial.Trials, "run", lenient)
+    patch.set(trial.CheckRunner, "run", lenient)
 
 
 @TIER.fault(f"{DISMISSAL}[github]", f"{DISMISSAL}[gitea]", lines=(1652,))

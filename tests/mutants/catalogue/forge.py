@@ -32,7 +32,7 @@ def without_line(patch, line):
 @TIER.fault(f"{ISSUES}strangers_and_other_labels_cause_no_request", lines=(1041,))
 def a_stranger_directs_the_agent(patch: Patches) -> None:
     """Each user of the forge counts as a writer."""
-    patch.set(people.People, "standing", lambda self, login: ready("writer"))
+    patch.set(people.People, "access_of", lambda self, login: ready("writer"))
 
 
 @TIER.fault(
@@ -97,7 +97,7 @@ def each_read_counts_against_the_limit(patch: Patches) -> None:
 @TIER.fault(f"{WORD}a_yes_that_is_read_late_answers_no_later_request", lines=(1313,))
 def a_yes_counts_from_its_copy(patch: Patches) -> None:
     """A yes from before a refusal merges the agent's next commit."""
-    patch.set(copying.Copying, "_later_requests", lambda self: ready([]))
+    patch.set(copying.PostCopier, "_later_requests", lambda self: ready([]))
     patch.set(threads, "_as_written", lambda post, link: post)
 
 

@@ -10,7 +10,7 @@ from actors.fleet.lease import SeatLease
 from crewlet.features.work.schedule import dispatches, guard
 from crewlet.features.work.schedule import fires as pure
 from crewlet.features.work.schedule.dispatches import Dispatch, Dispatches
-from crewlet.features.work.schedule.fires import Fire, Missed
+from crewlet.features.work.schedule.fires import Fire, MissedFires
 from crewlet.features.work.schedule.scheduler import Scheduler
 from crewlet.features.work.schedule.state import ScheduleState, ScheduleStateStore
 from tests.mutants.catalogue.cases import schedule
@@ -106,7 +106,7 @@ def missed_fires_are_ignored(patch: Patches) -> None:
 def a_gap_fires_for_every_minute(patch: Patches) -> None:
     """Every missed fire is caught up, so a machine that slept fires four times in a row."""
 
-    async def all_of_them(scheduler: Scheduler, missed: Missed, lease: SeatLease) -> Any:
+    async def all_of_them(scheduler: Scheduler, missed: MissedFires, lease: SeatLease) -> Any:
         for fire in missed.fires:
             await scheduler._fire(fire, lease)
 

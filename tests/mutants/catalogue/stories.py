@@ -36,13 +36,13 @@ def change_each_pass(patch: Patches, change) -> None:
 @TIER.fault(f"{CHECKED}a_liar_is_told_the_output_and_only_its_mended_work_is_merged", lines=(843,))
 def only_a_timeout_fails_a_check(patch: Patches) -> None:
     """A check that ends with an error counts as a pass."""
-    run = trial.Trials.run
+    run = trial.CheckRunner.run
 
     async def lenient(self, checkout, tips):
         ran = await run(self, checkout, tips)
         return ran if ran.timed_out else replace(ran, failure="")
 
-    patch.set(trial.Trials, "run", lenient)
+    patch.set(trial.CheckRunner, "run", lenient)
 
 
 @TIER.fault(SHORTCUTS, lines=(845, 1000))

@@ -57,7 +57,7 @@ def half_a_correction_needs_no_person(patch: Patches) -> None:
 )
 def an_agents_move_stays_in_its_conversation(patch: Patches) -> None:
     """An agent says in a chat that the work will not be merged, and it is."""
-    patch.set(claims.Claims, "moved_back", claims.StateGate.moved_back)
+    patch.set(claims.ClaimGate, "moved_back", claims.StateGate.moved_back)
 
 
 @TIER.fault(f"{STOPS}::test_a_deleted_branch_ends_a_yes_but_not_the_next", lines=(1531,))

@@ -53,12 +53,12 @@ async def setup(host: Host) -> Parts:
 
         return await reviewed(call, turn, review_unpushed, host.runs.programs)
 
-    coding = Coding()
+    coding = CodingToolSource()
     hooks = TurnHooks(wrap=(review,), enter=(coding.enter, _report)).only_for(has_workspace)
     return Parts(tools=(coding,), briefing=(coding.told,), hooks=hooks)
 
 
-class Coding:
+class CodingToolSource:
     """The tool source for the checkouts of `agent` and `program` seats."""
 
     def __init__(self) -> None:

@@ -11,7 +11,7 @@ from crewlet.framework.feature import Host
 from crewlet.framework.operation import agent_of
 
 
-class Listing:
+class SkillReader:
     """The reads of skills for commands and the dashboard. Its methods raise Refused."""
 
     def __init__(self, host: Host, library: Library) -> None:

@@ -4,7 +4,7 @@ from typing import Final
 
 from actors.admin import Caller
 from crewlet.broker.logs import HasStateLogs
-from crewlet.features.knowledge.vectors.service import DUTY, Coverage, Vectors
+from crewlet.features.knowledge.vectors.service import DUTY, Coverage, VectorSearch
 from crewlet.framework.domains.register import log_spec
 from crewlet.framework.feature import Host, Parts, Singleton
 from crewlet.framework.operation import Nothing, Rows, Verbs
@@ -12,13 +12,13 @@ from crewlet.storage.statelog.derived import DerivedLog
 
 SPEC: Final = log_spec("vectors", "CREWLET_TRACKER_VECTORS", "each value derives from another log")
 
-VERBS: Final = Verbs[Vectors | None]()
+VERBS: Final = Verbs[VectorSearch | None]()
 
 
 async def setup(host: Host) -> Parts:
     if not isinstance(host.broker, HasStateLogs):
         return Parts(verbs=VERBS.bound(None), provides=(SPEC,))
-    vectors = Vectors(host, DerivedLog(SPEC, host.broker.logs, host.clock))
+    vectors = VectorSearch(host, DerivedLog(SPEC, host.broker.logs, host.clock))
     host.closers.push_async_callback(vectors.stop)
     duty = Singleton(DUTY, vectors.run, reads_logs=True, when=lambda company: company.embeddings)
     return Parts(
@@ -33,6 +33,6 @@ async def setup(host: Host) -> Parts:
     about="How many pages and items lack vectors on this node",
     row=Coverage,
 )
-async def status(vectors: Vectors | None, args: Nothing, caller: Caller) -> Rows:
+async def status(vectors: VectorSearch | None, args: Nothing, caller: Caller) -> Rows:
     for row in [] if vectors is None else await vectors.coverage():
         yield row

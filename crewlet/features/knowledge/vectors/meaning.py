@@ -15,7 +15,7 @@ from crewlet.errors import CrewletError
 from crewlet.features.knowledge.vectors.embedder import PROBE, Embedder, NotEmbedded
 from crewlet.features.knowledge.vectors.matrix import Floats, Scan, VectorTable, unit
 from crewlet.features.knowledge.vectors.refill import CATCH_UP_S, Refill
-from crewlet.features.monitoring.alarms.lasting import Lasting
+from crewlet.features.monitoring.alarms.lasting import FailureTracker
 from crewlet.storage.statelog.derived import DerivedCopy, DerivedLog
 
 QUERY_S: Final = 1.0
@@ -24,7 +24,7 @@ QUERY_S: Final = 1.0
 RETRIES: Final = Backoff(0.5, 60.0)
 
 
-class Meaning:
+class SemanticIndex:
     """One embedding model with its vectors. `usable` says whether searches use it now.
 
     `failure` is the alarm for an unusable model. `changed` is called when there may be new work for
@@ -32,7 +32,11 @@ class Meaning:
     """
 
     def __init__(
-        self, log: DerivedLog, embedder: Embedder, failure: Lasting, changed: Callable[[], None]
+        self,
+        log: DerivedLog,
+        embedder: Embedder,
+        failure: FailureTracker,
+        changed: Callable[[], None],
     ) -> None:
         self.table = VectorTable(embedder.model, changed)
         self.usable = False

@@ -28,7 +28,7 @@ from crewlet.storage.statelog.corpus import Ranking
 from crewlet.storage.statelog.derived import DerivedLog
 
 if TYPE_CHECKING:  # a company without embeddings needs no numpy
-    from crewlet.features.knowledge.vectors.meaning import Meaning
+    from crewlet.features.knowledge.vectors.meaning import SemanticIndex
     from crewlet.storage.statelog.copy.replica import Replica
     from crewlet.storage.statelog.search.indexer import Indexer
     from crewlet.storage.statelog.search.meaning import Similarities
@@ -77,7 +77,7 @@ class Coverage(Struct, frozen=True, kw_only=True):
     problem: str
 
 
-class Vectors:
+class VectorSearch:
     """The search by meaning on one node."""
 
     def __init__(self, host: Host, log: DerivedLog) -> None:
@@ -88,7 +88,7 @@ class Vectors:
         self._no_queries = alarm("search ranks by words only", fix)
         self._no_refill = alarm("changed pages and items get no vectors", fix)
         self._settings: Embeddings | None = None
-        self._meaning: Meaning | None = None
+        self._meaning: SemanticIndex | None = None
         self._due = asyncio.Event()
         self._discarding = Tasks()
         self._worked_at = 0.0
@@ -109,9 +109,11 @@ class Vectors:
         if new is not None and (missing := missing_extra(new)):
             self._no_queries.failed(missing)
         elif new is not None:
-            from crewlet.features.knowledge.vectors.meaning import Meaning
+            from crewlet.features.knowledge.vectors.meaning import SemanticIndex
 
-            self._meaning = Meaning(self._log, self._embedder(new), self._no_queries, self._due.set)
+            self._meaning = SemanticIndex(
+                self._log, self._embedder(new), self._no_queries, self._due.set
+            )
             self._meaning.start(host.chores)
 
     async def stop(self) -> None:

@@ -31,8 +31,8 @@ from crewlet.features.landing.checks.merging.controller import LandingController
 from crewlet.features.landing.checks.people.requests import asked_merge_of
 from crewlet.features.landing.checks.recording.recorder import consent_at_start
 from crewlet.features.landing.checks.storage.landings import LandingStore
-from crewlet.features.landing.checks.turn.claims import Claims, can_mend, has_checkout
-from crewlet.features.landing.checks.turn.finish import Finishing, asked_on_item, helped_item
+from crewlet.features.landing.checks.turn.claims import ClaimGate, can_mend, has_checkout
+from crewlet.features.landing.checks.turn.finish import FinishToolSource, asked_on_item, helped_item
 from crewlet.features.landing.checks.verbs import VERBS
 from crewlet.features.work.tracker.answers import ItemComments
 from crewlet.features.work.tracker.lookup import item_of
@@ -72,7 +72,7 @@ def _what_merges(
     """Return a list with the sentence that tells the agent when its work will be merged, if any.
 
     `own` has the landings of the turn's conversation, `key` is the turn's item or '', and `merge`
-    is the merge mode. `has_hint` says that `Checks._hint_for` already has a sentence for it.
+    is the merge mode. `has_hint` says that `CheckHooks._hint_for` already has a sentence for it.
     """
     unmerged = [landing for landing in own if landing.has_work]
     if merge == "off":
@@ -91,7 +91,7 @@ def _what_merges(
 
 
 async def setup(host: Host) -> Parts:
-    checks = Checks(host)
+    checks = CheckHooks(host)
     host.runs.on_verdict.append(checks.take_answer)
     host.use(WakeSingleton).listen_to(TRACKER, checks.hear_person)
     host.use(ItemComments).after_answer = checks.after_answer
@@ -105,7 +105,7 @@ async def setup(host: Host) -> Parts:
         chores=(freeing_checkouts(host),),
         running=(partial(upkeep, host),),
         verbs=VERBS.bound(host),
-        tools=(Finishing(host),),
+        tools=(FinishToolSource(host),),
         briefing=(checks.text,),
         hooks=own.only_for(has_workspace) + on_items.only_for(_has_any_workspace) + on_help,
         companions=(Companion("lander", checks.land, checks.needs_lander),),
@@ -113,11 +113,11 @@ async def setup(host: Host) -> Parts:
         erasers=(LandingEraser(host, checks.controllers),),
         retire=(LandingStore(host.store).unlist_all,),
         open_ids=(LandingStore(host.store).unmerged_tasks,),
-        provides=(Claims(host), checks.controllers),
+        provides=(ClaimGate(host), checks.controllers),
     )
 
 
-class Checks:
+class CheckHooks:
     """The hooks and callbacks of this feature.
 
     Each first tests cheaply whether it applies, and only then imports the module that does the
@@ -245,7 +245,8 @@ class Checks:
         )
         if merging and item_of(turn) and spec.reviewer:
             merging.append(sentences.reviewed_first(spec.reviewer))
-        if await Finishing(self._host).tools(turn):  # it has a tool to call its work finished
+        if await FinishToolSource(self._host).tools(turn):
+            # It has a tool to call its work finished.
             merging.append(sentences.WITHOUT_ITEM)
             claim_again += [
                 sentences.FINISH_AGAIN for landing in own if landing.hold and not landing.claims

@@ -33,7 +33,7 @@ type Timing = Literal["timely", "late", "before_reopening"]
 """A `late` comment cannot be a yes. If it is `before_reopening`, a review cannot either."""
 
 
-class Ages(Struct, frozen=True):
+class AgeRules(Struct, frozen=True):
     """Judges the age of a forge's events and posts at one moment.
 
     - `now` is that moment, by the node's clock.

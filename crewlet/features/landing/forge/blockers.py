@@ -2,14 +2,14 @@
 
 from crewlet.events import Event
 from crewlet.features.landing.checks.people.items import ItemWriter
-from crewlet.features.landing.forge.board import Board
+from crewlet.features.landing.forge.tracker import ForgeTracker
 from crewlet.framework.feature import Host
 
 
 async def ask_if_dropped(host: Host, seat: str, key: str, unblocking: Event) -> str:
     """Return why the event starts no turn, or ''. The person's answer wakes the seat."""
-    board = Board(host)
-    item = await board.item(key)
+    tracker = ForgeTracker(host)
+    item = await tracker.item(key)
     dropped = [one.key for one in item.blocked_by if one.state == "dropped"] if item else []
     person = next(iter(host.approvers_to_ask(seat)), None)
     writer = ItemWriter(host.state_logs, seat, unblocking.id, outsider=False)
@@ -18,5 +18,5 @@ async def ask_if_dropped(host: Host, seat: str, key: str, unblocking: Event) -> 
         return ""
     why = f"{key} waited for {', '.join(dropped)}, which was dropped"
     question = f"{why}. Should {seat} go on without that work? If not, drop {key}."
-    await writer.ask(key, person, question, board.op_id(unblocking.timestamp, unblocking.id))
+    await writer.ask(key, person, question, tracker.op_id(unblocking.timestamp, unblocking.id))
     return why

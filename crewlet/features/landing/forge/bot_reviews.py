@@ -14,7 +14,7 @@ from crewlet.features.landing.checks.machine.pull import BotReview
 from crewlet.features.landing.checks.machine.snapshot import pull_of
 from crewlet.features.landing.forge.description import Subject
 from crewlet.features.landing.forge.issues import line_of
-from crewlet.features.landing.forge.links import Links
+from crewlet.features.landing.forge.links import LinkStore
 from crewlet.features.landing.forge.markup import within
 from crewlet.features.landing.forge.people import People
 from crewlet.features.landing.forge.shown import as_shown
@@ -71,7 +71,7 @@ async def read(
     return tuple(found)
 
 
-async def limit_tools(links: Links, subjects: Sequence[Subject]) -> None:
+async def limit_tools(links: LinkStore, subjects: Sequence[Subject]) -> None:
     """Mark the items as having an outsider's text, which limits the tools of their turns.
 
     The mark lasts, because a bot's review stays in the agent's conversation.

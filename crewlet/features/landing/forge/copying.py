@@ -22,13 +22,13 @@ from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.landing.checks.storage.texts import Text, keep_text
 from crewlet.features.landing.forge import issues
 from crewlet.features.landing.forge.ages import Timing
-from crewlet.features.landing.forge.board import Board
 from crewlet.features.landing.forge.forges import Forges
 from crewlet.features.landing.forge.links import Copy, ForgeLink, WrittenYes
 from crewlet.features.landing.forge.markup import within
 from crewlet.features.landing.forge.ordering import most_ahead
 from crewlet.features.landing.forge.people import People
 from crewlet.features.landing.forge.posts import digests_of, post_of
+from crewlet.features.landing.forge.tracker import ForgeTracker
 from crewlet.features.landing.forge.vendors.client import Forge, unless_refused
 from crewlet.features.landing.polling.deliveries import Delivery
 from crewlet.features.landing.polling.other_posts import DISMISSAL
@@ -53,7 +53,7 @@ NEEDS_ID: Final = (
 )
 
 
-class Copying:
+class PostCopier:
     """Copies the post `one` to `item`. `login` is the node's own account on the forge.
 
     Methods raise PostFailed and CrewletError.
@@ -172,7 +172,7 @@ class Copying:
         await self._links.change(self._item.id, watching)
 
     async def _write(self, text: str, whole: str, by: Author, op_id: str, people: set[str]) -> None:
-        position = await Board(self._host).comment(self._item, text, by, op_id, people)
+        position = await ForgeTracker(self._host).comment(self._item, text, by, op_id, people)
         if position and issues.may_be_cut(text):
             await self._keep(whole, str(position))
         copy = replace(self._copy, position=position)

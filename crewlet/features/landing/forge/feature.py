@@ -27,7 +27,7 @@ from crewlet.features.landing.forge.forges import (
 from crewlet.features.landing.forge.threads import LinkedThreads
 from crewlet.features.landing.forge.vendors import times
 from crewlet.features.monitoring.alarms.feature import NodeAlarms
-from crewlet.features.monitoring.alarms.lasting import Lasting
+from crewlet.features.monitoring.alarms.lasting import FailureTracker
 from crewlet.features.outbound.failure import PostFailed
 from crewlet.features.work.tracker.lookup import read_item
 from crewlet.framework.feature import Companion, Host, Parts, Singleton
@@ -75,7 +75,7 @@ async def _follow(forges: Forges, handle: str, lease: SeatLease) -> None:
     await PullWatcher(forges, controllers.of(handle, lease.fence), lease).run()
 
 
-async def _poll_often(forges: Forges, alarm: Lasting, lease: SeatLease) -> None:
+async def _poll_often(forges: Forges, alarm: FailureTracker, lease: SeatLease) -> None:
     """Poll each repository in a loop, on one node. `alarm` is raised while a poll fails.
 
     Several seats may share a repository, which is then polled once, as the first of them.
@@ -84,7 +84,7 @@ async def _poll_often(forges: Forges, alarm: Lasting, lease: SeatLease) -> None:
     sweep_at = clock.monotonic() + times.FIRST_SWEEP_S
     try:
         while True:
-            news = forges.news  # a counter; if it rises, `pause` below ends early
+            news = forges.news  # a counter; if it rises, `wait_for_news` below ends early
             seats = [first for first, *_ in seats_by_repository(forges.host.company()).values()]
             if reasons := [why for seat in seats if (why := await _poll(forges, seat, lease))]:
                 alarm.failed(reasons[0])
@@ -93,7 +93,7 @@ async def _poll_often(forges: Forges, alarm: Lasting, lease: SeatLease) -> None:
             if clock.monotonic() >= sweep_at:
                 await _sweep(forges)
                 sweep_at = clock.monotonic() + times.SWEEP_S
-            await forges.pause(news)
+            await forges.wait_for_news(news)
     finally:
         alarm.ended()
 
@@ -103,10 +103,10 @@ async def _poll(forges: Forges, seat: str, lease: SeatLease) -> str:
 
     Return an error or ''.
     """
-    from crewlet.features.landing.forge.hints import Hints
+    from crewlet.features.landing.forge.hints import HintPoster
     from crewlet.features.landing.forge.intake.reading import Intake
     from crewlet.features.landing.forge.replies import post_replies
-    from crewlet.features.landing.forge.status import Statuses
+    from crewlet.features.landing.forge.status import StatusUpdater
     from crewlet.features.landing.polling.failures import ThreadFailures
 
     try:
@@ -114,9 +114,9 @@ async def _poll(forges: Forges, seat: str, lease: SeatLease) -> str:
             failures = ThreadFailures(forge.api, forge.address.name)
             await Intake(forges, forge).poll(failures)
             if lease.may_start(forges.host.clock.monotonic()):
-                await Statuses(forges, forge, failures).update()
+                await StatusUpdater(forges, forge, failures).update()
                 await post_replies(forges, forge, failures)
-                await Hints(forges, forge).post(failures)
+                await HintPoster(forges, forge).post(failures)
     except (PostFailed, CrewletError, BrokerError, Refused, TimeoutError) as error:
         return reason_of(error)
     return failures.summary()

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from crewlet.company import Company
 from crewlet.company.sections.forge import Address, address_of, api_url_for
 from crewlet.company.sections.workspace import WorkspaceSpec
-from crewlet.features.landing.forge.links import Links, repository_key
+from crewlet.features.landing.forge.links import LinkStore, repository_key
 from crewlet.features.landing.forge.vendors import times
 from crewlet.features.outbound.failure import PostFailed
 from crewlet.features.outbound.poster import Poster
@@ -58,7 +58,7 @@ class Forges:
 
     def __init__(self, host: Host) -> None:
         self.host = host
-        self.links = Links(host.store)
+        self.links = LinkStore(host.store)
         self.news = 0
         self.is_used = False
         self._memories: dict[tuple[str, str], Memory] = {}
@@ -85,7 +85,7 @@ class Forges:
         async with connect(address, token, self.host.clock, memory, poster.transport) as forge:
             yield forge
 
-    async def pause(self, news: int) -> None:
+    async def wait_for_news(self, news: int) -> None:
         """Wait until the next read is due, or until `self.news` differs from the earlier `news`."""
         end = self.host.clock.monotonic() + times.READ_S
         while self.host.clock.monotonic() < end:

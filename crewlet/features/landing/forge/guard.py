@@ -11,9 +11,9 @@ from crewlet.company import Seat
 from crewlet.company.sections.forge import Address
 from crewlet.events import types
 from crewlet.features.landing.forge.blockers import ask_if_dropped
-from crewlet.features.landing.forge.board import Board
 from crewlet.features.landing.forge.forges import Forges
 from crewlet.features.landing.forge.pulls.resuming import resume
+from crewlet.features.landing.forge.tracker import ForgeTracker
 from crewlet.framework.skipping import skip_message
 from crewlet.sources import Notification
 from crewlet.sources.native import TRACKER
@@ -52,7 +52,7 @@ async def _why_skipped(forges: Forges, found: Notification, seat: Seat, address:
         title = f"{seat.handle} cannot work on {repo}"
         remedy = f"Add a role whose `workspace.repo` is {repo}, and send its events there."
         why = f"{repo}#{number} started no turn, because {seat.handle} works on {address.name}."
-        await Board(forges.host).tell_person(
+        await ForgeTracker(forges.host).tell_person(
             seat.handle, f"{found.source}:{repo}", title, why, remedy
         )
         return why
@@ -62,7 +62,9 @@ async def _why_skipped(forges: Forges, found: Notification, seat: Seat, address:
         is_assigned and found.event_type in ("issues.opened", "issues.edited")
     )
     is_own_branch = str(facts.get("head", "")).startswith(f"crewlet/{seat.handle}/")
-    item = await Board(forges.host).item(await forges.links.key_of(address, number), stale=True)
+    item = await ForgeTracker(forges.host).item(
+        await forges.links.key_of(address, number), stale=True
+    )
     if is_handed_over or is_own_branch or (item is not None and item.assignee == seat.handle):
         return "the node takes this event to its item"
     if item is None and await forges.links.was_withheld(address, number):

@@ -30,7 +30,7 @@ MAX_TOLD: Final = 10
 """How many posted hints an item's link remembers."""
 
 
-class Hints:
+class HintPoster:
     """Posts the hints of one repository, during one poll.
 
     Methods raise PostFailed and CrewletError.
@@ -62,7 +62,7 @@ class Hints:
             posted = start_of(await self._links.posted(self._forge.address))
             if await awaits_reply(self._host, landing, hint, record, posted):
                 continue
-            async with failures.apart(number, NO_POSTS):
+            async with failures.isolated(number, NO_POSTS):
                 await unless_refused(self._forge.comment_once(number, hint.text, marker))
                 await self.note(item.id, hint, number)
 

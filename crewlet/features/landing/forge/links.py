@@ -57,7 +57,7 @@ class WrittenYes(Struct, frozen=True, array_like=True):
     digest: str
 
 
-class Quoted(Struct, frozen=True):
+class QuotedPosts(Struct, frozen=True):
     """The posts that the node is about to quote when it reopens an item.
 
     - `after` is a position in the tracker's log. The reopening will get a later one.
@@ -69,7 +69,7 @@ class Quoted(Struct, frozen=True):
 
 
 class ForgeLink(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """One item's `issue` and `pull`, by number, in the repository `repository`."""
+    """One item's `issue` and `pull` request in the `repository`, by number."""
 
     repository: str = field(default="", name="place")
     issue: int = 0
@@ -77,7 +77,8 @@ class ForgeLink(Struct, frozen=True, kw_only=True, omit_defaults=True):
     replies_to: int = 0
     """The number of the issue or pull request where the agent's replies are posted.
 
-    That is where a writer last commented or reopened, or the pull request that has replaced it.
+    That is where a collaborator last commented or reopened, or the pull request that has replaced
+    it.
     """
     is_strangers: bool = False
     """A stranger has written the issue."""
@@ -108,11 +109,11 @@ class ForgeLink(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The pull request's description, as the node has written it or last read it."""
     yeses: tuple[WrittenYes, ...] = ()
     """Each approver's latest yes of each kind, so that its edit or deletion is noticed."""
-    quoted: Quoted | None = None
+    quoted: QuotedPosts | None = None
     """Set while the item is being reopened with a quote of the posts that it has missed."""
 
 
-class Shown(Struct, frozen=True, array_like=True):
+class StatusComment(Struct, frozen=True, array_like=True):
     """The status comment of the item `key` is on the thread `number`, and says `state`."""
 
     key: str
@@ -144,7 +145,7 @@ UNPOSTED: Final = StoreTable(
     LINKS, "unposted.{repository}", list[results.Entry], until="for good", erasure="published"
 )
 SHOWN: Final = StoreTable(
-    LINKS, "shown.{repository}", dict[str, Shown], until="for good", erasure="no_text"
+    LINKS, "shown.{repository}", dict[str, StatusComment], until="for good", erasure="no_text"
 )
 
 
@@ -153,7 +154,7 @@ def repository_key(address: Address) -> str:
     return digest_of(f"{address.api} {address.name}".casefold().encode())
 
 
-class Links:
+class LinkStore:
     """Reads and writes the tables above. Methods raise StoreUnavailable."""
 
     def __init__(self, store: Store) -> None:
@@ -185,7 +186,7 @@ class Links:
         key = _thread(address, number)
         await POST_DIGESTS.change(self._store, key, lambda old: merged(old or {}, added), None)
 
-    async def settle_quoted(self, address: Address, item_id: str, quoted: Quoted) -> None:
+    async def settle_quoted(self, address: Address, item_id: str, quoted: QuotedPosts) -> None:
         """Note that the item has got these posts."""
         for number, digests in quoted.threads.items():
             await self.add_digests(address, number, digests)
@@ -214,11 +215,11 @@ class Links:
     async def set_unposted(self, address: Address, comments: list[results.Entry]) -> None:
         await UNPOSTED.put(self._store, repository_key(address), comments)
 
-    async def shown(self, address: Address) -> dict[str, Shown]:
+    async def shown(self, address: Address) -> dict[str, StatusComment]:
         """Return the status comments that may still change, by the id of their item."""
         return await SHOWN.get(self._store, repository_key(address)) or {}
 
-    async def set_shown(self, address: Address, shown: dict[str, Shown]) -> None:
+    async def set_shown(self, address: Address, shown: dict[str, StatusComment]) -> None:
         await SHOWN.put(self._store, repository_key(address), shown)
 
     async def of_all_items(self) -> dict[str, ForgeLink]:

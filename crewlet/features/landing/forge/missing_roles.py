@@ -9,8 +9,8 @@ from typing import Final
 from crewlet.agents.conversation.log_store import digest_of
 from crewlet.company import Company, Seat
 from crewlet.company.starter import handles_for, scalar
-from crewlet.features.landing.forge.board import Board
 from crewlet.features.landing.forge.copying import number_of, sender_of
+from crewlet.features.landing.forge.tracker import ForgeTracker
 from crewlet.features.landing.forge.vendors.client import Forge, unless_refused
 from crewlet.features.landing.polling.deliveries import Delivery
 
@@ -67,13 +67,13 @@ def _names(company: Company, vendor: str, login: str) -> str:
 
 
 async def ask_for_role(
-    forge: Forge, board: Board, company: Company, seat: str, act: Delivery
+    forge: Forge, tracker: ForgeTracker, company: Company, seat: str, act: Delivery
 ) -> None:
     """Tell the seat's approver that the sender of `act` needs a role, once for each login."""
     vendor = forge.address.vendor
     login = sender_of(act)
     edit = how_to_add(company, vendor, login, await forge.me())
-    await board.tell_person(
+    await tracker.tell_person(
         seat,
         reference=f"{vendor}:{login}",
         title=f"No role has `{contact_of(vendor, login)}`",

@@ -11,7 +11,7 @@ from crewlet.features.landing.checks.machine.acts import Act, in_order
 from crewlet.features.landing.checks.machine.pull import Review
 from crewlet.features.landing.checks.machine.pull_inputs import PullSnapshot
 from crewlet.features.landing.forge.description import Subject
-from crewlet.features.landing.forge.links import Links
+from crewlet.features.landing.forge.links import LinkStore
 
 SAME_CLOCK_S: Final = 2.0
 """Clocks that differ by less count as equal, because a forge gives only whole seconds."""
@@ -23,7 +23,7 @@ def most_ahead(skew: timedelta) -> timedelta:
     return timedelta(seconds=0 if abs(seconds) < SAME_CLOCK_S else seconds // 1 + 2)
 
 
-async def ahead_of(skew: timedelta, subjects: Sequence[Subject], links: Links) -> timedelta:
+async def ahead_of(skew: timedelta, subjects: Sequence[Subject], links: LinkStore) -> timedelta:
     """Return `most_ahead`, and store it in the items' links, so that copies are shifted alike."""
     ahead_s = most_ahead(skew).total_seconds()
     for one in (one for one in subjects if one.link.ahead_s != ahead_s):

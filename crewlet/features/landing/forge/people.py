@@ -8,10 +8,10 @@ from crewlet.features.landing.forge.vendors.facts import Access
 from crewlet.inbound.disabled import DisabledSeats
 from crewlet.storage.statelog.envelope import OPERATOR, Author
 
-type Standing = Access | Literal["agent"]
+type AccountAccess = Access | Literal["agent"]
 """A person with a seat is a `writer`, whatever the forge lets them do."""
 
-ONLY_HOLDING: Final[tuple[Standing, ...]] = ("triager", "unknown")
+ONLY_HOLDING: Final[tuple[AccountAccess, ...]] = ("triager", "unknown")
 """The acts of these people hold a merge, and do not direct an agent."""
 
 
@@ -35,7 +35,7 @@ class People:
         self._company = company
         self._forge = forge
         self._vendor = forge.address.vendor
-        self._known: dict[str, Standing] = {}
+        self._known: dict[str, AccountAccess] = {}
 
     def seat(self, login: str) -> Seat | None:
         """Return the seat that has this login, or None. A disabled person's counts as none."""
@@ -48,7 +48,7 @@ class People:
     def _in_file(self, login: str) -> Seat | None:
         return self._company.by_contact(f"{self._vendor}_login", login)
 
-    async def standing(self, login: str) -> Standing:
+    async def access_of(self, login: str) -> AccountAccess:
         """Return what the account is to the company. Raises PostFailed."""
         if seat := self.seat(login):
             return "agent" if seat.is_agent else "writer"
@@ -56,7 +56,7 @@ class People:
             self._known[login] = await self._without_role(login)
         return self._known[login]
 
-    async def _without_role(self, login: str) -> Standing:
+    async def _without_role(self, login: str) -> AccountAccess:
         if not login or login.endswith("[bot]"):
             return "stranger"
         return await self._forge.access(login)

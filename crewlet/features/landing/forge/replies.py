@@ -9,9 +9,9 @@ from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.landing.forge.description import verdict_of
 from crewlet.features.landing.forge.forges import Forges
-from crewlet.features.landing.forge.hints import Hints
+from crewlet.features.landing.forge.hints import HintPoster
 from crewlet.features.landing.forge.inert import as_markdown
-from crewlet.features.landing.forge.links import ForgeLink, Shown, repository_key
+from crewlet.features.landing.forge.links import ForgeLink, StatusComment, repository_key
 from crewlet.features.landing.forge.markup import within
 from crewlet.features.landing.forge.vendors.client import Forge
 from crewlet.features.landing.polling.failures import NO_POSTS, ThreadFailures
@@ -34,8 +34,8 @@ _ANSWERS_START: Final = 100
 _LOOK_BACK: Final = 10
 """How many of an item's comments are read, up to the one that is posted."""
 
-REPLYING: Final = "automerge"
-"""In place of a turn's id, this marks the replies of checks/consent/automerge_comment.py."""
+AUTOMERGE_REPLY_TAG: Final = "automerge"
+"""The `turn` field of the replies of checks/consent/automerge_comment.py."""
 
 MAX_UNPOSTED: Final = 1000
 """The most comments that may wait for threads that fail. With more, all posting stops."""
@@ -90,7 +90,7 @@ async def _post_undo(forges: Forges, forge: Forge, change: Entry, failures: Thre
     if link.repository != repository_key(forge.address) or not (number := link.issue or link.pull):
         return True
     shown = await forges.links.shown(forge.address)
-    await forges.links.set_shown(forge.address, shown | {item.id: Shown(item.key)})
+    await forges.links.set_shown(forge.address, shown | {item.id: StatusComment(item.key)})
     if change.field != UNDONE or not item.undone:
         return True
     text = verdict_of(f"This work was {item.undone.text}")
@@ -129,7 +129,7 @@ async def _post(
     asked = forges.host.company().seat(comment.ask) if is_reached else None
     login = asked.account(f"{forge.address.vendor}_login") if asked and not asked.is_agent else ""
     text = _text_of(comment, words, verdict, login)
-    hints = Hints(forges, forge)
+    hints = HintPoster(forges, forge)
     hint = None if comment.ask else await hints.for_reply(item.key, landings)
     if hint is not None:
         text += f"\n\n---\n\n{hint.text}"
@@ -146,7 +146,7 @@ async def _posted(
     """Post `text` once for `name`, or else for the item's last comment. False means: try again."""
     marker = f"{item.id}-{name or item.comments[-1].number}"
     is_done = False
-    async with failures.apart(number, NO_POSTS):
+    async with failures.isolated(number, NO_POSTS):
         try:
             await forge.comment_once(number, text, marker)
         except PostFailed as failure:
@@ -154,12 +154,12 @@ async def _posted(
                 raise
             log.warning("reply_not_posted", item=item.key, reason=str(failure))
         is_done = True
-    return is_done  # noqa: RET504 - `apart` can end the block early
+    return is_done  # noqa: RET504 - `isolated` can end the block early
 
 
 def _is_reply(change: Entry) -> bool:
     """Whether the node tells a person what their comment has done."""
-    return change.by == NODE and change.turn == REPLYING
+    return change.by == NODE and change.turn == AUTOMERGE_REPLY_TAG
 
 
 async def _answered_in(forges: Forges, reply: Entry, link: ForgeLink, known: Freshness) -> int:

@@ -6,10 +6,10 @@ from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.machine.thread import is_waiting
 from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.landing.forge import status_text
-from crewlet.features.landing.forge.board import Board
 from crewlet.features.landing.forge.forges import Forges, seats_by_repository
-from crewlet.features.landing.forge.links import Shown, repository_key
+from crewlet.features.landing.forge.links import StatusComment, repository_key
 from crewlet.features.landing.forge.people import logins_of
+from crewlet.features.landing.forge.tracker import ForgeTracker
 from crewlet.features.landing.forge.vendors.client import Forge, unless_refused
 from crewlet.features.landing.polling.failures import NO_POSTS, ThreadFailures
 from crewlet.features.landing.stalls import rules, survey
@@ -17,7 +17,7 @@ from crewlet.features.work.tracker.items import OPEN_STATES
 from crewlet.features.work.tracker.reads.progress import OpenItem
 
 
-class Statuses:
+class StatusUpdater:
     """Updates the status comments of one repository, during one poll.
 
     `_shown` has what each comment says now, by item id. Methods raise PostFailed, and the errors of
@@ -30,7 +30,7 @@ class Statuses:
         self._forge = forge
         self._failures = failures
         self._repository = repository_key(forge.address)
-        self._shown: dict[str, Shown] = {}
+        self._shown: dict[str, StatusComment] = {}
 
     async def update(self) -> None:
         """Bring the comment of each open item up to date, and finish those of closed items."""
@@ -70,7 +70,7 @@ class Statuses:
     async def _end(self, id: str) -> None:
         """Show the last status of a closed item, and stop following it."""
         key = self._shown[id].key
-        item = await Board(self._host).item(key)
+        item = await ForgeTracker(self._host).item(key)
         landing = await self._landing(id)
         state = item.state if item else "dropped"
         if state in OPEN_STATES:
@@ -92,14 +92,14 @@ class Statuses:
         link = await self._links.of_item(id)
         if link.issue and landing is not None and landing.pull is not None and landing.pull.number:
             state += f" Pull request: #{landing.pull.number}"
-        new = Shown(key, link.issue or link.pull, state)
+        new = StatusComment(key, link.issue or link.pull, state)
         if link.repository != self._repository or self._shown.get(id) == new:
             return True
         # Store the text as unknown first. After a crash, the comment may have either text.
-        self._shown[id] = Shown(key)
+        self._shown[id] = StatusComment(key)
         await self._save()
         text = status_text.comment_of(state, key, len(link.omitted))
-        async with self._failures.apart(new.number, NO_POSTS):
+        async with self._failures.isolated(new.number, NO_POSTS):
             await unless_refused(self._forge.keep_comment(new.number, text, f"{id}-status"))
             self._shown[id] = new
             await self._save()

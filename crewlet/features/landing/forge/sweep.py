@@ -6,9 +6,9 @@ It does so for items that were purged, or have been closed for a year.
 from datetime import timedelta
 
 from crewlet.features.landing.checks.storage.texts import TEXTS
-from crewlet.features.landing.forge.ages import Ages
-from crewlet.features.landing.forge.board import Board
+from crewlet.features.landing.forge.ages import AgeRules
 from crewlet.features.landing.forge.forges import Forges
+from crewlet.features.landing.forge.tracker import ForgeTracker
 from crewlet.features.landing.stalls import survey
 
 
@@ -19,12 +19,13 @@ async def sweep(forges: Forges) -> None:
     a crash has interrupted.
     """
     host, links = forges.host, forges.links
-    ages = Ages(host.clock.now(), timedelta(), "")  # `has_expired` needs no forge's clock or name
-    board = Board(host)
+    # `has_expired` needs no forge's clock or name.
+    ages = AgeRules(host.clock.now(), timedelta(), "")
+    tracker = ForgeTracker(host)
 
     async def has_ended(key: str) -> bool:
         for stale in (True, False):  # an exact read costs a write, so it only confirms a cheap one
-            item = await board.item(key, stale=stale)
+            item = await tracker.item(key, stale=stale)
             if item is not None and not ages.has_expired(item):
                 return False
         return True

@@ -25,7 +25,7 @@ from crewlet.turns.runs.proposal import PLAN
 from crewlet.turns.runs.state_machine import Run
 
 if TYPE_CHECKING:
-    from crewlet.features.landing.plans.requests import Requests
+    from crewlet.features.landing.plans.requests import PlanRequestService
 
 LOOK_S: Final = 2.0
 """How often requests are compared with their plans while one waits."""
@@ -94,10 +94,10 @@ class Plans(PlanRequests, PlanGate):
         self.chore = Chore("plans", self._look, self._every_s, first_s=LOOK_S, linger_s=LINGER_S)
 
     @cached_property
-    def _requests(self) -> Requests:
-        from crewlet.features.landing.plans.requests import Requests
+    def _requests(self) -> PlanRequestService:
+        from crewlet.features.landing.plans.requests import PlanRequestService
 
-        return Requests(self._host)
+        return PlanRequestService(self._host)
 
     def _every_s(self) -> float:
         return LOOK_S if self._is_in_use else IDLE_S

@@ -54,7 +54,7 @@ def proposal_in(run: Run) -> Proposal | None:
     return proposal_of(run.request.tool, run.request.arguments) if run.request else None
 
 
-class Requests:
+class PlanRequestService:
     """Serves the seats of this node. Methods raise LogRefusal and StoreUnavailable."""
 
     def __init__(self, host: Host) -> None:

@@ -13,7 +13,7 @@ MAX_FAILED: Final = 100
 """If more threads fail in one round, the fault is the repository's, and the round ends."""
 
 NO_POSTS: Final = "takes no comment"
-"""The `what` for `ThreadFailures.apart` when posting fails."""
+"""The `what` for `ThreadFailures.isolated` when posting fails."""
 
 _ODD_DATA: Final = (LookupError, TypeError, ValueError, AttributeError)
 
@@ -29,7 +29,7 @@ class ThreadFailures:
         self._repo = repo
 
     @asynccontextmanager
-    async def apart(self, number: int, what: str = "cannot be read") -> AsyncIterator[None]:
+    async def isolated(self, number: int, what: str = "cannot be read") -> AsyncIterator[None]:
         """Run the block for the thread `number`. If it fails, note that and go on.
 
         PostFailed is still raised at a rate limit, or if the whole repository fails.

@@ -32,7 +32,7 @@ from crewlet.sources.skip_reasons import SOURCE_DISCONNECTED
 if TYPE_CHECKING:
     from crewlet.features.landing.polling.deliveries import Delivery
     from crewlet.features.landing.polling.poller import Thread
-    from crewlet.features.landing.polling.received import Received
+    from crewlet.features.landing.polling.received import ReceivedWebhooks
     from crewlet.features.outbound.api import VendorApi
 
 GAP_S: Final = 5.0
@@ -98,13 +98,13 @@ class VendorPoller:
 
     async def _poll(self, settings: PolledIntegration) -> float:
         """Poll each repository. Return the seconds that the vendor asks us to wait, or 0."""
-        from crewlet.features.landing.polling.received import Received
+        from crewlet.features.landing.polling.received import ReceivedWebhooks
         from crewlet.features.outbound.api import VendorApi, open_client
 
         host = self._host
         login = f"Bearer {settings.token.reveal()}"
         url = host.company().posting.url(self.vendor)
-        received = Received(host, self.vendor) if settings.secret else None
+        received = ReceivedWebhooks(host, self.vendor) if settings.secret else None
         for repo in settings.poll:
             began = host.clock.now()
             last = self._caught_up.pop(repo, None)
@@ -129,7 +129,7 @@ class VendorPoller:
         return 0.0
 
     async def _read(
-        self, api: VendorApi, repo: str, received: Received | None, *, has_gap: bool
+        self, api: VendorApi, repo: str, received: ReceivedWebhooks | None, *, has_gap: bool
     ) -> str:
         """Poll one repository. Return a text on the threads that cannot be read, or ''.
 
@@ -150,7 +150,7 @@ class VendorPoller:
         return failures.summary()
 
     async def _publish_missed(
-        self, received: Received | None, api: VendorApi, thread: Thread
+        self, received: ReceivedWebhooks | None, api: VendorApi, thread: Thread
     ) -> None:
         """Publish the thread's new events, except those that have arrived as webhooks."""
         skew_s = api.skew.total_seconds()

@@ -25,7 +25,7 @@ async def read_issue(api: VendorApi, repo: str, number: int) -> Payload:
         return {}
 
 
-class Histories:
+class HistoryReader:
     """Reads the histories of one repository's threads. Methods raise PostFailed.
 
     With `all_words`, a history also has replies, dismissals and other acts (other_posts.py), and an

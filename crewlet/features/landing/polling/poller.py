@@ -18,7 +18,7 @@ from crewlet.broker.coordination.table import StoreTable
 from crewlet.features.landing.polling.cursors import POLLS, Cursor, cursor_key
 from crewlet.features.landing.polling.deliveries import Delivery, seconds
 from crewlet.features.landing.polling.failures import ThreadFailures
-from crewlet.features.landing.polling.history import Histories, read_issue
+from crewlet.features.landing.polling.history import HistoryReader, read_issue
 from crewlet.features.outbound import lists
 from crewlet.features.outbound.api import VendorApi
 from crewlet.sources import fields
@@ -81,7 +81,7 @@ class RepositoryPoller:
         self._path = f"/repos/{repo}"
         self._store = store
         self._clock = clock
-        self._histories = Histories(api, repo, all_words=all_words)
+        self._histories = HistoryReader(api, repo, all_words=all_words)
         self._key = cursor_key(api.url, repo, name)
         self._cursors = cursors
         self._repository: Payload = {}
@@ -162,7 +162,7 @@ class RepositoryPoller:
         known = len(own.done)
         thread = None
         is_read = False
-        async with failures.apart(number):
+        async with failures.isolated(number):
             with suppress(NotYet):
                 issue = issue or await read_issue(self._api, self._path, number)
                 thread = Thread(number, issue, await self.history(issue) if issue else [], own)

@@ -58,7 +58,7 @@ class Fingerprint(NamedTuple):
     happens_once: bool
 
 
-class Received:
+class ReceivedWebhooks:
     """The recorded webhooks of one vendor, for one poll.
 
     `_times` has the times of each fingerprint, and `_covered` the span of change times for

@@ -21,7 +21,7 @@ from crewlet.agents.workspaces.service import branch_of
 from crewlet.company import Seat
 from crewlet.errors import SeatBlocked
 from crewlet.events.ids import new_id
-from crewlet.features.landing.checks.git.trial import Trials, workspaces_of
+from crewlet.features.landing.checks.git.trial import CheckRunner, workspaces_of
 from crewlet.features.landing.checks.turn.claims import has_checkout
 from crewlet.turns.contract.turn import SeatView
 
@@ -63,9 +63,9 @@ async def _opened(job: Job, latest: Path | None) -> AsyncIterator[Scope]:
 @asynccontextmanager
 async def _temporary_checkout(job: Job) -> AsyncIterator[Path]:
     """Check out the base and run `setup`, which may install the server."""
-    trials = Trials(job, replace(job.spec, check=""))
-    tips = await trials.fetch(branch_of(job.seat.handle, ""))
-    async with trials.checkout(tips) as checkout:
-        if job.spec.setup and (failure := (await trials.run(checkout, tips)).failure):
+    runner = CheckRunner(job, replace(job.spec, check=""))
+    tips = await runner.fetch(branch_of(job.seat.handle, ""))
+    async with runner.checkout(tips) as checkout:
+        if job.spec.setup and (failure := (await runner.run(checkout, tips)).failure):
             raise SeatBlocked(failure, fix="correct `workspace.setup`; `crewlet doctor` tries it")
         yield checkout.path

@@ -12,7 +12,7 @@ from crewlet.features.landing.checks.judging.undoing import only_paths
 from crewlet.features.landing.checks.machine.verdict import one_line
 from crewlet.features.landing.checks.merging.history import Merge
 from crewlet.features.landing.undo.results import LaterChange, MergeToUndo, OpenWork, UndoPreview
-from crewlet.features.landing.undo.revert import Revert, Wanted, revert_of
+from crewlet.features.landing.undo.revert import Revert, UndoRequest, revert_of
 from crewlet.features.work.tracker.lookup import read_item
 from crewlet.framework.feature import Host
 from crewlet.turns.contract.branch import NAMED_FILES, listed, shown
@@ -21,7 +21,7 @@ MAX_LISTED: Final = 100
 """The most files, later changes and open items that a preview lists, each."""
 
 
-async def preview_of(host: Host, wanted: Wanted) -> UndoPreview:
+async def preview_of(host: Host, wanted: UndoRequest) -> UndoPreview:
     """Raises as `revert_of`."""
     item = wanted.work.items[0]
     found = UndoPreview(key=item.key, title=item.title, handle=wanted.seat, listing=wanted.listing)
@@ -81,7 +81,7 @@ async def _later(revert: Revert, paths: Collection[str]) -> list[LaterChange]:
     return found
 
 
-async def _open_work(host: Host, wanted: Wanted, files: set[str]) -> list[OpenWork]:
+async def _open_work(host: Host, wanted: UndoRequest, files: set[str]) -> list[OpenWork]:
     """Return the open items that were blocked by the work or belong to it, or change its files."""
     found = {x.key: OpenWork(x.key, x.title, f"waited for {x.of}") for x in wanted.work.followers}
     for one in (item for item in wanted.work.items if item.is_open):

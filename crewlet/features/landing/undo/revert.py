@@ -11,7 +11,7 @@ from crewlet.agents.workspaces.clone import HEADS
 from crewlet.agents.workspaces.repository import Repository
 from crewlet.common.wording import argument
 from crewlet.features.landing.checks.git.repositories import canonical_url, is_same_repo
-from crewlet.features.landing.checks.git.reverting import Applied, applied, tree_of
+from crewlet.features.landing.checks.git.reverting import AppliedTree, applied, tree_of
 from crewlet.features.landing.checks.lineage.read_cache import ReadCache
 from crewlet.features.landing.checks.machine.landing import Item, Landing
 from crewlet.features.landing.checks.machine.undo import Span, Target
@@ -34,7 +34,7 @@ MAX_MERGES: Final = 200
 """The most merges that one undo takes out."""
 
 
-class Wanted(Struct, frozen=True):
+class UndoRequest(Struct, frozen=True):
     """What the records say about the undo of an item.
 
     - `merges` are those that are not undone yet. There are none after an undo.
@@ -71,11 +71,11 @@ class Revert(Struct, frozen=True):
     merges: Sequence[Merge]
     spans: dict[str, Span]
     targets: tuple[Target, ...]
-    result: Applied
+    result: AppliedTree
     is_empty: bool
 
 
-async def wanted_for(host: Host, key: str) -> Wanted:
+async def wanted_for(host: Host, key: str) -> UndoRequest:
     """Read what an undo of the item takes out. Raises Refused, LogRefusal and StoreUnavailable."""
     # The landings come first: one stays open until its items say that they are undone.
     open_landings = await LandingStore(host.store).open()
@@ -97,7 +97,7 @@ async def wanted_for(host: Host, key: str) -> Wanted:
     _expect_one_base(host, key, merges)
     under_way = _under_way(host, merges, open_landings)
     seat = under_way.seat if under_way else _seat_for(host, merges or found)
-    return Wanted(work, merges, seat, under_way, open_landings)
+    return UndoRequest(work, merges, seat, under_way, open_landings)
 
 
 def _expect_one_base(host: Host, key: str, merges: Sequence[Merge]) -> None:
@@ -143,7 +143,7 @@ def _seat_for(host: Host, merges: Sequence[Merge]) -> str:
     return landing.seat if landing.seat in seats else seats[0]
 
 
-async def revert_of(host: Host, wanted: Wanted) -> Revert:
+async def revert_of(host: Host, wanted: UndoRequest) -> Revert:
     """Fetch the base, and revert the merges on it. Raises Refused, and as `Repository`."""
     if (workspaces := host.workspaces()) is None:
         raise Refused("not_so", "this node has no data folder for a clone of the repository")
@@ -163,5 +163,5 @@ async def revert_of(host: Host, wanted: Wanted) -> Revert:
     if all(one.id != named.id for one in targets):
         targets.append(Target(named.key, named.id, {}))
     result = await applied(repository, base, (span.reversed for span in spans.values()))
-    is_empty = result == Applied(await tree_of(repository, base))
+    is_empty = result == AppliedTree(await tree_of(repository, base))
     return Revert(repository, base_name, base, merges, spans, tuple(targets), result, is_empty)

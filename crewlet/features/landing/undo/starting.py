@@ -19,18 +19,20 @@ from crewlet.features.landing.checks.machine.undo_rules import may_start_again
 from crewlet.features.landing.checks.merging.controller import LandingController, is_in_turn
 from crewlet.features.landing.checks.people.undone import note_undo, note_undone
 from crewlet.features.landing.checks.recording.messages import person_named
-from crewlet.features.landing.forge.board import Board
 from crewlet.features.landing.forge.markup import closing_nothing
+from crewlet.features.landing.forge.tracker import ForgeTracker
 from crewlet.features.landing.undo.preview import MAX_LISTED
 from crewlet.features.landing.undo.results import UndoBegun
-from crewlet.features.landing.undo.revert import Revert, Wanted, revert_of
+from crewlet.features.landing.undo.revert import Revert, UndoRequest, revert_of
 from crewlet.features.work.tracker.writes.commands import CreateItem
 from crewlet.sources.native import NODE
 from crewlet.storage.statelog.envelope import SYSTEM, Author
 from crewlet.turns.contract.branch import Branch, listed, shown
 
 
-async def begin(controller: LandingController, wanted: Wanted, by: str, reason: str) -> UndoBegun:
+async def begin(
+    controller: LandingController, wanted: UndoRequest, by: str, reason: str
+) -> UndoBegun:
     """Begin the undo in the name of the approver `by`. A repeat begins no second one.
 
     A revert that has stopped is made again on the current base, unless others have worked on it.
@@ -69,7 +71,7 @@ async def begin(controller: LandingController, wanted: Wanted, by: str, reason: 
     return answer(note, changed=changed, item=item)
 
 
-async def _new_landing(controller: LandingController, wanted: Wanted) -> Landing:
+async def _new_landing(controller: LandingController, wanted: UndoRequest) -> Landing:
     """Return the landing for the revert. A repeated command gets the same branch."""
     repo = controller.host.company().workspaces[controller.seat].repo
     stem = f"crewlet/{controller.seat}/undo-{wanted.key.lower()}-{wanted.listing[:7]}"
@@ -85,7 +87,7 @@ async def _new_landing(controller: LandingController, wanted: Wanted) -> Landing
 
 
 async def _pushed(
-    controller: LandingController, landing: Landing, revert: Revert, undo: Undo, wanted: Wanted
+    controller: LandingController, landing: Landing, revert: Revert, undo: Undo, wanted: UndoRequest
 ) -> inputs.Reverted | None:
     """Push the revert to the landing's branch. Return None if a person has pushed there since."""
     repository = revert.repository
@@ -118,7 +120,7 @@ async def with_item(controller: LandingController, landing: Landing) -> Landing:
     """
     if landing.undo is None or landing.items:
         return landing
-    undo, board = landing.undo, Board(controller.host)
+    undo, board = landing.undo, ForgeTracker(controller.host)
     new = CreateItem(
         title=f"Undo {undo.key}",
         body=_body(undo, landing),

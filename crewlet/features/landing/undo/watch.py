@@ -18,7 +18,7 @@ from crewlet.broker.coordination.store import LANDINGS
 from crewlet.broker.coordination.table import StoreTable
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.features.landing.checks.git.repositories import canonical_url, is_same_repo
-from crewlet.features.landing.checks.git.reverting import Applied, applied, parents_of, tree_of
+from crewlet.features.landing.checks.git.reverting import AppliedTree, applied, parents_of, tree_of
 from crewlet.features.landing.checks.judging.undoing import only_paths
 from crewlet.features.landing.checks.machine.undo import Span
 from crewlet.features.landing.checks.machine.verdict import one_line
@@ -48,7 +48,7 @@ NAME_CHARS: Final = 100
 _REVERTS: Final = re.compile(r"This reverts commit ([0-9a-f]{40,64})[^.]*\.?")
 
 
-class Logged(Struct, frozen=True):
+class LoggedCommit(Struct, frozen=True):
     """A commit. `lines` has how many lines it adds to and removes from each file."""
 
     id: str
@@ -57,7 +57,7 @@ class Logged(Struct, frozen=True):
     message: str
     lines: dict[str, tuple[int, int]]
 
-    def is_covered_by(self, later: Sequence[Logged]) -> bool:
+    def is_covered_by(self, later: Sequence[LoggedCommit]) -> bool:
         """Whether the later commits remove as many lines as it has added, and add the others."""
         for path, (added, removed) in self.lines.items():
             counts = [one.lines[path] for one in later if path in one.lines]
@@ -137,12 +137,12 @@ class _Search(Struct, frozen=True):
                 naming = (named[one.id] for one in reversed(own) if one.id in named)
                 await self._note(merge, span, commit.id, next(naming, commit))
 
-    async def _log(self, *args: str) -> list[Logged]:
+    async def _log(self, *args: str) -> list[LoggedCommit]:
         options = ("-z", "--no-renames", "--no-show-signature", "--ignore-missing")
         form = (f"-{MAX_COMMITS}", "--format=%x01%H %ct %an%x00%B")
         return list(_read(await self.repository.git("log", *options, *form, *args)))
 
-    async def _merges(self, suspects: dict[str, Logged]) -> list[Merge]:
+    async def _merges(self, suspects: dict[str, LoggedCommit]) -> list[Merge]:
         """Return the merges among the suspects that no undo has dealt with, the newest first."""
         host, store = self.host, LandingStore(self.host.store)
         # The landings come first: one stays open until its items say that they are undone.
@@ -178,11 +178,11 @@ class _Search(Struct, frozen=True):
         """
         result = await applied(self.repository, self.tip, [span.reversed])
         if not result.conflicts:
-            return result == Applied(await tree_of(self.repository, self.tip))
+            return result == AppliedTree(await tree_of(self.repository, self.tip))
         parents = await parents_of(self.repository, merge.commit) or []
         return is_named and span.before in parents
 
-    async def _note(self, merge: Merge, span: Span, commit: str, revert: Logged) -> None:
+    async def _note(self, merge: Merge, span: Span, commit: str, revert: LoggedCommit) -> None:
         targets = targets_of([merge], {merge.commit: span})
         by = person_named(self.host.company(), one_line(revert.author, NAME_CHARS) or "git")
         reason = one_line(_REVERTS.sub("", revert.message), MAX_REASON)
@@ -191,8 +191,8 @@ class _Search(Struct, frozen=True):
 
 
 def _suspects(
-    new: Sequence[Logged], older: Sequence[Logged], *, has_revert: bool
-) -> Iterator[Logged]:
+    new: Sequence[LoggedCommit], older: Sequence[LoggedCommit], *, has_revert: bool
+) -> Iterator[LoggedCommit]:
     """Yield the commits that later `new` ones may have taken back. Both have the newest first.
 
     A revert may end what earlier ones began, so with `has_revert` a common file is enough.
@@ -204,7 +204,7 @@ def _suspects(
             yield one
 
 
-def _taker(merge: Logged, new: Sequence[Logged]) -> Logged:
+def _taker(merge: LoggedCommit, new: Sequence[LoggedCommit]) -> LoggedCommit:
     """Return the commit that has most likely taken the merge out."""
     ids = [one.id for one in new]
     later = new[: ids.index(merge.id)] if merge.id in ids else new
@@ -212,14 +212,14 @@ def _taker(merge: Logged, new: Sequence[Logged]) -> Logged:
     return next((one for one in reversed(touching) if merge.is_covered_by([one])), touching[0])
 
 
-def _read(log: str) -> Iterator[Logged]:
+def _read(log: str) -> Iterator[LoggedCommit]:
     """Read the output of `_Search._log`. A binary file counts as one line."""
     for id, seconds, author, message, rest in re.findall(
         r"\x01([0-9a-f]+) (\d+) ([^\0]*)\0([^\0]*)\0?([^\x01]*)", log
     ):
         stats = re.findall(r"(\d+|-)\t(\d+|-)\t([^\0]+)", rest)
         lines = {path: (_count(added), _count(removed)) for added, removed, path in stats}
-        yield Logged(id, datetime.fromtimestamp(int(seconds), UTC), author, message, lines)
+        yield LoggedCommit(id, datetime.fromtimestamp(int(seconds), UTC), author, message, lines)
 
 
 def _count(lines: str) -> int:

@@ -15,7 +15,7 @@ LOOK_S: Final = 15.0
 AFTER_S: Final = 120.0
 
 
-class Absences:
+class AbsenceTracker:
     """Follows the cluster's state. `lasting` has the servers that have been missing too long.
 
     `members` is the number of servers that `stream.cluster.peers` lists.

@@ -17,9 +17,9 @@ from crewlet.broker.replication import Replicated
 from crewlet.common.chores import Chore
 from crewlet.errors import StoreUnavailable
 from crewlet.features.monitoring.alarms import Alarm, rules
-from crewlet.features.monitoring.alarms.absences import LOOK_S, Absences
+from crewlet.features.monitoring.alarms.absences import LOOK_S, AbsenceTracker
 from crewlet.features.monitoring.alarms.facts import Absent, FleetFacts, NodeFacts
-from crewlet.features.monitoring.alarms.lasting import Lasting
+from crewlet.features.monitoring.alarms.lasting import FailureTracker
 from crewlet.features.monitoring.alarms.unreadable_rows import VERBS as ROW_VERBS
 from crewlet.framework.feature import Host, Parts
 from crewlet.framework.operation import Nothing, Rows, Verbs
@@ -52,8 +52,8 @@ class NodeAlarms:
     def __init__(self, host: Host) -> None:
         self.host = host
         cluster = host.settings.stream.cluster
-        self.absences = Absences(len(cluster.peers) if cluster else 0)
-        self._lasting: list[Lasting] = []
+        self.absences = AbsenceTracker(len(cluster.peers) if cluster else 0)
+        self._lasting: list[FailureTracker] = []
         self._last: dict[str, list[Alarm]] = {}
 
     @cached_property
@@ -70,9 +70,9 @@ class NodeAlarms:
             found = await broker.replication()
             self.absences.see(found, await self.host.fleet.states(), self.host.clock.now())
 
-    def lasting(self, code: str, what: str, fix: str) -> Lasting:
+    def lasting(self, code: str, what: str, fix: str) -> FailureTracker:
         """Register and return an alarm that another feature raises by reporting failures."""
-        self._lasting.append(Lasting(code, what, fix, self.host.clock))
+        self._lasting.append(FailureTracker(code, what, fix, self.host.clock))
         return self._lasting[-1]
 
     def of_node(self, facts: NodeFacts) -> list[Alarm]:

@@ -1,4 +1,4 @@
-"""`Lasting` lets a feature raise an alarm once some work of its own has kept failing."""
+"""`FailureTracker` lets a feature raise an alarm once some work of its own has kept failing."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -17,7 +17,7 @@ MAX_REASON_CHARS: Final = 400
 log = structlog.get_logger(__name__)
 
 
-class Lasting:
+class FailureTracker:
     """Tracks whether one kind of work keeps failing, and logs when that begins and ends.
 
     `code`, `what` and `fix` make up the alarm. `reason` is the latest error, and '' after a

@@ -45,7 +45,7 @@ class Spender(Struct, frozen=True):
     since: datetime
 
 
-class Unpublished(Struct, frozen=True):
+class UnpublishedPhase(Struct, frozen=True):
     """The settled model requests of a phase whose event has not been published yet."""
 
     spender: Spender
@@ -108,7 +108,7 @@ class Account(Struct):
 
     totals: dict[str, Total] = field(default_factory=dict)
     reservations: dict[str, AccountReservation] = field(default_factory=dict, name="claims")
-    unpublished: dict[str, Unpublished] = field(default_factory=dict)
+    unpublished: dict[str, UnpublishedPhase] = field(default_factory=dict)
 
     def usages(
         self, budget: Budget, windows: Mapping[Period, Window], now: datetime
@@ -165,7 +165,7 @@ class Account(Struct):
         ):
             known = self.unpublished.get(phase_id)
             rounds = summed_by_model([*(known.rounds if known else ()), made])
-            self.unpublished[phase_id] = Unpublished(
+            self.unpublished[phase_id] = UnpublishedPhase(
                 reservation.spender, reservation.expires, rounds
             )
 

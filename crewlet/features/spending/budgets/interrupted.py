@@ -23,7 +23,7 @@ from crewlet.features.spending.budgets.account import (
     Account,
     AccountReservation,
     Spender,
-    Unpublished,
+    UnpublishedPhase,
 )
 from crewlet.features.spending.budgets.store import AccountStore
 from crewlet.turns.contract.phases import Phase
@@ -43,7 +43,7 @@ class Membership(Struct, frozen=True):
     alive: Callable[[], Awaitable[Sequence[str]]] | None = None
 
 
-class Interrupted:
+class InterruptedSpending:
     """Finds and books what dead nodes have left in the accounts.
 
     - `reservations`: the ids of the reservations that this process has open.
@@ -128,7 +128,7 @@ class Interrupted:
         except BrokerError:
             return False
 
-    def _is_lost(self, id: str, phase: Unpublished) -> bool:
+    def _is_lost(self, id: str, phase: UnpublishedPhase) -> bool:
         """Whether no process will publish this phase any more.
 
         It is not enough that its node has lost the lease. That node may only be cut off, and still

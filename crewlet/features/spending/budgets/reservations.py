@@ -44,7 +44,7 @@ from crewlet.features.spending.budgets.account import (
     fits,
     is_full,
 )
-from crewlet.features.spending.budgets.interrupted import Interrupted, Membership
+from crewlet.features.spending.budgets.interrupted import InterruptedSpending, Membership
 from crewlet.features.spending.budgets.store import AccountStore
 from crewlet.features.spending.budgets.windows import TOTAL, Window, windows_at
 from crewlet.turns.contract.turn import Turn
@@ -101,7 +101,7 @@ class Budgets:
         self._clock = clock
         self._corrections = Tasks()
         self._items: dict[str, _OfItem] = {}
-        self._interrupted = Interrupted(self._accounts, queue, clock, fleet or Membership())
+        self._interrupted = InterruptedSpending(self._accounts, queue, clock, fleet or Membership())
 
     @contextmanager
     def covering(self, turn: Turn, found: tuple[ItemBudget, ...], read: ReadItem) -> Iterator[None]:

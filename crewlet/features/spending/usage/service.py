@@ -12,7 +12,7 @@ from typing import Final
 from actors.tasks import Tasks
 from crewlet.common.chores import Chore
 from crewlet.errors import CrewletError
-from crewlet.features.monitoring.alarms.lasting import Lasting
+from crewlet.features.monitoring.alarms.lasting import FailureTracker
 from crewlet.features.spending.usage.answers import UsageArgs, UsageReport
 from crewlet.features.spending.usage.days import ONE_DAY, first_kept, zone_of
 from crewlet.features.spending.usage.publisher import UsagePublisher
@@ -38,7 +38,7 @@ class Usage:
     The copy of the log starts with the first read, so a node that is never asked keeps none.
     """
 
-    def __init__(self, host: Host, log: DerivedLog, failure: Lasting) -> None:
+    def __init__(self, host: Host, log: DerivedLog, failure: FailureTracker) -> None:
         self._host = host
         self._log = log
         self._failure = failure

@@ -12,7 +12,7 @@ from typing import Final
 from crewlet.broker.coordination.store import Entry
 from crewlet.features.landing.checks.storage.acts import ON_ITEMS
 from crewlet.features.landing.checks.storage.landings import BY_BRANCH, LandingStore
-from crewlet.features.supervision.merge_states.reading import Reading, Watched, read_states
+from crewlet.features.supervision.merge_states.reading import Reading, WatchedRows, read_states
 from crewlet.features.work.tracker.reads.affected import AFFECTED, Since
 from crewlet.features.work.tracker.reads.ancestry import OPEN_ITEMS, listed_by
 from crewlet.features.work.tracker.schema import STREAM
@@ -51,7 +51,7 @@ class StateCache:
         self._changed: set[str] = set()
         self._position = 0
         self._settings: object = None
-        self.watched = Watched()
+        self.watched = WatchedRows()
         self._buckets: set[str] = set()
         self._heard: set[str] | None = set()
         """The branches that have changed while the open ones are first read. None after that."""

@@ -43,7 +43,7 @@ class Reading(Struct, frozen=True):
     reads: frozenset[str] = frozenset()
 
 
-class Watched(Struct):
+class WatchedRows(Struct):
     """What watches have reported, which saves most requests to the store.
 
     `keys` are those of the rows of acts and origins, and `branches` the open landings by id.
@@ -56,7 +56,7 @@ class Watched(Struct):
 class _NotedSources(ReadCache):
     """Adds to `noted` each item and row that is asked for, also a row that does not exist."""
 
-    def __init__(self, host: Host, watched: Watched | None) -> None:
+    def __init__(self, host: Host, watched: WatchedRows | None) -> None:
         super().__init__(host, exact=False)
         self.noted: set[str] = set()
         self._watched = watched
@@ -83,7 +83,7 @@ async def read_states(
     keys: Sequence[str],
     keep: Callable[[str, Reading], None],
     without: Callable[[Act], bool] | None = None,
-    watched: Watched | None = None,
+    watched: WatchedRows | None = None,
 ) -> None:
     """Call `keep` with each key and its reading. Raises LogRefusal and StoreUnavailable.
 

@@ -16,7 +16,7 @@ from crewlet.company.cron import instants, label
 from crewlet.company.schedule_entry import Schedule
 
 MOST_MISSED: Final = 10_000
-"""The limit on missed instants counted for an entry. `Missed.more` is set beyond it."""
+"""The limit on missed instants counted for an entry. `MissedFires.more` is set beyond it."""
 
 _JUST_BEFORE: Final = timedelta(microseconds=1)
 
@@ -43,7 +43,7 @@ class Fire(Struct, frozen=True):
         return label(self.at, self.entry.zone)
 
 
-class Missed(Struct, frozen=True):
+class MissedFires(Struct, frozen=True):
     """The fires of one entry that are not caught up, oldest first."""
 
     entry: Schedule
@@ -58,7 +58,7 @@ class Agenda(Struct, frozen=True):
     """
 
     due: tuple[Fire, ...] = ()
-    missed: tuple[Missed, ...] = ()
+    missed: tuple[MissedFires, ...] = ()
     coming: datetime | None = None
 
     def __bool__(self) -> bool:
@@ -69,7 +69,7 @@ class _EntryAgenda(Struct, frozen=True):
     """The result of a check for one entry."""
 
     due: Fire | None
-    missed: Missed
+    missed: MissedFires
     coming: Fire | None
 
 
@@ -95,10 +95,10 @@ def _check(one: ActiveEntry, looked: datetime, now: datetime) -> _EntryAgenda:
     until = now - shift
     coming = _next(one.entry, after)
     if coming is None or coming.at > until:
-        return _EntryAgenda(None, Missed(one.entry, ()), coming)
+        return _EntryAgenda(None, MissedFires(one.entry, ()), coming)
     newest = _newest(one.entry, after, until)
     older = tuple(islice(_between(one.entry, after, newest.at - _JUST_BEFORE), MOST_MISSED + 1))
-    missed = Missed(one.entry, older[:MOST_MISSED], len(older) > MOST_MISSED)
+    missed = MissedFires(one.entry, older[:MOST_MISSED], len(older) > MOST_MISSED)
     return _EntryAgenda(newest, missed, _next(one.entry, until))
 
 

@@ -26,7 +26,7 @@ from crewlet.errors import CrewletError
 from crewlet.events import Event
 from crewlet.features.work.schedule import events as fire_events
 from crewlet.features.work.schedule.dispatches import Dispatch, Dispatches
-from crewlet.features.work.schedule.fires import Fire, Missed, agenda
+from crewlet.features.work.schedule.fires import Fire, MissedFires, agenda
 from crewlet.features.work.schedule.state import EntryState, ScheduleState, ScheduleStateStore
 
 TICK_S: Final = 10.0
@@ -184,7 +184,7 @@ class Scheduler:
 
     # -- missed fires ------------------------------------------------------------------
 
-    async def _missed(self, missed: Missed, lease: SeatLease) -> Exception | None:
+    async def _missed(self, missed: MissedFires, lease: SeatLease) -> Exception | None:
         """Deal with fires that are too late to start. Return the last error, if any.
 
         A fire that has a dispatch was begun by an earlier check, so it is finished. The others are

@@ -13,7 +13,7 @@ from crewlet.features.landing.forge.posts import unread
 from crewlet.features.landing.forge.pulls.reading import _past_approvals
 from crewlet.features.landing.forge.vendors.client import Forge
 from crewlet.features.landing.polling.deliveries import of_gitea
-from crewlet.features.landing.polling.history import Histories
+from crewlet.features.landing.polling.history import HistoryReader
 
 pytestmark = [pytest.mark.quick, pytest.mark.certifies(1534)]
 
@@ -47,7 +47,7 @@ class Gitea:
 
     def news(self):
         """Return what the next read finds beside the approval."""
-        histories = Histories(self, "acme/app", all_words=True)
+        histories = HistoryReader(self, "acme/app", all_words=True)
         issue = {"number": 1, "pull_request": {"merged": False}}
         found = []
         for one in unread(run_virtual(lambda: histories.of(issue))[1:], self.known, NOW):

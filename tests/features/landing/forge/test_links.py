@@ -7,8 +7,8 @@ from unittest.mock import AsyncMock
 import pytest
 
 from crewlet.errors import StoreUnavailable
-from crewlet.features.landing.forge.board import Board
-from crewlet.features.landing.forge.links import LINKS, Links
+from crewlet.features.landing.forge.links import LINKS, LinkStore
+from crewlet.features.landing.forge.tracker import ForgeTracker
 from crewlet.features.landing.forge.vendors import times
 from tests.features.landing.forge.scene import played
 from tests.features.landing.forge.test_following import submit
@@ -81,7 +81,9 @@ def test_a_crash_just_after_a_reopening_repeats_no_quoted_post_and_loses_no_othe
         await sleep(5)
         forge.edit_issue("ada", issue, state="open")
         forge.comment("ada", issue, STOP)
-        monkeypatch.setattr(Links, "settle_quoted", AsyncMock(side_effect=StoreUnavailable("off")))
+        monkeypatch.setattr(
+            LinkStore, "settle_quoted", AsyncMock(side_effect=StoreUnavailable("off"))
+        )
         await scene.polled()
         assert await said(scene) == [f"ada wrote:\n{STOP}"]
         await stop(scene)
@@ -120,14 +122,14 @@ def test_a_pull_request_that_is_taken_over_in_two_tries_gives_each_old_comment_o
         forge.comment("reviewer", pull, "Second")
         await stop(scene)
         await start(scene, after_days=55)
-        comment = Board.comment
+        comment = ForgeTracker.comment
 
         async def then_fail(*arguments):
             monkeypatch.undo()
             forge.fault = expired
             return await comment(*arguments)
 
-        monkeypatch.setattr(Board, "comment", then_fail)
+        monkeypatch.setattr(ForgeTracker, "comment", then_fail)
         await submit(scene)
         await sleep(100)
         assert await said(scene) == ["First"]
@@ -147,7 +149,7 @@ def test_each_post_is_noted_before_the_next_is_copied(monkeypatch):
 
     async def story(scene, forge):
         issue = await scene.labelled()
-        comment = Board.comment
+        comment = ForgeTracker.comment
         noted = []
 
         async def counting(*arguments):
@@ -155,7 +157,7 @@ def test_each_post_is_noted_before_the_next_is_copied(monkeypatch):
             noted.append(len(json.loads(row.value)))
             return await comment(*arguments)
 
-        monkeypatch.setattr(Board, "comment", counting)
+        monkeypatch.setattr(ForgeTracker, "comment", counting)
         for text in ("First", "Second", "Third"):
             forge.comment("ada", issue, text)
         await scene.polled()

@@ -8,10 +8,10 @@ import pytest
 from structlog.testing import capture_logs
 
 from crewlet.company import parse_company
-from crewlet.features.landing.forge.board import Board
 from crewlet.features.landing.forge.forges import Forges
 from crewlet.features.landing.forge.intake.reading import Intake
 from crewlet.features.landing.forge.links import LINKS
+from crewlet.features.landing.forge.tracker import ForgeTracker
 from crewlet.features.landing.polling.failures import ThreadFailures
 from tests.features.landing.forge.scene import COMPANY, TOKENS, played
 from tests.features.landing.forge.test_following import submit
@@ -178,7 +178,9 @@ def test_a_long_thread_gains_only_the_unread_comment(count):
             await sleep(1)
         await scene.polled()
         for n in range(50):
-            await Board(scene.host).comment(await scene.item("ENG-1"), f"Answer {n}", ADA, "", ())
+            await ForgeTracker(scene.host).comment(
+                await scene.item("ENG-1"), f"Answer {n}", ADA, "", ()
+            )
         await sleep(400)
         before = (await scene.item("ENG-1")).comment_count
         await stop(scene, keep_cursor=False)
@@ -257,13 +259,13 @@ def test_posts_from_before_a_reopening_arrive_once_and_are_no_yes(days, monkeypa
         assert as_guest == {STOP: True, "crewlet approve": True}
 
     as_guest = {}
-    comment = Board.comment
+    comment = ForgeTracker.comment
 
     async def noted(self, item, text, by, *rest):
         as_guest[text] = by.guest
         return await comment(self, item, text, by, *rest)
 
-    monkeypatch.setattr(Board, "comment", noted)
+    monkeypatch.setattr(ForgeTracker, "comment", noted)
     played(story)
 
 
@@ -372,8 +374,8 @@ def cut_after_the_next_write(monkeypatch, forge, fault=None):
 
         return call
 
-    monkeypatch.setattr(Board, "write", cutting(Board.write))
-    monkeypatch.setattr(Board, "file", cutting(Board.file))
+    monkeypatch.setattr(ForgeTracker, "write", cutting(ForgeTracker.write))
+    monkeypatch.setattr(ForgeTracker, "file", cutting(ForgeTracker.file))
 
 
 @pytest.mark.slow

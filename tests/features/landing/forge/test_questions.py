@@ -5,8 +5,8 @@ from functools import partial
 import pytest
 from msgspec.structs import replace
 
-from crewlet.features.landing.forge.board import Board
-from crewlet.features.landing.forge.links import Links
+from crewlet.features.landing.forge.links import LinkStore
+from crewlet.features.landing.forge.tracker import ForgeTracker
 from crewlet.features.work.tracker.requesters import people_to_ask
 from crewlet.features.work.tracker.writes.commands import ADD_COMMENT, AddComment
 from crewlet.storage.statelog.envelope import SEAT, Author
@@ -30,7 +30,7 @@ def test_their_comment_answers_unless_it_mentions_another(roles, asked, by, text
     async def story(scene, forge):
         issue = await scene.labelled("reviewer", "reviewer")
         assert (await people_to_ask(scene.host, "dev", "ENG-1"))[0] == ("bob" if roles else "ada")
-        board = Board(scene.host)
+        board = ForgeTracker(scene.host)
         dev = Author(name="dev", role=SEAT, seat="dev", turn="t")
         await board.write(ADD_COMMENT, AddComment(key="ENG-1", text="Which?", ask=asked), dev)
         forge.comment(by, issue, text)
@@ -48,7 +48,7 @@ def test_after_a_reopening_the_agent_answers_on_the_issue(by):
         pull = forge.open_pull("ada", "earlier")
         item = await scene.item()
         spoken_there = partial(replace, pull=pull, replies_to=pull)
-        await Links(scene.host.store).change(item.id, spoken_there)
+        await LinkStore(scene.host.store).change(item.id, spoken_there)
         for state, labels in (("closed", []), ("open", ["crewlet"])):
             await scene.polled()
             if by == "state":

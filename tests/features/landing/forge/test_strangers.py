@@ -123,7 +123,7 @@ def test_an_item_that_was_filed_before_a_failure_is_linked_despite_an_edit(monke
             raise TimeoutError
 
         with monkeypatch.context() as patch:
-            patch.setattr("crewlet.features.landing.forge.links.Links.attach", fail)
+            patch.setattr("crewlet.features.landing.forge.links.LinkStore.attach", fail)
             await handed_over(forge)
             await scene.polled()
         await scene.polled()

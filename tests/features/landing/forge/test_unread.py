@@ -9,7 +9,7 @@ import httpx2
 import pytest
 
 from crewlet.features.landing.forge import posts
-from crewlet.features.landing.forge.board import Board
+from crewlet.features.landing.forge.tracker import ForgeTracker
 from crewlet.features.outbound import lists
 from crewlet.storage.statelog.domain import Rejected
 from tests.features.landing.forge.scene import played
@@ -213,7 +213,9 @@ def test_a_pull_request_whose_issue_cannot_be_read_waits_and_lets_the_next_go_fi
 def test_a_comment_that_the_tracker_refuses_holds_the_merge(monkeypatch):
     async def story(scene, forge):
         issue, pull = await offered(scene, forge)
-        monkeypatch.setattr(Board, "comment", AsyncMock(side_effect=Rejected("invalid", "no room")))
+        monkeypatch.setattr(
+            ForgeTracker, "comment", AsyncMock(side_effect=Rejected("invalid", "no room"))
+        )
         forge.comment("ada", issue, STOP)
         await sleep(900)
         forge.approve("reviewer", pull)

@@ -13,7 +13,7 @@ from crewlet.broker.replication import Replica, Replication, peer_id
 from crewlet.broker.server.voters import FILE, read_voters
 from crewlet.broker.settings import StreamSettings
 from crewlet.errors import StoreUnavailable
-from crewlet.features.monitoring.alarms.absences import Absences
+from crewlet.features.monitoring.alarms.absences import AbsenceTracker
 from crewlet.features.monitoring.telemetry.gauges import NodeMetrics
 from tests.features.monitoring.alarms.test_fleet import codes
 from tests.features.monitoring.alarms.test_rules import NOW
@@ -27,7 +27,7 @@ def lacking(server, stream="CREWLET_AGENT"):
 
 
 def after(looks, **nodes):
-    absences = Absences(3)
+    absences = AbsenceTracker(3)
     for found in looks:
         absences.see(found, dict.fromkeys(HEALTHY.holders, "serving") | nodes, NOW)
     return [one.server for one in absences.lasting]

@@ -6,7 +6,7 @@ from structlog.testing import capture_logs
 
 from actors.ports import Unavailable
 from actors.system import SystemClock
-from crewlet.features.monitoring.alarms.lasting import Lasting
+from crewlet.features.monitoring.alarms.lasting import FailureTracker
 
 
 def levels_of_failure(lasting, *, is_brief):
@@ -18,6 +18,8 @@ def levels_of_failure(lasting, *, is_brief):
 
 
 def test_a_failure_that_began_as_an_election_warns_once_when_it_lasts():
-    lasting = Lasting("usage_failing", "Usage is not counted", "Check the broker.", SystemClock())
+    lasting = FailureTracker(
+        "usage_failing", "Usage is not counted", "Check the broker.", SystemClock()
+    )
     levels = [levels_of_failure(lasting, is_brief=one) for one in (True, False, False)]
     assert levels == [[], ["warning"], []]

@@ -12,7 +12,7 @@ from crewlet.agents.trust.insiders import from_insiders
 from crewlet.company import parse_company
 from crewlet.events import Trace
 from crewlet.features.approvals.notify import NotifyHook
-from crewlet.features.landing.forge.board import Board
+from crewlet.features.landing.forge.tracker import ForgeTracker
 from crewlet.features.people.identity import domain
 from crewlet.features.people.identity.arguments import HeldSeats
 from crewlet.features.people.identity.leaving import disabled_seats
@@ -170,7 +170,7 @@ def test_on_a_forge_their_question_passes_to_the_other_approver(notices):
     async def story(scene, forge):
         issue = await scene.labelled("triage", "triage")
         assert "to push" in str(await disable(scene.first, "kim"))
-        board = Board(scene.host)
+        board = ForgeTracker(scene.host)
         dev = Author(name="dev", role=SEAT, seat="dev", turn="t")
         await board.write(ADD_COMMENT, AddComment(key="ENG-1", text="Which?", ask="kim"), dev)
         forge.comment("triage", issue, "Red")

@@ -14,7 +14,7 @@ from crewlet.features.knowledge.pages.folder.state import (
     FolderRefused,
     Remote,
     State,
-    Synced,
+    SyncedPage,
     digest_of,
 )
 
@@ -30,7 +30,7 @@ class Step(Struct, frozen=True):
     action: Literal["write", "unchanged", "skip", "remove"]
     path: str
     id: str
-    synced: Synced | None = None
+    synced: SyncedPage | None = None
     data: bytes = b""
     note: str = ""
 
@@ -78,13 +78,13 @@ def steps_to_export(
     return steps
 
 
-def _is_only_a_folder(page: Remote, base_path: str, old: Synced) -> bool:
+def _is_only_a_folder(page: Remote, base_path: str, old: SyncedPage) -> bool:
     """Whether an import made the page for a folder without a file, and it has not changed."""
     return not old.file and (old.base_path, old.content) == (base_path, page.content.digest)
 
 
 def _step(
-    page: Remote, path: str, base_path: str, old: Synced | None, found: str | None, force: bool
+    page: Remote, path: str, base_path: str, old: SyncedPage | None, found: str | None, force: bool
 ) -> Step | str:
     """Return the step for one page, or a text that says what prevents it.
 
@@ -96,7 +96,7 @@ def _step(
     fields |= {"owner": content.owner} if content.owner else {}
     fields |= {"review_by": content.review_by} if content.review_by else {}
     data = page_file.render(fields, content.body).encode()
-    synced = Synced(
+    synced = SyncedPage(
         path=path,
         base_path=base_path,
         title=content.title,

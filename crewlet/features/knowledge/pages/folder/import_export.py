@@ -22,7 +22,7 @@ from crewlet.features.knowledge.pages.folder.state import (
     FolderRefused,
     Remote,
     State,
-    Synced,
+    SyncedPage,
 )
 from crewlet.features.knowledge.pages.folder.titles import with_unique_titles
 from crewlet.storage.statelog.position import Position
@@ -205,7 +205,7 @@ class Import:
         if page is None:
             known = self._state.pages
             self._state.pages = {id: one for id, one in known.items() if one.path != local.path}
-        self._state.pages[reply["id"]] = Synced(
+        self._state.pages[reply["id"]] = SyncedPage(
             path=local.path,
             base_path=local.base_path,
             title=content.title,

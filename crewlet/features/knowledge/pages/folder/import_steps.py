@@ -19,7 +19,7 @@ from crewlet.features.knowledge.pages.folder.state import (
     FolderRefused,
     Remote,
     State,
-    Synced,
+    SyncedPage,
 )
 
 
@@ -192,7 +192,7 @@ class ImportPlan:
         return step
 
 
-def _conflict(local: Local, page: Remote, synced: Synced | None) -> str:
+def _conflict(local: Local, page: Remote, synced: SyncedPage | None) -> str:
     """Return the error for a file that would overwrite changes of its page."""
     if synced is None:
         return (

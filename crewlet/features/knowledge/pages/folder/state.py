@@ -46,7 +46,7 @@ class Remote(Struct, frozen=True, kw_only=True):
     content: Content
 
 
-class Synced(Struct, frozen=True, kw_only=True):
+class SyncedPage(Struct, frozen=True, kw_only=True):
     """One page and its file, as they were at the last import or export.
 
     - `base_path` is `path` without its suffix. It is also the folder of the pages below this one.
@@ -66,7 +66,7 @@ class State(Struct, kw_only=True):
     """The content of the state file. `pages` is by page id."""
 
     space: str = ""
-    pages: dict[str, Synced] = field(default_factory=dict)
+    pages: dict[str, SyncedPage] = field(default_factory=dict)
 
     def about(self, space: str, ids: Collection[str]) -> State:
         """Return this state, or an empty one if it is about another space or company.

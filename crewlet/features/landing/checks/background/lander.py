@@ -24,7 +24,7 @@ from crewlet.agents.workspaces.git import GitFailed
 from crewlet.agents.workspaces.tree import Damaged
 from crewlet.common.chores import Chore
 from crewlet.errors import CrewletError
-from crewlet.features.landing.checks.background.leftovers import Leftovers, has_mail, is_idle
+from crewlet.features.landing.checks.background.leftovers import LeftoverFinder, has_mail, is_idle
 from crewlet.features.landing.checks.consent import answers
 from crewlet.features.landing.checks.consent.hints import tell_on_items
 from crewlet.features.landing.checks.consent.watch import LineageWatch
@@ -94,7 +94,7 @@ class Lander:
         self._loaded_at = self._now()
         # This runs separately from `_look`, so that a slow fetch delays no person's answer.
         watch = partial(
-            self._watch_bases, MergesByHand(self._controller), Leftovers(self._controller)
+            self._watch_bases, MergesByHand(self._controller), LeftoverFinder(self._controller)
         )
         bases = Chore(f"bases {self._seat}", watch, LOAD_S)
         looks = Chore(f"landings {self._seat}", self._look, LOOK_S, wake=self._controller.changed)
@@ -104,7 +104,7 @@ class Lander:
         finally:
             await cancel_and_wait(watching, *self._tasks.values())
 
-    async def _watch_bases(self, merges: MergesByHand, leftovers: Leftovers) -> None:
+    async def _watch_bases(self, merges: MergesByHand, leftovers: LeftoverFinder) -> None:
         """Look for work that a person has merged by hand, and for work that was left over."""
         if self._has_watched:  # not at the start, when the lander may have a merge to end
             with self._logging(), suppress(Fenced):  # the lander is about to be stopped

@@ -29,7 +29,7 @@ WATCHED: Final = timedelta(days=1)
 """For how long the node checks whether a person has merged or deleted a left-over branch."""
 
 
-class Leftovers:
+class LeftoverFinder:
     """Looks for one seat's left-over branches. Raises the errors of the store and of git."""
 
     def __init__(self, controller: LandingController) -> None:

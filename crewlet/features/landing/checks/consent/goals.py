@@ -14,7 +14,7 @@ from typing import Final
 
 import structlog
 
-from crewlet.features.approvals.grammar import Reading, read_comment
+from crewlet.features.approvals.grammar import ParsedComment, read_comment
 from crewlet.features.approvals.names import own_names
 from crewlet.features.landing.checks.consent import automerge_comment
 from crewlet.features.landing.checks.machine import sentences
@@ -35,7 +35,7 @@ from crewlet.storage.statelog.operation_id import derived_op_id
 from crewlet.storage.statelog.position import Position
 from crewlet.storage.statelog.refusals import LogRefusal
 
-_WORDS: Final = Reading("words")
+_WORDS: Final = ParsedComment("words")
 
 log = structlog.get_logger(__name__)
 
@@ -98,7 +98,7 @@ async def _answer(host: Host, delivery: Delivery, change: Change) -> None:
     await writer.comment(derived_op_id(at, delivery.position, step="goal"), key=key, text=text)
 
 
-def _reading(host: Host, goal: Detail, number: str | None) -> Reading:
+def _reading(host: Host, goal: Detail, number: str | None) -> ParsedComment:
     """Return what the goal's comment `number` means. Thanks that answer a question are words."""
     comment = next((one for one in goal.comments if str(one.number) == number), None)
     if comment is None:

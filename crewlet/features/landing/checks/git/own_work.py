@@ -17,7 +17,7 @@ from crewlet.agents.workspaces.git import SAID_CHARS, GitFailed
 from crewlet.agents.workspaces.lost import LOG_OPTIONS, Split, read_log, split
 from crewlet.agents.workspaces.repository import Repository
 from crewlet.common.wording import CHECK_FAILED, counted
-from crewlet.features.landing.checks.git.trial import Tips, Trials
+from crewlet.features.landing.checks.git.trial import CheckRunner, Tips
 from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.machine.verdict import Finding, one_line
 from crewlet.turns.contract.branch import listed, shown
@@ -44,16 +44,16 @@ class OwnWork(Struct, frozen=True):
 
 
 async def own_work(
-    trials: Trials, tips: Tips, landing: Landing, check_fence: Callable[[], Awaitable[None]]
+    runner: CheckRunner, tips: Tips, landing: Landing, check_fence: Callable[[], Awaitable[None]]
 ) -> OwnWork:
     """Replay and push the branch if it has commits that the base has lost.
 
     `tips` has the latest commits of the branch and its base. `check_fence` raises if this node has
-    lost the seat. Other errors are those of `Trials`.
+    lost the seat. Other errors are those of `CheckRunner`.
     """
-    if not trials.spec.merges or not tips.base:
+    if not runner.spec.merges or not tips.base:
         return OwnWork(tips)
-    repository = await trials.repository()
+    repository = await runner.repository()
     merged = await _merged_heads(repository, tips, landing)
     commits = await _commits(repository, tips, landing, merged)
     doubt = _doubt(tips, landing, commits)
@@ -64,7 +64,7 @@ async def own_work(
     if not commits.own:
         text = f"Nothing to check: the branch has only {lost}."
         return OwnWork(tips, verdict=Finding(verdict="unchanged", head=tips.head, text=text))
-    async with trials.checkout(tips) as checkout:
+    async with runner.checkout(tips) as checkout:
         head, left_out = await checkout.replay(tips.base, tips.head, commits)
     await repository.git("update-ref", REPLACED + tips.head, tips.head)
     await check_fence()

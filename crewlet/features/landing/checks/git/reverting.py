@@ -27,7 +27,7 @@ _CONFLICT: Final = 1
 """The exit code of `git merge-tree` after a conflict."""
 
 
-class Applied(Struct, frozen=True):
+class AppliedTree(Struct, frozen=True):
     """The resulting `tree`. As after `git revert`, its `conflicts` are files that have markers.
 
     A file that one side deletes, or that is binary, has a conflict without markers.
@@ -73,7 +73,7 @@ async def _copied(repository: Repository, merge: MergeRecord, parents: list[str]
         rebased = len([*takewhile(own.__contains__, on_base[: len(own)])])
         before = await repository.git("rev-parse", f"{merge.commit}~{max(rebased, 1)}")
     tree = await tree_of(repository, merge.commit)
-    is_exact = await merged(repository, before, merge.head) == Applied(tree)
+    is_exact = await merged(repository, before, merge.head) == AppliedTree(tree)
     is_empty = await tree_of(repository, before) == tree
     return Span(before, merge.commit) if is_exact and not is_empty else None
 
@@ -97,7 +97,7 @@ async def paths_of(repository: Repository, span: Span) -> list[str]:
     return names.split("\0")[:-1]
 
 
-async def applied(repository: Repository, start: str, spans: Iterable[Span]) -> Applied:
+async def applied(repository: Repository, start: str, spans: Iterable[Span]) -> AppliedTree:
     """Apply the changes to the files of the commit `start`, one after the other.
 
     Each is a merge of two stand-ins whose parent is the change's `before`. Git then compares both
@@ -116,10 +116,10 @@ async def applied(repository: Repository, start: str, spans: Iterable[Span]) -> 
         result = await merged(repository, *sides)
         tree = result.tree
         conflicts += result.conflicts
-    return Applied(tree, tuple(dict.fromkeys(conflicts)))
+    return AppliedTree(tree, tuple(dict.fromkeys(conflicts)))
 
 
-async def merged(repository: Repository, *commits: str) -> Applied:
+async def merged(repository: Repository, *commits: str) -> AppliedTree:
     options = ("--write-tree", "-z", "--name-only", "--no-messages")
     try:
         ended = await run_git(
@@ -132,7 +132,7 @@ async def merged(repository: Repository, *commits: str) -> Applied:
     if not ended.stdout:  # git has that exit code for some errors too
         raise GitFailed(f"git merge-tree: {ended.stderr}")
     tree, *conflicts = os.fsdecode(ended.stdout).split("\0")[:-1]
-    return Applied(tree, tuple(conflicts))
+    return AppliedTree(tree, tuple(conflicts))
 
 
 async def commit_as(

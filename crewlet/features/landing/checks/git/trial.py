@@ -73,7 +73,7 @@ class Ran(Struct, frozen=True):
     in_setup: bool = False
 
 
-class Trials:
+class CheckRunner:
     """Runs checks for one turn, or for one job outside a turn.
 
     Methods raise GitFailed, Damaged, SeatBlocked and OSError.

@@ -21,7 +21,7 @@ from crewlet.common.wording import counted
 from crewlet.company.projects.patterns import patterns_of
 from crewlet.company.sections.workspace import WorkspaceSpec, is_test
 from crewlet.features.landing.checks.git.listing import Listing, restored, texts_of
-from crewlet.features.landing.checks.git.trial import Ran, Tips, Trials
+from crewlet.features.landing.checks.git.trial import CheckRunner, Ran, Tips
 from crewlet.features.landing.checks.judging.history import unseen_files
 from crewlet.features.landing.checks.judging.node_files import changed_node_files
 from crewlet.features.landing.checks.judging.protect import protected
@@ -54,46 +54,46 @@ class Candidate(Struct, frozen=True):
     undone: tuple[UndoneMerge, ...] = ()
 
 
-async def with_doubt(passed: Finding, trials: Trials, work: Candidate) -> Finding:
+async def with_doubt(passed: Finding, runner: CheckRunner, work: Candidate) -> Finding:
     """Return the finding `passed`, with its `doubt` filled in if the work has one.
 
-    This may run the check again. Raises as the methods of `Trials` do.
+    This may run the check again. Raises as the methods of `CheckRunner` do.
     """
-    base = await trials.listing(work.tips.base)
-    guarded = await _guarded(trials, work, base)
-    patterns = trials.spec.tests or ()
+    base = await runner.listing(work.tips.base)
+    guarded = await _guarded(runner, work, base)
+    patterns = runner.spec.tests or ()
     tests = [path for path in work.changes if is_test(path, patterns)]
     reasons = ["was not tested"] if passed.skipped else []
-    reasons += await _undoings(trials, work)
-    reasons += await _returns(trials, work)
-    reasons += await _unseen(trials, work)
+    reasons += await _undoings(runner, work)
+    reasons += await _returns(runner, work)
+    reasons += await _unseen(runner, work)
     if guarded:
         reasons.append(f"changes {listed([shown(path) for path in guarded])}")
     if tests and work.tips.base:
-        reasons += await _weakenings(trials, work, tests)
+        reasons += await _weakenings(runner, work, tests)
     if tests and not passed.skipped and any(is_test(path, patterns) for path in base):
-        ran = await _run_old_tests(trials, work, base, tests)
+        ran = await _run_old_tests(runner, work, base, tests)
         if ran.failure or ran.skipped:
             reasons.append(f"does not pass the tests as {work.tips.base_name} has them")
             passed = structs.replace(passed, output=f"With the old tests:\n{ran.output}")
     if not reasons:
         return passed
-    doubt = f"It {' and '.join(reasons)}, so a person decides.{_advice(trials.spec, guarded, base)}"
-    quotes = await quotes_of(await trials.repository(), work.tips.base, work.commit, guarded)
+    doubt = f"It {' and '.join(reasons)}, so a person decides.{_advice(runner.spec, guarded, base)}"
+    quotes = await quotes_of(await runner.repository(), work.tips.base, work.commit, guarded)
     return structs.replace(passed.adding(doubt), doubt=doubt, quotes=quotes)
 
 
-async def _undoings(trials: Trials, work: Candidate) -> list[str]:
+async def _undoings(runner: CheckRunner, work: Candidate) -> list[str]:
     """Return a phrase that names the base's commits which the work undoes, or an empty list."""
-    undone = await undone_by(await trials.repository(), work.start, work.tips.base, work.commit)
+    undone = await undone_by(await runner.repository(), work.start, work.tips.base, work.commit)
     return [f"undoes {listed([*map(_named, undone)], NAMED_COMMITS)}"] if undone else []
 
 
-async def _returns(trials: Trials, work: Candidate) -> list[str]:
+async def _returns(runner: CheckRunner, work: Candidate) -> list[str]:
     """Return a phrase that names the items whose undone work would come back, or an empty list."""
     found = {}
     for one in work.undone if work.tips.base else ():
-        repository = await trials.repository()
+        repository = await runner.repository()
         if paths := await brought_back(
             repository, one.change, work.tips.base, work.commit, work.changes
         ):
@@ -102,9 +102,9 @@ async def _returns(trials: Trials, work: Candidate) -> list[str]:
     return [f"may bring back the undone work of {items}"] if found else []
 
 
-async def _unseen(trials: Trials, work: Candidate) -> list[str]:
+async def _unseen(runner: CheckRunner, work: Candidate) -> list[str]:
     """Return a phrase that names the files which only the base's history would get."""
-    repository, tips = await trials.repository(), work.tips
+    repository, tips = await runner.repository(), work.tips
     paths = await unseen_files(repository, tips.base, tips.head, work.commit, work.changes)
     files = listed([shown(path) for path in paths])
     return [f"would put {files} into the history without showing it in the diff"] if paths else []
@@ -115,20 +115,20 @@ def _named(undone: Undone) -> str:
     return f'{undone.commit.id[:7]} "{one_line(undone.commit.subject, 72)}" in {files}'
 
 
-async def _guarded(trials: Trials, work: Candidate, base: Listing) -> list[str]:
+async def _guarded(runner: CheckRunner, work: Candidate, base: Listing) -> list[str]:
     """Return the changed paths that need a person: the node's own files, and protected ones."""
-    repository = await trials.repository()
+    repository = await runner.repository()
     recipes = await texts_of(repository, {path: base[path] for path in filter(has_commands, base)})
-    paths = await asyncio.to_thread(protected, work.changes, trials.spec, recipes)
-    own = await changed_node_files(work.changes, repository, trials.agents)
+    paths = await asyncio.to_thread(protected, work.changes, runner.spec, recipes)
+    own = await changed_node_files(work.changes, repository, runner.agents)
     return list(dict.fromkeys([*own, *paths]))
 
 
-async def _weakenings(trials: Trials, work: Candidate, tests: Sequence[str]) -> list[str]:
+async def _weakenings(runner: CheckRunner, work: Candidate, tests: Sequence[str]) -> list[str]:
     """Return a phrase for each way in which the work weakens the test files `tests`."""
     if len(tests) > MAX_TEST_FILES:
         return [f"changes {counted(len(tests), 'test file')}"]
-    repository = await trials.repository()
+    repository = await runner.repository()
     options = ("--patch", "--find-renames", f"--unified={CONTEXT_LINES}")
     paths = (f":(literal){path}" for path in tests)
     patch = await repository.git("diff-tree", *options, work.tips.base, work.commit, "--", *paths)
@@ -139,16 +139,18 @@ async def _weakenings(trials: Trials, work: Candidate, tests: Sequence[str]) -> 
     return reasons
 
 
-async def _run_old_tests(trials: Trials, work: Candidate, base: Listing, tests: list[str]) -> Ran:
+async def _run_old_tests(
+    runner: CheckRunner, work: Candidate, base: Listing, tests: list[str]
+) -> Ran:
     """Run the check on the work, but with the base's tests. A failure gets a second try.
 
     New test files are removed too, because importing one could switch an old test off.
     """
-    commit = await restored(await trials.repository(), work.commit, base, tests)
+    commit = await restored(await runner.repository(), work.commit, base, tests)
 
     async def run() -> Ran:
-        async with trials.checkout(work.tips, commit) as checkout:
-            return await trials.run(checkout, work.tips)
+        async with runner.checkout(work.tips, commit) as checkout:
+            return await runner.run(checkout, work.tips)
 
     ran = await run()
     return await run() if ran.failure and not ran.timed_out else ran

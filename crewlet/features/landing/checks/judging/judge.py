@@ -8,7 +8,7 @@ from msgspec import structs
 from crewlet.agents.workspaces.checkout import Conflicts
 from crewlet.common.wording import CHECK_FAILED
 from crewlet.company.sections.workspace import WorkspaceSpec
-from crewlet.features.landing.checks.git.trial import Ran, Tips, Trials, named
+from crewlet.features.landing.checks.git.trial import CheckRunner, Ran, Tips, named
 from crewlet.features.landing.checks.judging.doubts import Candidate, with_doubt
 from crewlet.features.landing.checks.judging.halves import GitTooOld, restored_by
 from crewlet.features.landing.checks.machine.verdict import Finding, one_line
@@ -22,7 +22,7 @@ OLD_GIT: Final = (
 
 
 class Judge:
-    """Checks a branch. Methods raise as those of `Trials`.
+    """Checks a branch. Methods raise as those of `CheckRunner`.
 
     `on_ran` is called with each run of the check on the branch. With `is_approved`, a person has
     said yes, so no reason to ask one is looked for. `start` is the base's commit at which the work
@@ -31,7 +31,7 @@ class Judge:
 
     def __init__(
         self,
-        trials: Trials,
+        runner: CheckRunner,
         spec: WorkspaceSpec,
         on_ran: Callable[[Ran], Awaitable[None]],
         *,
@@ -39,7 +39,7 @@ class Judge:
         start: str = "",
         undone: tuple[UndoneMerge, ...] = (),
     ) -> None:
-        self._trials = trials
+        self._runner = runner
         self._spec = spec
         self._start = start
         self._undone = undone
@@ -53,7 +53,7 @@ class Judge:
         """
         head = tips.head
         base = f"{tips.base_name} at {tips.base[:7]}" if tips.base else "no base"
-        async with self._trials.checkout(tips) as checkout:
+        async with self._runner.checkout(tips) as checkout:
             try:
                 commit = await checkout.merge(head, message or f"Merge {tips.branch}")
             except Conflicts as error:
@@ -62,7 +62,7 @@ class Judge:
                 return Finding(verdict="failed", head=head, text=text, reason="conflict")
             doubt = ""
             try:
-                repository = await self._trials.repository()
+                repository = await self._runner.repository()
                 if restored := await restored_by(repository, tips.base, head, commit):
                     return _with_restored(head, base, restored)
             except GitTooOld:
@@ -72,7 +72,7 @@ class Judge:
                 return unchanged(tips)
             if marked := await checkout.markers(tips.base):
                 return _with_markers(head, marked)
-            ran = await self._trials.run(checkout, tips)
+            ran = await self._runner.run(checkout, tips)
         await self._on_ran(ran)
         tested_on = f"on {head[:7]} with {base}"
         # A sentence for each submodule that the checkout could not update, or ''.
@@ -82,7 +82,7 @@ class Judge:
         found = passed_by(ran, head, f"{named(self._spec.check)} {tested_on}").adding(lacking)
         if self._spec.merges and not self._is_approved:
             work = Candidate(tips, commit, changes, self._start, self._undone)
-            found = await with_doubt(found, self._trials, work)
+            found = await with_doubt(found, self._runner, work)
         return structs.replace(found.adding(doubt), tested=commit, doubt=found.doubt or doubt)
 
     async def _failed(self, tips: Tips, ran: Ran, tested_on: str) -> Finding:
@@ -91,14 +91,14 @@ class Judge:
         found = Finding(verdict="failed", head=tips.head, text=text, output=ran.output)
         found = structs.replace(found, timed_out=ran.timed_out, in_setup=ran.in_setup)
         # A base that has passed before may fail now, as when a service or a registry is down.
-        if tips.base and (await self._trials.run_on_base(tips)).failure:
+        if tips.base and (await self._runner.run_on_base(tips)).failure:
             red = f"The check fails on {tips.base_name} without this work too."
             return structs.replace(found.adding(red), reason="base")
         return structs.replace(found, reason="check")
 
     async def _changes(self, base: str, commit: str) -> dict[str, str]:
         """Return git's status letter, such as A or M, for each path that the commit changes."""
-        repository = await self._trials.repository()
+        repository = await self._runner.repository()
         start = base or await repository.fork_point(base, commit)
         plain = ("-r", "-z", "--name-status", "--ignore-submodules=none")
         words = (await repository.git("diff-tree", *plain, start, commit)).split("\0")

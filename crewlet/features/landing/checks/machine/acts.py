@@ -16,7 +16,7 @@ from msgspec import Struct
 
 from crewlet.agents.conversation.log_store import digest_of
 from crewlet.events.bodies.tasks import Giver
-from crewlet.features.approvals.grammar import Reading
+from crewlet.features.approvals.grammar import ParsedComment
 
 CLOCK_ERROR: Final = timedelta(seconds=3)
 """How far a forge's time may be off: it comes in whole seconds, over a network."""
@@ -72,7 +72,7 @@ class Act(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The act came with the change at this position in the tracker's log, or right after it."""
     field: str = ""
     """The item's field that it has changed, such as `comment`."""
-    reading: Reading | None = None
+    reading: ParsedComment | None = None
     """What a comment's text says."""
     handled: CommentEffect = "words"
 

@@ -12,7 +12,7 @@ from datetime import datetime
 from msgspec import Struct
 from msgspec.structs import replace
 
-from crewlet.features.approvals.grammar import Reading
+from crewlet.features.approvals.grammar import ParsedComment
 from crewlet.features.landing.checks.machine.acts import Act, CommentEffect, Effect, second_of
 from crewlet.features.landing.checks.machine.landing import MERGEABLE, Landing
 
@@ -53,7 +53,7 @@ def with_effect_on_merge(
 
     A comment that the landing has already handled (`taken`) keeps the effect that it had then.
     """
-    read = post.reading or Reading("words")
+    read = post.reading or ParsedComment("words")
     taken = next((one.effect for one in landing.taken if one.position == post.position), None)
     handled = taken or _handled(landing, thread, post, read, is_asked=is_asked)
     effect: Effect = "no" if read.meaning == "no" else "words"
@@ -63,7 +63,7 @@ def with_effect_on_merge(
 
 
 def _handled(
-    landing: Landing, thread: Thread, post: Act, read: Reading, *, is_asked: bool
+    landing: Landing, thread: Thread, post: Act, read: ParsedComment, *, is_asked: bool
 ) -> CommentEffect:
     """Decide what the node does with one comment. The first case that applies decides."""
     is_approver = post.by in thread.approvers

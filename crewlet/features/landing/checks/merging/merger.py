@@ -23,7 +23,7 @@ from crewlet.features.landing.checks.git.pushing import land
 from crewlet.features.landing.checks.git.refusals import refusal_of
 from crewlet.features.landing.checks.git.repositories import canonical_url, is_same_repo
 from crewlet.features.landing.checks.git.same_change import is_among
-from crewlet.features.landing.checks.git.trial import Ran, Tips, Trials, named
+from crewlet.features.landing.checks.git.trial import CheckRunner, Ran, Tips, named
 from crewlet.features.landing.checks.git.work import work_on
 from crewlet.features.landing.checks.judging.judge import Judge
 from crewlet.features.landing.checks.lineage.read_cache import ReadCache
@@ -56,7 +56,7 @@ class Merger:
 
     `report` is called with a phrase for the current activity, and `on_ran` after each run of the
     check's command. `confirm` is called before a verdict is stored, and raises if the turn was
-    stopped. Methods raise as those of `LandingController` and `Trials`.
+    stopped. Methods raise as those of `LandingController` and `CheckRunner`.
     """
 
     def __init__(
@@ -78,12 +78,12 @@ class Merger:
         self._report = report
         self._on_ran = on_ran
         self._confirm = confirm
-        self._trials = Trials(job, job.spec)
+        self._runner = CheckRunner(job, job.spec)
         self._tested = ""  # the merge commit on which this object has last run the check
         self._is_deleted = False  # the branch was missing at the last fetch
 
     @property
-    def trials(self) -> Trials:
+    def runner(self) -> CheckRunner:
         """The runner of checks for the seat's current `workspace`, which may change at any time.
 
         Raises Stale if that no longer has this repository or a check.
@@ -91,9 +91,9 @@ class Merger:
         spec = self._job.spec
         if not is_same_repo(self._host, spec.repo, self.landing.repo) or not spec.check:
             raise inputs.Stale("the seat's `workspace` was changed")
-        if spec != self._trials.spec:
-            self._trials = Trials(self._job, spec)
-        return self._trials
+        if spec != self._runner.spec:
+            self._runner = CheckRunner(self._job, spec)
+        return self._runner
 
     @property
     def _is_decided(self) -> bool:
@@ -108,16 +108,16 @@ class Merger:
 
     async def fetch(self, base: str) -> Tips:
         """Fetch the branch and `base` (if empty, the `workspace`'s), and return their commits."""
-        tips = await self.trials.fetch(self.landing.branch, base)
+        tips = await self.runner.fetch(self.landing.branch, base)
         # A forge may delete a branch once it is merged, by the node or by a person.
         self._is_deleted = bool(self.landing.head) and not tips.head
-        if self._is_deleted and await (await self.trials.repository()).has(self.landing.head):
+        if self._is_deleted and await (await self.runner.repository()).has(self.landing.head):
             return self._at_head(tips)
         return tips
 
     async def work_at(self, tips: Tips, unpushed: str = "") -> Work:
         """Return what the branch has at `tips`. `unpushed` describes edits only in its checkout."""
-        repository = await self.trials.repository()
+        repository = await self.runner.repository()
         files = await changes_between(repository.clone.path, tips.base, tips.head)
         branch = Branch(
             name=tips.branch, head=tips.head, base=tips.base, files=files, unpushed=unpushed
@@ -152,7 +152,7 @@ class Merger:
         (git/own_work.py).
         """
         tips = self._at_head(tips)  # the node may have rebased the head since the fetch
-        settings = settings_of(self.trials.spec)
+        settings = settings_of(self.runner.spec)
         now = self._host.clock.now()
         is_valid = earlier and retries.still_holds(earlier, tips.head, tips.base, settings, now)
         # Once the yes has ended, `automerge` needs the findings that a check under it has skipped.
@@ -161,7 +161,7 @@ class Merger:
             return earlier.held_by("")
         if merged := await self._if_merged(tips):
             return merged
-        own = await own_work(self.trials, tips, self.landing, self._controller.check_fence)
+        own = await own_work(self.runner, tips, self.landing, self._controller.check_fence)
         if own.tips.head != tips.head:
             work = await self.work_at(own.tips, self.landing.work.unpushed)
             starts = (*self.landing.starts, tips.base)
@@ -175,19 +175,19 @@ class Merger:
 
     async def _run_check(self, tips: Tips, earlier: Finding | None) -> Finding:
         """Have the `Judge` check the tips, and add the base, the settings and the time taken."""
-        trials = self.trials
-        settings = settings_of(trials.spec)
+        runner = self.runner
+        settings = settings_of(runner.spec)
         now = self._host.clock.now()
-        self._report(f"runs the check {named(trials.spec.check)}")
+        self._report(f"runs the check {named(runner.spec.check)}")
         start = next(filter(None, self.landing.starts), "")
         is_approved = self._is_decided
         judge = Judge(
-            trials,
-            trials.spec,
+            runner,
+            runner.spec,
             self._on_ran,
             is_approved=is_approved,
             start=start,
-            undone=() if is_approved or not trials.spec.merges else await self._undone_elsewhere(),
+            undone=() if is_approved or not runner.spec.merges else await self._undone_elsewhere(),
         )
         found = await judge.check(tips, await self._message())
         self._tested = found.tested
@@ -210,7 +210,7 @@ class Merger:
         """Whether this node's clone has the tested commit, which another node may have made."""
         if passed.tested == self._tested:
             return True
-        return await (await self.trials.repository()).has(passed.tested)
+        return await (await self.runner.repository()).has(passed.tested)
 
     async def _conclude(self, found: Finding, apply: Apply) -> Finding:
         """Store a verdict, together with all that people have decided until now, and return it.
@@ -224,10 +224,10 @@ class Merger:
             self.landing = await apply(inputs.Merged(found, self._in_turn))
             return found
         await self._confirm()
-        spec = self.trials.spec
+        spec = self.runner.spec
         holds = HoldFinder(self._host, self.landing.seat, exact=True)
         is_refused = bool(self.landing.refused and found.verdict == "passed") and await is_among(
-            await self.trials.repository(), found.base, found.head, self.landing.refused
+            await self.runner.repository(), found.base, found.head, self.landing.refused
         )
         if found.verdict == "unchanged":
             goals = await holds.finished_goals(self.landing)
@@ -287,7 +287,7 @@ class Merger:
                     found = await self._conclude(found, apply)
                     if not self._may_land(found):
                         return found
-                    if found.settings == settings_of(self.trials.spec):
+                    if found.settings == settings_of(self.runner.spec):
                         return await self._conclude(await self._push(found, tips), apply)
             except GitFailed as error:
                 tips = await self.on_current_base()
@@ -297,7 +297,7 @@ class Merger:
                     return merged
                 # The base has not moved, so the repository has refused for another reason.
                 if tips.base == found.base:
-                    url = (await self.trials.repository()).url
+                    url = (await self.runner.repository()).url
                     refusal = refusal_of(error, url, tips.branch)
                     break
         await self.apply(inputs.Refused(self.landing.head, refusal))
@@ -310,14 +310,14 @@ class Merger:
         async with base.pushing:
             await self._controller.check_fence()
             reached("before_merge_pushed")
-            notice = await land(await self.trials.repository(), tips, commit)
+            notice = await land(await self.runner.repository(), tips, commit)
             reached("after_merge_pushed")
         said = notice and f"The repository said: {one_line(notice, SAID_CHARS)}"
         return passed.merged(tips.base_name, commit).adding(said)
 
     async def _with_approval(self, passed: Finding) -> str:
         """Return a copy of the tested merge commit whose message names the approver."""
-        repository = await self.trials.repository()
+        repository = await self.runner.repository()
         author = origin_of(self._job.seat, repository.url, self.landing.branch)
         facts = {"NAME": author.name, "EMAIL": author.email}
         env = {f"GIT_{who}_{key}": facts[key] for who in ("AUTHOR", "COMMITTER") for key in facts}
@@ -336,7 +336,7 @@ class Merger:
             or landing.check is None
         ):
             return None
-        repository = await self.trials.repository()
+        repository = await self.runner.repository()
         if not await repository.contains(tips.base, landing.head):
             return None
         return landing.check.merged(
@@ -358,12 +358,12 @@ class Merger:
     async def _message(self) -> str:
         """Return the message for the merge commit."""
         landing = self.landing
-        if self.trials.spec.forge:  # this merge only updates the branch; commit linters skip it
+        if self.runner.spec.forge:  # this merge only updates the branch; commit linters skip it
             return f"Merge {landing.base} into {landing.branch}"
         keys = landing.claims or landing.keys
         items = [await read_item(self._host.state_logs, key, stale=True) for key in keys]
         subject = "; ".join(f"{one.key}: {one.title}" for one in items if one) or landing.branch
-        lines = [f"Branch: {landing.branch}", f"Check: {named(self.trials.spec.check).strip('`')}"]
+        lines = [f"Branch: {landing.branch}", f"Check: {named(self.runner.spec.check).strip('`')}"]
         if landing.approved_by:
             lines.append(f"Approved-by: {landing.approved_by}")
         return "\n".join([f"Merge {subject}", "", *lines])

@@ -64,7 +64,7 @@ AGAIN_S: Final = 2.0
 
 
 @dataclass
-class Running:
+class RunningTurn:
     """A turn that runs on this node.
 
     - `landing` is that of the branch in its checkout, if it has one.
@@ -100,7 +100,7 @@ class Recorder:
     """
 
     def __init__(self, host: Host) -> None:
-        self.running: dict[str, Running] = {}
+        self.running: dict[str, RunningTurn] = {}
         self.news = 0
         self.listeners: list[Callable[[str], None]] = []
         """Each is called with the stored key of a row whose acts this node has changed."""
@@ -277,7 +277,7 @@ class Recorder:
 
     async def wrap(self, call: Call, turn: Turn) -> Outcome | Stopped:
         """Run the turn, and keep it in `running` for `before_filing` and `before_asking`."""
-        running = self.running[turn.turn_id] = Running(turn)
+        running = self.running[turn.turn_id] = RunningTurn(turn)
         try:
             await self._record_restored_notes(turn)
             outcome = await call(turn)
@@ -360,7 +360,7 @@ class Recorder:
         for id in messages:
             await ORIGINS.put(self._host.store, key_of(log_of_event(id)), origin, check=False)
 
-    async def _open_task(self, running: Running, *channels: str) -> Origin:
+    async def _open_task(self, running: RunningTurn, *channels: str) -> Origin:
         """Return the turn's origin, and note in its conversation that its work is still open.
 
         That gives the conversation a row, so later messages there are stored as acts. `channels`
@@ -378,7 +378,7 @@ class Recorder:
             await self._change(origin.seat, origin.conversation, opened)
         return origin
 
-    async def _origin_of(self, running: Running) -> Origin:
+    async def _origin_of(self, running: RunningTurn) -> Origin:
         """Describe the turn. If `since` stays NEVER, each message in its conversation counts."""
         turn = running.turn
         since = NEVER

@@ -26,7 +26,7 @@ KEPT: Final = timedelta(seconds=MERGES.age_s or 0)
 _BRIEF: Final = replace(LANDINGS, age_s=MERGES.age_s)
 
 
-class Unmerged(Struct, frozen=True):
+class UnmergedEntry(Struct, frozen=True):
     """An index entry for work that has passed its check, and that no open item looks after.
 
     - `id` is the id of the work's landing.
@@ -64,7 +64,7 @@ BY_ITEM: Final = StoreTable(
 )
 """The index by item. Each entry is a copy of the landing, for when the branch leaves that item."""
 
-UNMERGED: Final = StoreTable(_BRIEF, "unmerged.{handle}.{id}", Unmerged, erasure="no_text")
+UNMERGED: Final = StoreTable(_BRIEF, "unmerged.{handle}.{id}", UnmergedEntry, erasure="no_text")
 """Lists passed work that no item looks after."""
 
 HELP: Final = StoreTable(_BRIEF, "help.{name}.{id}", MARK, erasure="no_text")
@@ -146,7 +146,7 @@ class LandingStore:
         within = (landing for landing in landings if since <= landing.changed_at <= until)
         return sorted(within, key=lambda landing: landing.changed_at)
 
-    async def unmerged(self, seat: str = "") -> list[Unmerged]:
+    async def unmerged(self, seat: str = "") -> list[UnmergedEntry]:
         """Return the UNMERGED entries of one seat, or of all. A row may have changed since."""
         return [row.value for row in await UNMERGED.readable(self._store, seat and f"{seat}.")]
 
@@ -185,7 +185,7 @@ class LandingStore:
     async def _list_unmerged(self, old: Landing | None, new: Landing) -> None:
         listed = (old.unmerged, old.left_at) if old and old.is_unmerged else None
         if new.is_unmerged and listed != (new.unmerged, new.left_at):
-            note = Unmerged(new.id, new.seat, new.left_at or new.changed_at, bool(new.left_at))
+            note = UnmergedEntry(new.id, new.seat, new.left_at or new.changed_at, bool(new.left_at))
             await UNMERGED.put(self._store, f"{new.seat}.{new.id}", note)
 
     async def _list_help(self, old: Landing | None, new: Landing) -> None:

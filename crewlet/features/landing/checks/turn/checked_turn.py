@@ -18,7 +18,7 @@ from crewlet.agents.workspaces.git import GitFailed
 from crewlet.agents.workspaces.tree import Damaged
 from crewlet.company.sections.workspace import WorkspaceSpec
 from crewlet.errors import CrewletError
-from crewlet.features.landing.checks.git.trial import Trials, workspaces_of
+from crewlet.features.landing.checks.git.trial import CheckRunner, workspaces_of
 from crewlet.features.landing.checks.git.work import work_on
 from crewlet.features.landing.checks.machine import inputs
 from crewlet.features.landing.checks.machine.landing import Item, Landing
@@ -51,7 +51,7 @@ class CheckedTurn:
         if not self._spec.check or state_of(turn).tool_limit:  # it could mend no failure
             return await self._recorded(turn)
         has_sandbox(self._spec)  # raises if the check could not run, before a model is paid
-        state_of(turn).before_setup = Trials(turn, self._spec).start_seat_cache
+        state_of(turn).before_setup = CheckRunner(turn, self._spec).start_seat_cache
         return await reviewed(self._with_new_deadline, turn, self._review, self._host.runs.programs)
 
     async def _with_new_deadline(self, turn: Turn) -> Outcome | Stopped:

@@ -40,7 +40,7 @@ FINISHED: Final = ("review", "done")
 WITHOUT_CHANGE: Final = " If no file has changed and no part is done, a person must accept it."
 
 
-class Claims(StateGate):
+class ClaimGate(StateGate):
     """Implements the tracker's `StateGate`, which describes the methods."""
 
     def __init__(self, host: Host) -> None:

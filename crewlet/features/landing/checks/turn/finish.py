@@ -66,7 +66,7 @@ def _was_asked(turn: Turn) -> bool:
     return bool(turn.delegation_chain) and not conversation_in(turn)
 
 
-class Finishing:
+class FinishToolSource:
     """A tool source for the seats with `merge: auto`, and for work with `automerge`."""
 
     def __init__(self, host: Host) -> None:

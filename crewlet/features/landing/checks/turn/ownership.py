@@ -25,7 +25,7 @@ HAND_OVER_S: Final = 120.0
 POLL_S: Final = 0.2
 
 
-class Ownership:
+class BranchChooser:
     """Chooses one turn's branch. Methods raise as those of `LandingController` and `Repository`."""
 
     def __init__(

@@ -54,11 +54,11 @@ async def reapply(
     with suppress(inputs.Stale):  # another seat has the branch
         landing = await controller.of_branch(spec.repo, state.item_branch, item.key)
         author = origin_of(turn.seat, repository.url, landing.branch)
-        note = await _Reapplying(controller, repository, landing, author).run(merges, item.undone)
+        note = await _Reapplier(controller, repository, landing, author).run(merges, item.undone)
         state.taken_out += f" {note}"
 
 
-class _Reapplying:
+class _Reapplier:
     def __init__(
         self,
         controller: LandingController,

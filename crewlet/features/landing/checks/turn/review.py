@@ -180,7 +180,7 @@ class AnswerReview:
             items=tuple(items),
             claim=await self._claim(),
             needs_person=await self._needs_person(tips),
-            offers_help=has_model and self._merger.trials.spec.merges,
+            offers_help=has_model and self._merger.runner.spec.merges,
             has_guest=bool(await state_of(turn).insiders_limit()),
             told_at=self._told_at(),
             automerge=self._automerge,
@@ -201,7 +201,7 @@ class AnswerReview:
         """Return what this answer does to the claim; `inputs.Answered` explains the values."""
         landing = self._landing
         note = self._note
-        if not self._can_mend and not self._merger.trials.spec.merges:
+        if not self._can_mend and not self._merger.runner.spec.merges:
             return "new"
         taken_back = {NO_ITEM, *landing.claims} & note.taken_back
         if taken_back - note.claims.keys():  # and not claimed again
@@ -231,7 +231,7 @@ class AnswerReview:
             return sentences.STOPPED
         if self._can_mend and (channel := await missed(self._host, self._landing, self._log.state)):
             return sentences.missed_reply_of(channel.target)
-        repository = await self._merger.trials.repository()
+        repository = await self._merger.runner.repository()
         for blocker in state_of(self._turn).blockers:
             head = blocker.tip_in(tips.refs)[1]
             is_included = head and await repository.contains(tips.head, head)
@@ -263,7 +263,7 @@ class AnswerReview:
         On another node, the former assignee may have pushed only after the item was handed over.
         """
         landing = self._landing
-        repository = await self._merger.trials.repository()
+        repository = await self._merger.runner.repository()
         for other in await self._controller.store.of_item(landing.made_for):
             is_former = (
                 other.made_for == landing.made_for and other.id != landing.id and not other.is_aside
@@ -308,7 +308,7 @@ class AnswerReview:
     async def _without_check(self, tips: Tips, unpushed: str) -> Finding | None:
         """Return the verdict if it is known without running the check, or else None."""
         landing = self._landing
-        spec = self._merger.trials.spec
+        spec = self._merger.runner.spec
         is_put_forward = bool(landing.claims) or (spec.merges and landing.is_offered)
         if (
             unpushed
@@ -333,7 +333,7 @@ class AnswerReview:
         `told` is the last verdict that the agent was shown.
         """
         note = self._note
-        limit = self._merger.trials.spec.check_retries
+        limit = self._merger.runner.spec.check_retries
         if self._can_mend and retries.goes_back(found, told, note, limit):
             await self._merger.apply(inputs.Failed(found, "agent", in_turn=True))
             if retries.is_new_conflict(found, note):
@@ -344,7 +344,7 @@ class AnswerReview:
             text = sentences.for_agent(
                 found, self._landing.base, in_turn=True, is_rebased=self._landing.is_rebased
             )
-            merge = self._merger.trials.spec.merge
+            merge = self._merger.runner.spec.merge
             return sentences.with_claim_rule(text, self._landing, merge, self._automerge)
         if retries.needs_second_try(found, told):
             found = await self._merger.attempt(await self._merger.on_current_base(), found)
@@ -373,6 +373,6 @@ class AnswerReview:
         await self._log.stage(self._note.row())
 
     async def _record_run(self, ran: Ran) -> None:
-        check = self._merger.trials.spec.check
+        check = self._merger.runner.spec.check
         for landing in call_rows(CHECK, check, ran.output, failed=bool(ran.failure)):
             await self._log.stage(stored(landing))

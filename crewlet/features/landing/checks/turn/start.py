@@ -25,7 +25,7 @@ from crewlet.features.landing.checks.merging.by_hand import squashed
 from crewlet.features.landing.checks.merging.controller import LandingController
 from crewlet.features.landing.checks.people.views import work_of
 from crewlet.features.landing.checks.recording.recorder import Recorder
-from crewlet.features.landing.checks.turn.ownership import Ownership
+from crewlet.features.landing.checks.turn.ownership import BranchChooser
 from crewlet.features.landing.checks.turn.reapply import reapply
 from crewlet.features.work.tracker.lookup import item_of, read_item
 from crewlet.features.work.tracker.results import Detail
@@ -41,7 +41,7 @@ async def find_branches(controller: LandingController, turn: Turn, spec: Workspa
     state.merge_of = partial(_merge_of, controller, turn, spec)
     if (item := await _item(controller, turn, spec)) is None:
         return
-    state.item_branch = await Ownership(controller, turn, spec, item).branch()
+    state.item_branch = await BranchChooser(controller, turn, spec, item).branch()
     await reapply(controller, turn, spec, item)
     for other in item.blocked_by:
         if blocker := await read_item(controller.host.state_logs, other.key, stale=True):

@@ -13,7 +13,7 @@ from crewlet.features.landing.checks.machine.acts import Act
 from crewlet.features.landing.checks.recording.recorder import Recorder
 from crewlet.features.landing.forge import issues
 from crewlet.features.landing.forge.intake.filing import author_of
-from crewlet.features.landing.forge.intake.round import Round
+from crewlet.features.landing.forge.intake.poll_context import PollContext
 from crewlet.features.landing.forge.links import ForgeLink, WrittenYes
 from crewlet.features.landing.forge.posts import PostDigest, digests_of
 from crewlet.features.landing.polling.deliveries import Delivery, seconds
@@ -28,16 +28,16 @@ UNNAMED: Final = "(someone)"
 """Stands for an editor whom the forge does not name. No account can have this login."""
 
 
-class Edits:
+class EditFinder:
     """Looks at one thread of `item`. Methods raise PostFailed and CrewletError."""
 
-    def __init__(self, round: Round, thread: Thread, item: Detail) -> None:
-        self._round = round
+    def __init__(self, context: PollContext, thread: Thread, item: Detail) -> None:
+        self._context = context
         self._thread = thread
         self._item = item
 
     async def take_text(self) -> None:
-        link = await self._round.links.of_item(self._item.id)
+        link = await self._context.links.of_item(self._item.id)
         listed = self._thread.issue
         if listed and self._thread.number == link.issue:
             if not link.is_strangers and link.wording != issues.digest_of_issue(listed):
@@ -50,30 +50,31 @@ class Edits:
 
         The forge does not name the editor, and only for a writer's issue must that be a writer too.
         """
-        round = self._round
-        issue = await round.forge.issue(self._thread.number)  # the list may be older than the link
-        await round.host.disabled.confirm()
-        if await round.people.standing(author_of(issue)) != "writer":
+        context = self._context
+        # The list may be older than the link.
+        issue = await context.forge.issue(self._thread.number)
+        await context.host.disabled.confirm()
+        if await context.people.access_of(author_of(issue)) != "writer":
             return
         wording = issues.digest_of_issue(issue)
         if link.wording not in ("", wording):  # with '', no earlier text is known to compare
             edit = self._edit(wording, author_of(issue), seconds(issue, "updated_at"))
             await self._tell(edit, issues.edit_of(issue), is_writers=True)
-        await round.links.change(self._item.id, lambda link: replace(link, wording=wording))
+        await context.links.change(self._item.id, lambda link: replace(link, wording=wording))
 
     async def _take_description(self, known: PostDigest) -> None:
         """Copy the pull request's new description, unless only apps have edited it."""
-        round, number = self._round, self._thread.number
+        context, number = self._context, self._thread.number
         if known.digest == issues.digest_of_body(fields.text(self._thread.issue, "body")):
             return
-        if not (pull := await round.forge.issue(number)):  # the list may be older than the link
+        if not (pull := await context.forge.issue(number)):  # the list may be older than the link
             return
         new = PostDigest(
             issues.digest_of_body(fields.text(pull, "body")), seconds(pull, "updated_at")
         )
         if known.digest not in ("", new.digest):
             since = max(known.changed_at, seconds(pull, "created_at"))
-            edits = await round.forge.description_edits(number, since)
+            edits = await context.forge.description_edits(number, since)
             text = issues.description_of(pull)
             is_writers = await self._only_writers_can_edit(pull)
             for login, at in ({UNNAMED: new.changed_at} if edits is None else edits).items():
@@ -83,33 +84,33 @@ class Edits:
                     await self._tell(edit, text.partition("\n")[0], is_writers=False, hidden=hidden)
                 if is_writers:
                     await self._tell(edit, text, is_writers=True)
-        await round.links.change(self._item.id, lambda link: replace(link, description=new))
+        await context.links.change(self._item.id, lambda link: replace(link, description=new))
 
     async def _only_writers_can_edit(self, pull: Payload) -> bool:
         """Its author can too, and anyone who may read can open a pull request for a branch."""
         author = author_of(pull)
-        is_own = author == await self._round.forge.me()
-        return is_own or await self._round.people.standing(author) in ("writer", "agent")
+        is_own = author == await self._context.forge.me()
+        return is_own or await self._context.people.access_of(author) in ("writer", "agent")
 
     async def take_yeses(self) -> None:
         """Note each yes in a comment that no longer stands as it was written."""
-        round, number = self._round, self._thread.number
-        link = await round.links.of_item(self._item.id)
+        context, number = self._context, self._thread.number
+        link = await context.links.of_item(self._item.id)
         lost = _lost([one for one in link.yeses if one.number == number], self._thread.history)
         if not lost:
             return
         # Another reader may have copied the yes after this thread was read.
-        lost = _lost(lost, await round.history(number))
+        lost = _lost(lost, await context.history(number))
         for yes in lost:
             act = Act(
                 effect="words",
                 by=yes.by,
-                at=round.host.clock.now(),
+                at=context.host.clock.now(),
                 text=f"(their yes on #{number} was edited or deleted)",
                 operation="forge.edit",
             )
-            await round.host.use(Recorder).record_on_item(self._item.id, act)
-        await round.links.change(
+            await context.host.use(Recorder).record_on_item(self._item.id, act)
+        await context.links.change(
             self._item.id,
             lambda link: replace(link, yeses=tuple(one for one in link.yeses if one not in lost)),
         )
@@ -120,10 +121,10 @@ class Edits:
         return Delivery(f"{self._item.id}-{number}-{login}-{name}", at, ENTRY, payload)
 
     async def _tell(self, edit: Delivery, text: str, *, is_writers: bool, hidden: str = "") -> None:
-        copying = await self._round.copying(edit, self._item)
+        copying = await self._context.copying(edit, self._item)
         with suppress(Rejected):  # the item was purged
             await copying.of_act(
-                text, self._round.op_id(edit), is_writers=is_writers, hidden=hidden
+                text, self._context.op_id(edit), is_writers=is_writers, hidden=hidden
             )
 
 

@@ -17,8 +17,8 @@ from crewlet.features.landing.checks.storage.landings import LandingStore
 from crewlet.features.landing.forge import issues, missing_roles
 from crewlet.features.landing.forge.copying import number_of, sender_of
 from crewlet.features.landing.forge.intake import hand_over
-from crewlet.features.landing.forge.intake.round import Round
-from crewlet.features.landing.forge.links import Quoted, repository_key
+from crewlet.features.landing.forge.intake.poll_context import PollContext
+from crewlet.features.landing.forge.links import QuotedPosts, repository_key
 from crewlet.features.landing.forge.posts import digests_of, post_of
 from crewlet.features.landing.forge.vendors.client import if_allowed, unless_refused
 from crewlet.features.landing.polling.deliveries import AT_ONCE_S, Delivery
@@ -38,17 +38,17 @@ UNSET: Final = (
 )
 
 
-class Filing:
+class IssueFiler:
     """Applies an issue's events during one poll. Raises PostFailed, Rejected and CrewletError."""
 
-    def __init__(self, round: Round) -> None:
-        self._round = round
-        self._forge = round.forge
-        self._address = round.forge.address
-        self._links = round.links
-        self._board = round.board
-        self._people = round.people
-        self._company = round.company
+    def __init__(self, context: PollContext) -> None:
+        self._context = context
+        self._forge = context.forge
+        self._address = context.forge.address
+        self._links = context.links
+        self._board = context.tracker
+        self._people = context.people
+        self._company = context.company
 
     async def take(self, event: Delivery, item: Detail | None) -> None:
         """Apply one event of a thread. `item` is the thread's item, if it has one yet."""
@@ -66,7 +66,7 @@ class Filing:
         The hand-over then waits for the next poll. Otherwise the late news of the ending would
         close the item that the hand-over has just asked for.
         """
-        for landing in await LandingStore(self._round.host.store).of_item(item.id):
+        for landing in await LandingStore(self._context.host.store).of_item(item.id):
             if landing.pull is None or not landing.is_for_forge(
                 self._company.workspaces.get(landing.seat)
             ):
@@ -91,9 +91,9 @@ class Filing:
             return
         if await self._is_overruled(event, item):
             return
-        if not await self._round.is_writers(event):
+        if not await self._context.is_writers(event):
             is_taken = item is not None and item.state in OPEN_STATES
-            if not is_taken and await self._round.needs_role(sender_of(event)):
+            if not is_taken and await self._context.needs_role(sender_of(event)):
                 await missing_roles.say_not_taken(self._forge, event)
             return
         if not is_reopening and await self._is_superseded(event, wanted):
@@ -109,7 +109,7 @@ class Filing:
 
     async def _is_overruled(self, event: Delivery, item: Detail | None) -> bool:
         """Whether a close, a reassignment or a purge has followed the hand-over."""
-        ages = self._round.ages
+        ages = self._context.ages
         if item is None:
             had_item = await self._links.key_of(self._address, number_of(event))
             return bool(had_item) and ages.is_old(event.at)
@@ -118,7 +118,7 @@ class Filing:
 
     async def _end_of_pull(self, item: Detail) -> float | None:
         """Return when the item's pull request was last closed, or None if it never was."""
-        history = await self._round.history((await self._links.of_item(item.id)).pull)
+        history = await self._context.history((await self._links.of_item(item.id)).pull)
         return max((one.at for one in history if one.payload["action"] == "closed"), default=None)
 
     async def _is_superseded(self, event: Delivery, wanted: Collection[str]) -> bool:
@@ -126,19 +126,19 @@ class Filing:
 
         It is skipped, because its change to the item would make the later one look overruled.
         """
-        is_old = self._round.ages.is_old(event.at)
+        is_old = self._context.ages.is_old(event.at)
         return is_old and (await self._latest_hand_over(event, wanted)).id != event.id
 
     async def _latest_hand_over(
         self, first: Delivery, among: Collection[str] | None = None
     ) -> Delivery:
         """Return a writer's last hand-over since `first`, to a seat `among` these, or `first`."""
-        for one in reversed(await self._round.history(number_of(first))):
+        for one in reversed(await self._context.history(number_of(first))):
             if one.at < first.at or one.payload["action"] not in ("labeled", "assigned"):
                 continue
             seat = self._seat_for(one.payload)
             is_for_seat = seat and (among is None or seat in among)
-            if is_for_seat and await self._people.standing(sender_of(one)) == "writer":
+            if is_for_seat and await self._people.access_of(sender_of(one)) == "writer":
                 return one
         return first
 
@@ -146,7 +146,7 @@ class Filing:
         """Create the issue's item for `seat`, quoting the writers' comments so far."""
         issue = event.payload["issue"]
         author = author_of(issue)
-        is_strangers = await self._people.standing(author) != "writer"
+        is_strangers = await self._people.access_of(author) != "writer"
         if is_strangers and not (issue := await self._as_handed_over(event, seat)):
             return
         earlier = await self._posts(number_of(event), before=event)
@@ -167,10 +167,10 @@ class Filing:
         by = replace(by, outsider=is_strangers)  # items that are filed for it inherit this
         # Each try quotes these posts anew, so a crash after this write loses none.
         await self._links.add_digests(self._address, number_of(event), digests_of(earlier))
-        if item := await self._board.file(new, by, self._round.op_id(event)):
+        if item := await self._board.file(new, by, self._context.op_id(event)):
             for one in quoted:  # the quotes are a part of the task, but a no counts however early
                 if read_comment(fields.text(post_of(one), "body")).meaning == "no":
-                    await self._round.record(one, {item.key: True})
+                    await self._context.record(one, {item.key: True})
             await self._link(event, item, issue, is_strangers=is_strangers)
             await self._say_unset(event, comments if is_strangers else [issue, *comments])
 
@@ -189,7 +189,7 @@ class Filing:
         if not issue:
             return {}
         latest = await self._latest_hand_over(event)
-        if await hand_over.is_unchanged(self._round, issue, latest.at):
+        if await hand_over.is_unchanged(self._context, issue, latest.at):
             return issue
         filed = await self._board.with_reference(fields.text(issue, "html_url"))
         if filed and filed.state in OPEN_STATES and filed.body.startswith(issues.source_of(issue)):
@@ -213,13 +213,13 @@ class Filing:
 
     async def _posts(self, number: int, before: Delivery) -> list[Delivery]:
         """Return what people have posted in a thread, up to that event if the thread has it."""
-        earlier = takewhile(lambda one: one.id != before.id, await self._round.history(number))
-        return await self._round.posts_in(earlier)
+        earlier = takewhile(lambda one: one.id != before.id, await self._context.history(number))
+        return await self._context.posts_in(earlier)
 
     async def _of_writers(self, posts: Sequence[Delivery]) -> tuple[list[Delivery], int]:
         """Return the writers' posts that have a text, and how many such posts others wrote."""
         posts = [one for one in posts if issues.words_of(post_of(one))]
-        kept = [one for one in posts if await self._people.standing(sender_of(one)) == "writer"]
+        kept = [one for one in posts if await self._people.access_of(sender_of(one)) == "writer"]
         return kept, len(posts) - len(kept)
 
     # -- it ends, and begins again ------------------------------------------------------
@@ -229,7 +229,7 @@ class Filing:
         is_about_seat = event.payload["action"] == "closed" or self._seat_for(event.payload)
         if item.state not in OPEN_STATES or not is_about_seat or await self._wanted(event):
             return
-        if self._round.ages.overrules_ending(event.at, item):
+        if self._context.ages.overrules_ending(event.at, item):
             return
         link = await self._links.of_item(item.id)
         pull = await if_allowed(self._forge.pull(link.pull)) if link.pull else None
@@ -242,10 +242,10 @@ class Filing:
         An event from before the drop is ignored. It may be the node's own reopening, after which a
         person dropped the item.
         """
-        if item.state != "dropped" or self._round.ages.precedes_drop(event.at, item):
+        if item.state != "dropped" or self._context.ages.precedes_drop(event.at, item):
             return
         is_open = (await self._forge.pull(number_of(event))).state == "open"
-        if is_open and await self._round.is_writers(event):
+        if is_open and await self._context.is_writers(event):
             await self._reopen(event, item, item.assignee)
 
     async def _reopen(self, event: Delivery, item: Detail, seat: str | None) -> None:
@@ -256,7 +256,7 @@ class Filing:
         # If the agent's replies have not gone to the forge so far, they start only after a quote.
         is_private = not (link.replies_to or quoted)
         # Stored before the reopening, so that after a crash the node can tell what it has quoted.
-        record = Quoted(
+        record = QuotedPosts(
             after=item.history[-1].position if item.history else "",
             threads={
                 number: digests_of(one for one in quoted if number_of(one) == number)
@@ -281,7 +281,7 @@ class Filing:
     async def _missed(self, reopening: Delivery, item: Detail) -> list[Delivery]:
         """Return the uncopied posts on the issue and pull request since the item last opened."""
         link = await self._links.of_item(item.id)
-        since = self._round.ages.opened(item)
+        since = self._context.ages.opened(item)
         copied = {copy.at.timestamp() for copy in link.copies}
         posts = await self._posts(link.issue, reopening) + await self._posts(link.pull, reopening)
         missed = (one for one in posts if one.at >= since and one.at not in copied)
@@ -302,7 +302,7 @@ class Filing:
         """Update the item in the name of the person who caused the event."""
         by = self._people.author(sender_of(event))
         change = UpdateItem(key=item.key, **changes)
-        await self._board.write(UPDATE, change, by, self._round.op_id(event))
+        await self._board.write(UPDATE, change, by, self._context.op_id(event))
 
     async def _wanted(self, event: Delivery) -> set[str]:
         """Return the seats that the issue is for now. A later event may have undone this one."""
@@ -310,7 +310,7 @@ class Filing:
         return {self._seat_for(added) for added in issues.additions(issue, event.payload)} - {""}
 
     def _seat_for(self, change: Payload) -> str:
-        return issues.seat_for(change, self._address.vendor, self._company, self._round.seats)
+        return issues.seat_for(change, self._address.vendor, self._company, self._context.seats)
 
 
 def has_quoted(later: Sequence[Entry]) -> bool:

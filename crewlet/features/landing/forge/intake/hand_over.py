@@ -8,9 +8,9 @@ from typing import Final
 
 from crewlet.agents.conversation.log_store import digest_of
 from crewlet.features.landing.forge.acts import RENAMINGS
-from crewlet.features.landing.forge.board import Board
 from crewlet.features.landing.forge.copying import number_of, sender_of
-from crewlet.features.landing.forge.intake.round import Round
+from crewlet.features.landing.forge.intake.poll_context import PollContext
+from crewlet.features.landing.forge.tracker import ForgeTracker
 from crewlet.features.landing.forge.vendors.client import Forge, unless_refused
 from crewlet.features.landing.polling.deliveries import Delivery
 from crewlet.sources import fields
@@ -23,19 +23,19 @@ REMEDY: Final = (
 )
 
 
-async def is_unchanged(round: Round, issue: Payload, since: float) -> bool:
+async def is_unchanged(context: PollContext, issue: Payload, since: float) -> bool:
     """Whether only writers can have changed the issue since its hand-over. Raises PostFailed.
 
     `since` is the time of that hand-over, by the forge's clock. `issue` must be read after it.
     """
-    if await round.forge.may_be_edited(issue, since):
+    if await context.forge.may_be_edited(issue, since):
         return False
-    later = (one for one in await round.poller.history(issue) if one.at >= since)
+    later = (one for one in await context.poller.history(issue) if one.at >= since)
     logins = [sender_of(one) for one in later if one.payload.get("kind") in RENAMINGS]
-    return all([await round.people.standing(login) == "writer" for login in logins])
+    return all([await context.people.access_of(login) == "writer" for login in logins])
 
 
-async def ask_again(forge: Forge, board: Board, seat: str, hand_over: Delivery) -> None:
+async def ask_again(forge: Forge, tracker: ForgeTracker, seat: str, hand_over: Delivery) -> None:
     """Ask the person to hand the issue over again, once for each hand-over.
 
     That is a comment on the issue. They get an item too if the comment is refused, or if the node
@@ -50,4 +50,4 @@ async def ask_again(forge: Forge, board: Board, seat: str, hand_over: Delivery) 
         url = fields.short(hand_over.payload, "issue", "html_url")
         why = f"{seat} has not taken {url}, a stranger's issue, because {WHY}."
         reference = f"{forge.address.vendor}:{marker}"
-        await board.tell_person(seat, reference, f"Hand {name} over again", why, REMEDY)
+        await tracker.tell_person(seat, reference, f"Hand {name} over again", why, REMEDY)

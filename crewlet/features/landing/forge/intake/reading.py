@@ -22,9 +22,9 @@ from crewlet.features.landing.forge import acts, issues, posts
 from crewlet.features.landing.forge.copying import MAX_COUNTED, sender_of
 from crewlet.features.landing.forge.description import commit_title
 from crewlet.features.landing.forge.forges import Forges
-from crewlet.features.landing.forge.intake.edits import Edits
-from crewlet.features.landing.forge.intake.filing import ENDINGS, HAND_OVERS, Filing, has_quoted
-from crewlet.features.landing.forge.intake.round import Round
+from crewlet.features.landing.forge.intake.edits import EditFinder
+from crewlet.features.landing.forge.intake.filing import ENDINGS, HAND_OVERS, IssueFiler, has_quoted
+from crewlet.features.landing.forge.intake.poll_context import PollContext
 from crewlet.features.landing.forge.links import ForgeLink
 from crewlet.features.landing.forge.people import ONLY_HOLDING
 from crewlet.features.landing.forge.posts import PostDigest, PostDigests
@@ -52,14 +52,14 @@ class Intake:
         self._forge = forge
         self._address = forge.address
         self._links = forges.links
-        self._round = Round(forges, forge)
-        self._filing = Filing(self._round)
+        self._context = PollContext(forges, forge)
+        self._filing = IssueFiler(self._context)
 
     async def poll(self, failures: ThreadFailures) -> None:
         """Apply all threads that have changed. A thread that fails is noted in `failures`."""
         cursor = await self._cursor()
         was_behind = set(cursor.behind)  # the threads that an earlier poll has left unfinished
-        await self._round.poller.poll(cursor, self._take, failures, self._open_threads)
+        await self._context.poller.poll(cursor, self._take, failures, self._open_threads)
         if cursor.behind.keys() - was_behind - failures.reasons.keys():
             self._forges.news += 1  # a hand-over was put off (NotYet), so poll again soon
 
@@ -71,10 +71,10 @@ class Intake:
         cursor = await self._cursor()
         failures = ThreadFailures(self._forge.api, self._address.name)
         for number in numbers:
-            async with failures.apart(number):
+            async with failures.isolated(number):
                 try:
                     if issue := await self._forge.issue(number):
-                        thread = await self._round.poller.peek(issue, cursor)
+                        thread = await self._context.poller.peek(issue, cursor)
                     elif await self._is_pull(number):
                         raise PostFailed("refused", "the token cannot see it among the issues")
                     else:  # it was deleted, and so was any yes on it
@@ -91,13 +91,15 @@ class Intake:
 
         They still count against work that descends from the item.
         """
-        round = self._round
-        if (item := await round.item_of(thread.number)) is None or _is_open(item):
+        context = self._context
+        if (item := await context.item_of(thread.number)) is None or _is_open(item):
             return
         known = await self._links.digests(self._address, thread.number) or {}
-        for one in posts.unread(await round.posts_in(thread.history), known, round.ages.on_forge):
-            if await round.people.standing(sender_of(one.post)) in ("writer", *ONLY_HOLDING):
-                await (await round.copying(one.post, item)).note()
+        for one in posts.unread(
+            await context.posts_in(thread.history), known, context.ages.on_forge
+        ):
+            if await context.people.access_of(sender_of(one.post)) in ("writer", *ONLY_HOLDING):
+                await (await context.copying(one.post, item)).note()
                 await self._links.add_digests(self._address, thread.number, one.digests)
 
     async def _is_pull(self, number: int) -> bool:
@@ -106,7 +108,7 @@ class Intake:
         A missing issue may have been deleted. A missing pull request means that the token lacks a
         right.
         """
-        item = await self._round.item_of(number)
+        item = await self._context.item_of(number)
         if item is None or not _is_open(item):
             return False
         return (await self._links.of_item(item.id)).pull == number
@@ -114,7 +116,7 @@ class Intake:
     # -- the cursor ---------------------------------------------------------------------
 
     async def _cursor(self) -> Cursor:
-        while (cursor := await self._round.poller.cursor()) is None:
+        while (cursor := await self._context.poller.cursor()) is None:
             await self._begin()
         return cursor
 
@@ -126,23 +128,23 @@ class Intake:
         """
         items = await self._items()
         filings = (datetime.fromisoformat(item.opened_at) for item in items.values())
-        start = min(self._round.ages.first_look(), max(filings, default=self._round.ages.now))
+        start = min(self._context.ages.first_look(), max(filings, default=self._context.ages.now))
         if items:
             log.warning("forge_cursor_missing", repo=self._address.name, reads_from=str(start))
         await self._forge.repository()  # any response tells the client the forge's time
-        await self._round.poller.begin(start, self._openings(items))
+        await self._context.poller.begin(start, self._openings(items))
 
     async def _open_threads(self) -> dict[int, float]:
         return self._openings(await self._items())
 
     def _openings(self, items: dict[int, Detail]) -> dict[int, float]:
         """Return when each open item was last opened, by the number of its thread."""
-        ages = self._round.ages
+        ages = self._context.ages
         return {n: ages.opened(item) for n, item in items.items() if item.state in OPEN_STATES}
 
     async def _items(self) -> dict[int, Detail]:
         keys = await self._links.keys(self._address)
-        found = {number: await self._round.board.item(key) for number, key in keys.items()}
+        found = {number: await self._context.tracker.item(key) for number, key in keys.items()}
         return {number: item for number, item in sorted(found.items()) if item is not None}
 
     # -- one thread ---------------------------------------------------------------------
@@ -159,14 +161,14 @@ class Intake:
             if one.payload["action"] in _EVENTS and thread.is_news(one)
         ]
         has_hand_over = any(one.payload["action"] in HAND_OVERS for _, one in events)
-        if has_hand_over and (item := await self._round.item_of(thread.number)):
+        if has_hand_over and (item := await self._context.item_of(thread.number)):
             await self._filing.expect_pull_followed(item)
         for index, event in events:
             await self._take_posts(thread, thread.history[:index])
             await self._take_event(thread, event)
         refusal = await self._take_posts(thread, thread.history)
-        if item := await self._round.item_of(thread.number):
-            edits = Edits(self._round, thread, item)
+        if item := await self._context.item_of(thread.number):
+            edits = EditFinder(self._context, thread, item)
             if _is_open(item):
                 await self._take_acts(thread, item)
                 await edits.take_text()
@@ -175,8 +177,8 @@ class Intake:
             raise PostFailed("refused", refusal)
 
     async def _take_event(self, thread: Thread, event: Delivery) -> None:
-        item = await self._round.item_of(thread.number)
-        await self._round.host.disabled.confirm()
+        item = await self._context.item_of(thread.number)
+        await self._context.host.disabled.confirm()
         try:
             await self._filing.take(event, item)
         except (Rejected, ValueError) as error:  # it would hold up all later events
@@ -185,8 +187,8 @@ class Intake:
 
     async def _take_posts(self, thread: Thread, history: Sequence[Delivery]) -> str:
         """Copy the new posts of `history` to the item. Return why one could not be, or ''."""
-        written = await self._round.posts_in(history)
-        item = await self._round.item_of(thread.number) if written else None
+        written = await self._context.posts_in(history)
+        item = await self._context.item_of(thread.number) if written else None
         refusal = ""
         if len(posts.digests_of(written)) > posts.MAX_POSTS:
             refusal = f"it has over {posts.MAX_POSTS:,} posts" if _is_open(item) else ""
@@ -195,7 +197,7 @@ class Intake:
         for one in written:
             if thread.is_news(one) and not _is_open(item):  # a copy names the other items itself
                 text = issues.all_words_of(posts.post_of(one))
-                await self._round.record(one, keys_of(text, self._round.company))
+                await self._context.record(one, keys_of(text, self._context.company))
             thread.mark_done(one)
         return refusal
 
@@ -208,16 +210,16 @@ class Intake:
         link = await self._links.of_item(item.id)
         # This is set only if a crash has interrupted a reopening that quotes posts (filing.py).
         quoted = link.quoted
-        if quoted and has_quoted(await self._round.board.changes_after(item, quoted.after)):
+        if quoted and has_quoted(await self._context.tracker.changes_after(item, quoted.after)):
             await self._links.settle_quoted(self._address, item.id, quoted)
         taken: PostDigests = {}
         if (known := await self._links.digests(self._address, thread.number)) is None:
-            known = _known_by_time(thread, written, link, self._round.ages.filed(item))
+            known = _known_by_time(thread, written, link, self._context.ages.filed(item))
             taken |= known
         refusal = ""
         try:
-            for one in posts.unread(written, known, self._round.ages.on_forge):
-                if (current := await self._round.item_of(thread.number)) is None:
+            for one in posts.unread(written, known, self._context.ages.on_forge):
+                if (current := await self._context.item_of(thread.number)) is None:
                     break
                 if not _is_open(current):
                     break
@@ -237,16 +239,16 @@ class Intake:
 
     async def _copy(self, thread: Thread, post: Delivery, item: Detail) -> None:
         """Copy one post to the item if a writer wrote it. A stranger's is only counted."""
-        round = self._round
-        await round.host.disabled.confirm()
-        copying = await round.copying(post, item)
-        if await round.people.standing(sender_of(post)) in ONLY_HOLDING:
+        context = self._context
+        await context.host.disabled.confirm()
+        copying = await context.copying(post, item)
+        if await context.people.access_of(sender_of(post)) in ONLY_HOLDING:
             await copying.note()
-        if await round.is_writers(post):
-            timing = round.ages.timing_of(
+        if await context.is_writers(post):
+            timing = context.ages.timing_of(
                 post.at, item, is_news=thread.is_news(post), read_until=thread.cursor.since
             )
-            await copying.of_writer(round.op_id(post), timing)
+            await copying.of_writer(context.op_id(post), timing)
         else:
             await self._links.change(item.id, lambda link: _counting(link, post))
 
@@ -255,35 +257,35 @@ class Intake:
 
         They are remembered among the thread's digests, like posts, so that each is copied once.
         """
-        round = self._round
-        landings = await LandingStore(round.host.store).of_item(item.id)
+        context = self._context
+        landings = await LandingStore(context.host.store).of_item(item.id)
         titles = {
             one
             for landing in landings
             if landing.pull
             for one in (landing.pull.title, commit_title(landing))
         }
-        vendor, filed_at = self._address.vendor, round.ages.filed(item)
+        vendor, filed_at = self._address.vendor, context.ages.filed(item)
         found = acts.words_among(vendor, thread.history, filed_at, self._seat_for, titles)
         known = (await self._links.digests(self._address, thread.number) if found else None) or {}
         for one in (one for one in found if one.id not in known):
-            await round.host.disabled.confirm()
-            standing = await round.people.standing(sender_of(one))
-            if standing == "writer" or standing in ONLY_HOLDING:
-                copying = await round.copying(one, item)
-                is_writers = standing == "writer"
+            await context.host.disabled.confirm()
+            access = await context.people.access_of(sender_of(one))
+            if access == "writer" or access in ONLY_HOLDING:
+                copying = await context.copying(one, item)
+                is_writers = access == "writer"
                 text = acts.text_of(one, thread.number, is_writers=is_writers)
                 whole = acts.text_of(one, thread.number, is_writers=True)
                 with suppress(Rejected):  # the item was purged
                     await copying.of_act(
-                        text, round.op_id(one), is_writers=is_writers, hidden=whole
+                        text, context.op_id(one), is_writers=is_writers, hidden=whole
                     )
             taken = {one.id: PostDigest("", one.at)}
             await self._links.add_digests(self._address, thread.number, taken)
 
     def _seat_for(self, change: Payload) -> str:
-        round = self._round
-        return issues.seat_for(change, self._address.vendor, round.company, round.seats)
+        context = self._context
+        return issues.seat_for(change, self._address.vendor, context.company, context.seats)
 
 
 def _known_by_time(

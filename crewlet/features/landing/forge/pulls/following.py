@@ -31,7 +31,7 @@ STEPS: Final = 5
 REASON_CHARS: Final = 300
 
 
-class Following:
+class OpenPullDriver:
     """One visit to an open pull request. The rules in checks/machine/ say which step is `due`."""
 
     def __init__(self, visit: Visit) -> None:
@@ -138,7 +138,7 @@ class Following:
                     change = UpdateItem(
                         key=one.item.key, state="done" if found.state == "merged" else "dropped"
                     )
-                    await visit.board.write(UPDATE, change, by)
+                    await visit.tracker.write(UPDATE, change, by)
             visit.landing = await apply(None)
             visit.landing = await apply(await ending_of(visit, found))
 
@@ -158,7 +158,7 @@ class Following:
             raise GitFailed(f"the branch {tips.base_name if tips.head else tips.branch} is gone")
         issues = [one.link.issue for one in await visit.subjects()]
         compared = await compare(
-            await merger.trials.repository(), tips, visit.host.company(), issues
+            await merger.runner.repository(), tips, visit.host.company(), issues
         )
         work = visit.landing.work if tips.head == visit.landing.head else await merger.work_at(tips)
         self._expect_unchanged()
@@ -208,7 +208,7 @@ class Following:
     async def _update(self) -> None:
         """Update the branch: push to it the merge with the base that has passed the check."""
         landing = self._visit.landing
-        repository = await self._merger().trials.repository()
+        repository = await self._merger().runner.repository()
         if await repository.has(commit := head_of(landing).update):
             await repository.push(landing.branch, landing.head, commit)
             await self._fetch()

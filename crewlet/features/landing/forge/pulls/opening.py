@@ -156,7 +156,7 @@ async def _link(visit: Visit, found: PullRequest) -> None:
         )
         await visit.forges.links.attach(address, found.number, item.key)
         change = UpdateItem(key=item.key, references=ListEdit(add=(found.url,)))
-        await visit.board.write(UPDATE, change, _node(visit))
+        await visit.tracker.write(UPDATE, change, _node(visit))
 
 
 def _with_pull(repository: str, number: int, link: ForgeLink) -> ForgeLink:
@@ -181,13 +181,13 @@ async def _file_item(visit: Visit) -> None:
         state="review",
         references=(landing.branch,),
     )
-    op_id = visit.board.op_id(landing.source.began, landing.id, landing.source.step)
+    op_id = visit.tracker.op_id(landing.source.began, landing.id, landing.source.step)
     # Record the conversation that the item comes from, so that objections there still count.
     origin = next(
         one for one in roots_of(landing) if one.conversation == landing.source.conversation
     )
     await ORIGINS.put(visit.host.store, key_of(_node(visit).turn), origin)
-    if (item := await visit.board.file(new, _node(visit), op_id)) is None:
+    if (item := await visit.tracker.file(new, _node(visit), op_id)) is None:
         raise Stale("its item was purged")
     # The colleague's item had an outsider's text, so the new item gets the same limit on tools.
     if landing.helps and not landing.source.is_trusted:

@@ -50,7 +50,7 @@ async def give_up(visit: Visit, found: PullRequest, new_merger: Callable[[], Mer
         tips = await merger.fetch(visit.landing.base)
         if tips.head and tips.base:
             compared = await compare(
-                await merger.trials.repository(), tips, visit.host.company(), ()
+                await merger.runner.repository(), tips, visit.host.company(), ()
             )
     is_taken_over = compared.has_foreign
     text = LEFT if is_taken_over else CLOSED

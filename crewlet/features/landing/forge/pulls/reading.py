@@ -20,7 +20,7 @@ from crewlet.features.landing.checks.turn.claims import can_mend
 from crewlet.features.landing.forge import bot_reviews, ordering
 from crewlet.features.landing.forge.bot_reviews import is_bot
 from crewlet.features.landing.forge.description import Subject
-from crewlet.features.landing.forge.links import Links
+from crewlet.features.landing.forge.links import LinkStore
 from crewlet.features.landing.forge.markup import end_of_log
 from crewlet.features.landing.forge.people import ONLY_HOLDING, People
 from crewlet.features.landing.forge.vendors.client import Forge, is_dismissed, review_of
@@ -54,7 +54,7 @@ async def read(
     past_approvals = await _past_approvals(people, landing, listed, verdicts)
     bots = await bot_reviews.read(forge, people, landing, own_reviews)
     if bots:
-        await bot_reviews.limit_tools(Links(host.store), subjects)
+        await bot_reviews.limit_tools(LinkStore(host.store), subjects)
     protection = await forge.protection(landing.base)
     is_rebased = await forge.is_rebased(landing.base)
     left_queue = await _left_queue(forge, landing, found)
@@ -65,7 +65,7 @@ async def read(
     goes_back = awaits_ci and _has_failed_anew(jobs, base_jobs)
     logs = [await _log(forge, job, found.head) for job in red[:MAX_LOGS] if goes_back]
     names = own_names(host.company(), landing.seat, await forge.me()) if reviews else ()
-    ahead = await ordering.ahead_of(forge.api.skew, subjects, Links(host.store))
+    ahead = await ordering.ahead_of(forge.api.skew, subjects, LinkStore(host.store))
     holds = HoldFinder(host, landing.seat, exact=exact)
     await holds.reads.read_items(landing)
     if await holds.lost(landing):
@@ -129,7 +129,7 @@ async def _reviews(people: People, reviews: Sequence[Review]) -> tuple[Review, .
     for one in reviews:
         if one.approves and await people.has_only_a_role(one.by):
             continue
-        standing = await people.standing(one.by)
+        standing = await people.access_of(one.by)
         may_object = standing in ONLY_HOLDING or people.is_disabled(one.by)
         if standing in ("writer", "agent") or (may_object and not one.approves):
             text = end_of_log(one.text, LOG_CHARS)
@@ -173,8 +173,8 @@ async def _counts_no_more(people: People, login: str, *, has_ended: bool) -> boo
     Disabling a person ends their approval, unless their account may still push.
     """
     if people.is_disabled(login):
-        return has_ended or await people.standing(login) != "writer"
-    return has_ended and await people.standing(login) == "writer"
+        return has_ended or await people.access_of(login) != "writer"
+    return has_ended and await people.access_of(login) == "writer"
 
 
 async def _approvals(people: People, landing: Landing, reviews: Sequence[Review]) -> int:
@@ -184,7 +184,7 @@ async def _approvals(people: People, landing: Landing, reviews: Sequence[Review]
     """
     logins = [one.by for one in reviews if pull_of(landing).may_count(one)]
     uncounted = ("stranger", "triager")
-    return sum([is_bot(by) or await people.standing(by) not in uncounted for by in logins])
+    return sum([is_bot(by) or await people.access_of(by) not in uncounted for by in logins])
 
 
 async def _left_queue(forge: Forge, landing: Landing, found: PullRequest) -> str:

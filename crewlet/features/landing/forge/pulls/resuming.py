@@ -10,8 +10,8 @@ from crewlet.features.landing.checks.machine.inputs import Stale
 from crewlet.features.landing.checks.machine.pull_inputs import Reopened
 from crewlet.features.landing.checks.merging.controller import LandingControllers
 from crewlet.features.landing.checks.people.holds import HoldFinder
-from crewlet.features.landing.forge.board import Board
 from crewlet.features.landing.forge.forges import Forges
+from crewlet.features.landing.forge.tracker import ForgeTracker
 from crewlet.features.outbound.failure import PostFailed
 from crewlet.features.work.tracker.items import OPEN_STATES
 from crewlet.features.work.tracker.queries import start_of
@@ -28,7 +28,7 @@ async def resume(forges: Forges, work: PendingTurn, event: Notification) -> str:
     """
     key = str(event.metadata.get("key", ""))
     seat = work.seat.handle
-    item = await Board(forges.host).item(key)
+    item = await ForgeTracker(forges.host).item(key)
     if item is None or item.state not in OPEN_STATES:
         return ""
     controllers = forges.host.find(LandingControllers)

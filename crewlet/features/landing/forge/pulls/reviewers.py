@@ -15,7 +15,7 @@ from crewlet.features.landing.forge.pulls.visit import Visit
 from crewlet.features.landing.forge.vendors.client import unless_refused
 
 
-class Wanted(Struct, frozen=True):
+class WantedReviewers(Struct, frozen=True):
     """Whom to ask for a review: the first of `logins` whom the forge accepts, or `each` of them."""
 
     logins: tuple[str, ...]
@@ -43,7 +43,7 @@ def wanted_for(
     candidates: Sequence[str],
     read: Collection[int | None],
     objectors: Sequence[str] = (),
-) -> Wanted | None:
+) -> WantedReviewers | None:
     """Return whom to ask for a review, or None if no review would help.
 
     - `candidates` are the logins to ask if no one objects, the best first.
@@ -54,7 +54,7 @@ def wanted_for(
     if objections := [one for one in reviews if not one.approves]:
         # Ask again only those whose request for changes has had a new commit, or was read.
         answered = [one.by for one in objections if one.commit != landing.head or one.id in read]
-        return Wanted(tuple(answered), each=True) if answered else None
+        return WantedReviewers(tuple(answered), each=True) if answered else None
     pull = pull_of(landing)
     # Do not ask anyone who has approved, even an earlier commit. The branch's protection may still
     # count that approval, and on Gitea a new request would void it.
@@ -67,8 +67,10 @@ def wanted_for(
     if not (lacks_yes or pull.lacks_approval or (pull.merge == "off" and not reviews)):
         return None
     if objectors and not (needs_approver or landing.approved_by):
-        return Wanted(tuple(objectors), each=True)
-    return Wanted(tuple(one for one in dict.fromkeys(candidates) if one.casefold() not in unfit))
+        return WantedReviewers(tuple(objectors), each=True)
+    return WantedReviewers(
+        tuple(one for one in dict.fromkeys(candidates) if one.casefold() not in unfit)
+    )
 
 
 async def request_review(visit: Visit, seen: PullSnapshot, subjects: Sequence[Subject]) -> None:
@@ -90,7 +92,7 @@ async def request_review(visit: Visit, seen: PullSnapshot, subjects: Sequence[Su
         if made is not None:
             await visit.apply(Requested(None))
         return
-    wanted = Wanted(tuple(filterfalse(people.is_disabled, wanted.logins)), wanted.each)
+    wanted = WantedReviewers(tuple(filterfalse(people.is_disabled, wanted.logins)), wanted.each)
     after = max((one.id for one in seen.reviews if one.by in wanted.logins), default=0)
     if made and (made.commit, made.after, made.tried) == (landing.head, after, wanted.logins):
         return
@@ -111,7 +113,7 @@ def _candidates(visit: Visit, subjects: Sequence[Subject]) -> list[str]:
     return [*(one.link.handed_by for one in subjects), *logins]
 
 
-async def _ask(visit: Visit, wanted: Wanted, after: int) -> tuple[str, ...]:
+async def _ask(visit: Visit, wanted: WantedReviewers, after: int) -> tuple[str, ...]:
     """Request reviews, and return who was asked. Without `wanted.each`, one is enough."""
     asked = []
     for login in wanted.logins:

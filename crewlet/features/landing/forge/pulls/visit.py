@@ -5,17 +5,17 @@ from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.machine.pull import Pull
 from crewlet.features.landing.checks.machine.snapshot import pull_of
 from crewlet.features.landing.checks.merging.controller import LandingController, is_in_turn
-from crewlet.features.landing.forge.board import Board
 from crewlet.features.landing.forge.description import Subject
 from crewlet.features.landing.forge.forges import Forges
 from crewlet.features.landing.forge.links import ForgeLink, repository_key
+from crewlet.features.landing.forge.tracker import ForgeTracker
 from crewlet.features.landing.forge.vendors.client import Forge
 
 
 class Visit:
     """One look at a pull request. `landing` is as of the last `apply`.
 
-    Code that uses it may raise PostFailed, and the errors of `LandingController` and `Trials`.
+    Code that uses it may raise PostFailed, and the errors of `LandingController` and `CheckRunner`.
     """
 
     def __init__(
@@ -26,7 +26,7 @@ class Visit:
         self.controller = controller
         self.landing = landing
         self.host = controller.host
-        self.board = Board(controller.host)
+        self.tracker = ForgeTracker(controller.host)
 
     @property
     def pull(self) -> Pull:
@@ -46,7 +46,7 @@ class Visit:
         """
         found = []
         for known in self.landing.items:
-            item = await self.board.item(known.key, stale=not exact)
+            item = await self.tracker.item(known.key, stale=not exact)
             if item is None or item.id != known.id:
                 continue
             link = await self.forges.links.of_item(item.id)

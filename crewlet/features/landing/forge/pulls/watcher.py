@@ -21,7 +21,7 @@ from crewlet.features.landing.checks.machine.landing import Landing
 from crewlet.features.landing.checks.machine.verdict import one_line
 from crewlet.features.landing.checks.merging.controller import LandingController, is_in_turn
 from crewlet.features.landing.forge.forges import Forges, reason_of
-from crewlet.features.landing.forge.pulls.following import REASON_CHARS, Following
+from crewlet.features.landing.forge.pulls.following import REASON_CHARS, OpenPullDriver
 from crewlet.features.landing.forge.pulls.opening import open_once
 from crewlet.features.landing.forge.pulls.visit import Visit
 from crewlet.features.landing.forge.vendors import times
@@ -123,7 +123,7 @@ class PullWatcher:
             if visit.pull.state == "wanted":
                 await open_once(visit)
             if visit.pull.state == "open":
-                await Following(visit).run()
+                await OpenPullDriver(visit).run()
         hold = visit.landing.hold
         if hold is not None and hold.code == "review" and hold != landing.hold:
             log.warning("pull_request_needs_a_person", url=visit.pull.url, waits_for=hold.text)

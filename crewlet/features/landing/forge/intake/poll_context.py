@@ -1,4 +1,4 @@
-"""`Round` holds what one poll of a repository's issues needs, and reads a thread's history."""
+"""Holds what one poll of a repository's issues needs, and reads a thread's history."""
 
 from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime
@@ -6,14 +6,14 @@ from datetime import UTC, datetime
 from crewlet.features.landing.checks.machine.acts import Act
 from crewlet.features.landing.checks.recording.mentions import record_on_named
 from crewlet.features.landing.forge import issues, missing_roles
-from crewlet.features.landing.forge.ages import Ages
-from crewlet.features.landing.forge.board import Board
-from crewlet.features.landing.forge.copying import Copying, number_of, sender_of
+from crewlet.features.landing.forge.ages import AgeRules
+from crewlet.features.landing.forge.copying import PostCopier, number_of, sender_of
 from crewlet.features.landing.forge.forges import Forges, seats_by_repository
 from crewlet.features.landing.forge.links import CURSORS, repository_key
 from crewlet.features.landing.forge.ordering import most_ahead
 from crewlet.features.landing.forge.people import People
 from crewlet.features.landing.forge.posts import post_of
+from crewlet.features.landing.forge.tracker import ForgeTracker
 from crewlet.features.landing.forge.vendors.client import Forge
 from crewlet.features.landing.polling.deliveries import Delivery
 from crewlet.features.landing.polling.poller import RepositoryPoller
@@ -21,7 +21,7 @@ from crewlet.features.work.tracker.results import Detail
 from crewlet.sources import fields
 
 
-class Round:
+class PollContext:
     """What filing.py and reading.py share during one poll.
 
     Methods raise PostFailed and CrewletError.
@@ -32,7 +32,7 @@ class Round:
         self._forges = forges
         self.forge = forge
         self.links = forges.links
-        self.board = Board(host)
+        self.tracker = ForgeTracker(host)
         self.company = host.company()
         self.people = People(self.company, forge, host.disabled)
         self.seats = seats_by_repository(self.company)[repository_key(forge.address)]
@@ -47,12 +47,12 @@ class Round:
         )
 
     @property
-    def ages(self) -> Ages:
-        return Ages(self.host.clock.now(), self.forge.api.skew, self.forge.address.vendor)
+    def ages(self) -> AgeRules:
+        return AgeRules(self.host.clock.now(), self.forge.api.skew, self.forge.address.vendor)
 
     async def item_of(self, number: int) -> Detail | None:
         """Return the item of the issue or pull request with this number, if it has one."""
-        return await self.board.item(await self.links.key_of(self.forge.address, number))
+        return await self.tracker.item(await self.links.key_of(self.forge.address, number))
 
     async def history(self, number: int) -> list[Delivery]:
         """Read a thread's history anew. It is empty for the number 0, and for a deleted issue."""
@@ -65,8 +65,8 @@ class Round:
             one for one in history if post_of(one) and not await self.forge.is_own(post_of(one))
         ]
 
-    async def copying(self, one: Delivery, item: Detail) -> Copying:
-        return Copying(self._forges, self.forge, self.people, one, item, await self.forge.me())
+    async def copying(self, one: Delivery, item: Detail) -> PostCopier:
+        return PostCopier(self._forges, self.forge, self.people, one, item, await self.forge.me())
 
     async def record(self, post: Delivery, keys: Mapping[str, bool]) -> None:
         """Store the post as words on these items, or as a no where the value is true.
@@ -88,13 +88,13 @@ class Round:
         """Whether the sender may push or has a role. If that is unknown, tell an approver."""
         if await self.needs_role(sender_of(one)):
             await missing_roles.ask_for_role(
-                self.forge, self.board, self.company, self.seats[0], one
+                self.forge, self.tracker, self.company, self.seats[0], one
             )
-        return await self.people.standing(sender_of(one)) == "writer"
+        return await self.people.access_of(sender_of(one)) == "writer"
 
     async def needs_role(self, login: str) -> bool:
         """Whether the node cannot tell if `login` may push, so that only a role would settle it."""
-        is_unknown = await self.people.standing(login) == "unknown"
+        is_unknown = await self.people.access_of(login) == "unknown"
         return is_unknown and not self.people.is_disabled(login)
 
     def op_id(self, one: Delivery) -> str:
@@ -106,4 +106,4 @@ class Round:
         is_edit = one.payload["action"] == "edited"
         created = "" if is_edit else fields.moment(one.payload, "comment", "created_at")
         at = datetime.fromisoformat(created) if created else datetime.fromtimestamp(one.at, UTC)
-        return self.board.op_id(at, one.id)
+        return self.tracker.op_id(at, one.id)

@@ -29,7 +29,7 @@ from crewlet.storage.statelog.operation_id import derived_op_id, renewed
 from crewlet.storage.statelog.refusals import LogRefusal
 
 
-class Board:
+class ForgeTracker:
     """The tracker, as the forge's code uses it.
 
     Methods raise LogRefusal, Rejected and StoreUnavailable.
