@@ -19,7 +19,7 @@ def post(body, changed=100, *, id="c", kind="comment", action="created", **more)
 def news(known, *thread):
     found = unread(thread, known, 900)
     for one in found:
-        known |= one.wordings
+        known |= one.digests
     return [one.post.id for one in found]
 
 
@@ -50,7 +50,7 @@ def test_new_words_are_an_edit_even_without_a_new_time(kind):
 def test_an_edit_is_found_again_if_only_its_post_was_delivered():
     edited = post("Stop", 103)
     first, _ = unread([edited], {}, 900)
-    assert news(dict(first.wordings), edited) == ["c@103"]
+    assert news(dict(first.digests), edited) == ["c@103"]
 
 
 @virtual
@@ -60,10 +60,10 @@ async def test_the_store_keeps_the_later_wording_and_the_newest_posts(monkeypatc
     await client.start()
     stored = links.LinkStore(client.store)
     thread = address_of("github", "https://github.com/acme/app"), 1
-    assert await stored.wordings(*thread) is None
-    await stored.add_wordings(*thread, {})
-    assert await stored.wordings(*thread) == {}
+    assert await stored.digests(*thread) is None
+    await stored.add_digests(*thread, {})
+    assert await stored.digests(*thread) == {}
     for id, digest, changed in [("a", "", 1), ("b", "x", 2), ("b", "y", 2), ("b", "z", 1)]:
-        await stored.add_wordings(*thread, {id: PostDigest(digest, changed)})
-    await stored.add_wordings(*thread, {"c": PostDigest("", 0)})
-    assert await stored.wordings(*thread) == {"b": PostDigest("y", 2), "c": PostDigest("", 0)}
+        await stored.add_digests(*thread, {id: PostDigest(digest, changed)})
+    await stored.add_digests(*thread, {"c": PostDigest("", 0)})
+    assert await stored.digests(*thread) == {"b": PostDigest("y", 2), "c": PostDigest("", 0)}

@@ -20,6 +20,7 @@ from crewlet.features.landing.checks.machine.landing import HandledComment, Hold
 from crewlet.features.landing.checks.merging.moves import moves_of
 from crewlet.features.landing.checks.people.holds import HoldFinder
 from crewlet.features.landing.checks.people.items import ItemWriter
+from crewlet.features.landing.checks.people.tracker_reader import TrackerReader
 from crewlet.features.work.tracker.lookup import note_id
 from crewlet.features.work.tracker.queries import ItemHistory, start_of
 from crewlet.features.work.tracker.schema import token
@@ -247,7 +248,7 @@ def test_a_question_to_a_colleague_holds_the_work_until_the_agent_has_the_answer
 
 
 def test_each_word_for_the_agent_holds_the_work_until_it_is_read(monkeypatch):
-    monkeypatch.setattr(f"{HoldFinder.__module__}.ItemHistory", partial(ItemHistory, limit=2))
+    monkeypatch.setattr(f"{TrackerReader.__module__}.ItemHistory", partial(ItemHistory, limit=2))
 
     async def test(board, holds):
         landing = await board.new()

@@ -97,7 +97,7 @@ def each_read_counts_against_the_limit(patch: Patches) -> None:
 @TIER.fault(f"{WORD}a_yes_that_is_read_late_answers_no_later_request", lines=(1313,))
 def a_yes_counts_from_its_copy(patch: Patches) -> None:
     """A yes from before a refusal merges the agent's next commit."""
-    patch.set(copying.PostCopier, "_later_requests", lambda self: ready([]))
+    patch.set(copying.PostCopier, "_open_requests", lambda self: ready([]))
     patch.set(threads, "_as_written", lambda post, link: post)
 
 

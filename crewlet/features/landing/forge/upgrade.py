@@ -65,7 +65,7 @@ async def _written_yeses(store: Store, item_id: str, link: ForgeLink) -> list[Wr
         taken = [one.position for one in landing.taken if one.effect == "yes"]
         if landing.yes is not None and landing.yes.is_own and taken:
             latest[landing.yes.by, False] = taken[-1]
-    yeses = []
+    yeses: list[WrittenYes] = []
     for (by, is_automerge), position in latest.items():
         for copy in (one for one in link.copies if one.position == position):
             number = copy.number or link.replies_to

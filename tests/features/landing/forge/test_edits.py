@@ -51,7 +51,7 @@ class Gitea:
         issue = {"number": 1, "pull_request": {"merged": False}}
         found = []
         for one in unread(run_virtual(lambda: histories.of(issue))[1:], self.known, NOW):
-            self.known |= one.wordings
+            self.known |= one.digests
             if comment := one.post.payload.get("comment"):
                 assert not any(map(comment.get, ("state", "review_id", "pull_request_review_id")))
                 found.append((one.post.payload["sender"]["login"], comment["body"], one.post.at))
