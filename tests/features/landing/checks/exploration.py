@@ -45,7 +45,7 @@ HEAD = """\
 
 A landing is one branch on its way to the base ([ADR 32](adr/0032-landing.md)).
 `python -m tests.features.landing.checks.exploration` prints this page,
-by giving each input to each row that
+by giving each input to each landing that
 [rules.py](../../crewlet/features/landing/checks/machine/rules.py) can reach.
 
 [reason.py](../../crewlet/features/landing/checks/machine/reason.py) has

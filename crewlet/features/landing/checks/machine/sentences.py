@@ -1,7 +1,7 @@
 """The texts that tell people and agents why a branch is merged or not. No I/O.
 
-No code depends on this wording. `landing` is the branch's stored state, and `found` is the result
-of its check. `words` are people's possible objections to the merge.
+No code depends on this wording. `found` is the result of the check. `words` are people's possible
+objections to the merge.
 """
 
 from collections.abc import Sequence

@@ -1,0 +1,56 @@
+"""The records of 0.3.1 become landings once, before any landing is used."""
+
+from msgspec.structs import replace
+
+from crewlet.agents.conversation.log_store import digest_of
+from crewlet.features.landing.checks.upgrade.feature import _Conversion
+from crewlet.features.landing.checks.upgrade.step import PENDING, WORK
+from tests.features.landing.checks.exploration import finding, work
+from tests.features.landing.checks.test_keeper import controller_of, in_shop, offer
+
+PASSED = replace(work("1"), branch="crewlet/dev/eng-1", check=finding("passed", "1"))
+
+
+async def convert(team, *records, is_pending=True):
+    """Store the records for ENG-1, convert as at a start, and return the item's landings."""
+    controller = controller_of(team)
+    store = controller.host.store
+    await WORK.put(store, digest_of(b"ENG-1"), list(records))
+    if is_pending:
+        await PENDING.put(store, "", True)
+    await _Conversion(controller.host).run_once()
+    return await controller.store.of_item((await team.item()).id)
+
+
+async def file(team):
+    await team.first.ask("seat.pause", handle="dev")
+    await team.new(assignee="dev")
+
+
+def test_a_recorded_branch_gets_its_landing_and_the_old_rows_go():
+    async def test(team):
+        await file(team)
+        (landing,) = await convert(team, PASSED)
+        assert (landing.state, landing.head, landing.keys) == ("passed", "1", ("ENG-1",))
+        assert landing.made_for == (await team.item()).id
+        store = controller_of(team).host.store
+        assert not await WORK.keys(store) and not await PENDING.get(store, "")
+
+    in_shop(test)
+
+
+def test_old_records_are_not_read_without_the_migration():
+    async def test(team):
+        await file(team)
+        assert not await convert(team, PASSED, is_pending=False)
+
+    in_shop(test)
+
+
+def test_a_record_does_not_replace_a_landing():
+    async def test(team):
+        landing = await offer(team)
+        (kept,) = await convert(team, replace(landing.work, head="0", check=None))
+        assert (kept.state, kept.head, kept.request) == ("waiting", "1", landing.request)
+
+    in_shop(test)
