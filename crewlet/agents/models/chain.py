@@ -1,6 +1,6 @@
 """`ModelChain` asks a list of models in order, until one of them answers.
 
-A model that has failed is skipped (*benched*) for a while; `bench` decides how long.
+A model that has failed is skipped for a while; `cooldown` decides how long.
 """
 
 import asyncio
@@ -12,7 +12,13 @@ from typing import Final
 import httpx2
 from msgspec import structs
 
-from crewlet.agents.models.bench import FALLS_BACK, OF_ONE_REQUEST, Benched, benched, chain_error
+from crewlet.agents.models.cooldown import (
+    FALLS_BACK,
+    OF_ONE_REQUEST,
+    Cooldown,
+    chain_error,
+    cooldown_after,
+)
 from crewlet.agents.models.messages import RequestSize
 from crewlet.agents.models.model import Model, error_kind_of
 from crewlet.agents.models.reply import Json, ModelError, ModelReply
@@ -29,7 +35,7 @@ SMALL_BYTES: Final = 4096
 
 
 class ModelChain:
-    """Asks its models in order. Turns may share a chain, and then share its benched models.
+    """Asks its models in order. Turns may share a chain, and then share its cooldowns.
 
     `provider` names the chain for the outage rules. `rounds` is the first model's limit, if any.
     """
@@ -42,7 +48,7 @@ class ModelChain:
             raise ValueError("a chain needs at least one model")
         self.provider = ", ".join(model.identity for model in self._models)
         self.rounds = self._models[0].spec.rounds
-        self._benched: dict[Model, Benched] = {}
+        self._cooldowns: dict[Model, Cooldown] = {}
         self._answered = self._models[0]  # the model that answered last
         # The turn id and the model of each request that was tried again in a shorter form.
         self._shortened: deque[tuple[str, Model]] = deque(maxlen=1000)
@@ -120,7 +126,7 @@ class ModelChain:
         errors = []
         for model in self._models:
             if (error := await model.available()) is None:
-                self._benched.pop(model, None)
+                self._cooldowns.pop(model, None)
                 return None
             errors.append((model.spec.name, error))
         return chain_error(errors)
@@ -136,35 +142,38 @@ class ModelChain:
     ) -> ModelReply | ModelError:
         """Try the models in order, and return the first answer or error that ends the search.
 
-        A model that has failed is *benched*: it is skipped for a while, and its last error stands
-        in for its answer.
+        A model that has failed is skipped for a while, and its last error stands in for its answer.
         """
         clock = asyncio.get_running_loop().time
-        skipped = {model: one for model, one in self._benched.items() if one.until > clock()}
+        skipped = {model: one for model, one in self._cooldowns.items() if one.until > clock()}
         if len(skipped) == len(self._models):
-            skipped = {}  # all are benched, so try all; the seat's hold has caused a pause
+            skipped = {}  # all cool down, so try all; the seat's hold has caused a pause
         errors: list[tuple[str, ModelError]] = []
         for model, following in zip(self._models, [*self._models[1:], None], strict=True):
-            if (bench := skipped.get(model)) is not None:
-                error = structs.replace(bench.error, retry_after_s=max(0.0, bench.until - clock()))
+            if (cooldown := skipped.get(model)) is not None:
+                error = structs.replace(
+                    cooldown.error, retry_after_s=max(0.0, cooldown.until - clock())
+                )
             else:
                 if errors:
                     turn.checkpoint()
                 found = await model.complete(turn, phase, messages, tools, final, audience)
                 if isinstance(found, ModelReply) or found.kind not in FALLS_BACK:
-                    self._benched.pop(model, None)
+                    self._cooldowns.pop(model, None)
                     self._answered = model
                     return found
                 error = found
                 if self._may_be_too_long(turn, model, error, RequestSize.of(messages, tools)):
                     return structs.replace(error, try_smaller=True)
-                # Do not bench a model for an error of this request or its tools, because other
+                # Do not skip a model for an error of this request or its tools, because other
                 # seats may share this chain.
                 if error.kind not in OF_ONE_REQUEST and error.cause != "tools":
-                    self._benched[model] = benched(self._benched.get(model), error, clock())
+                    self._cooldowns[model] = cooldown_after(
+                        self._cooldowns.get(model), error, clock()
+                    )
             errors.append((model.spec.name, error))
             if model.spec.name:
-                _record_fallback(turn, phase, model, following, error, bench is not None)
+                _record_fallback(turn, phase, model, following, error, cooldown is not None)
         return chain_error(errors)
 
     def _may_be_too_long(
@@ -197,9 +206,9 @@ def _record_size(turn: Turn, phase: Phase, size: RequestSize, tool_count: int) -
 
 
 def _record_fallback(
-    turn: Turn, phase: Phase, model: Model, to: Model | None, error: ModelError, is_benched: bool
+    turn: Turn, phase: Phase, model: Model, to: Model | None, error: ModelError, was_skipped: bool
 ) -> None:
-    what = f"model {model.spec.name} {'is benched' if is_benched else 'failed'}"
+    what = f"model {model.spec.name} {'is benched' if was_skipped else 'failed'}"
     then = "no model is left" if to is None else f"next is {to.spec.name}"
     phase.record(
         types.PROVIDER_FALLBACK,
@@ -208,6 +217,6 @@ def _record_fallback(
         to_provider_key="" if to is None else to.spec.name,
         error_kind=error.kind,
         reason=error.reason,
-        benched=is_benched,
+        benched=was_skipped,
         summary=f"{turn.seat.handle}: {what}, {then}: {error.reason}",
     )

@@ -1,7 +1,7 @@
 """Faults of the model chain and of the record of phases."""
 
 from crewlet.agents.models import chain
-from crewlet.agents.models.bench import Benched
+from crewlet.agents.models.cooldown import Cooldown
 from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("models")
@@ -14,4 +14,4 @@ TIER = Tier("models")
 )
 def failed_model_is_not_benched(patch: Patches) -> None:
     """A chain ignores Retry-After and asks a rate-limited model again in every round."""
-    patch.set(chain, "benched", lambda before, error, now: Benched(error, 0.0, now))
+    patch.set(chain, "cooldown_after", lambda before, error, now: Cooldown(error, 0.0, now))

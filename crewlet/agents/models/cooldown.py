@@ -1,4 +1,4 @@
-"""Decides how long a failed model is skipped (*benched*) in favour of the next one. No I/O."""
+"""Decides how long a failed model is skipped in favour of the next one. No I/O."""
 
 from typing import Final
 
@@ -14,7 +14,7 @@ OF_ONE_REQUEST: Final = ("broken", "rejected")
 """The kinds that say nothing about the model's next request."""
 
 
-class Benched(Struct, frozen=True):
+class Cooldown(Struct, frozen=True):
     """The last error of a model, its backoff, and the time of its next try."""
 
     error: ModelError
@@ -22,15 +22,15 @@ class Benched(Struct, frozen=True):
     until: float
 
 
-def benched(before: Benched | None, error: ModelError, now: float) -> Benched:
-    """Bench a model for its `Retry-After`, and at least for a backoff that doubles."""
+def cooldown_after(before: Cooldown | None, error: ModelError, now: float) -> Cooldown:
+    """Skip a model for its `Retry-After`, and at least for a backoff that doubles."""
     if error.kind == "setup":
-        return Benched(error, FIRST_S, now + LONGEST_SETUP_S)
+        return Cooldown(error, FIRST_S, now + LONGEST_SETUP_S)
     backoff_s = FIRST_S
     if before is not None:  # requests that were running together count as one failure
         backoff_s = min(LONGEST_FREE_S, before.backoff_s * (2 if now >= before.until else 1))
     wait_s = max(backoff_s, min(error.retry_after_s, LONGEST_ASKED_S))
-    return Benched(error, backoff_s, now + wait_s)
+    return Cooldown(error, backoff_s, now + wait_s)
 
 
 def chain_error(errors: list[tuple[str, ModelError]]) -> ModelError:
