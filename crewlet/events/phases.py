@@ -123,3 +123,10 @@ class Spend(Struct, frozen=True, kw_only=True):
         elif self.unpriced_rounds:
             parts.append("price unknown")
         return ", ".join(parts)
+
+
+def total(spends: Iterable[Spend | None]) -> Spend:
+    """Add up the spends, of which None counts as nothing."""
+    columns = zip(*(structs.astuple(spend) for spend in spends if spend is not None), strict=True)
+    spend = Spend(**dict(zip(Spend.__struct_fields__, map(sum, columns), strict=False)))
+    return structs.replace(spend, cost_usd=round(spend.cost_usd, 9))

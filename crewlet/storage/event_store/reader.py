@@ -6,10 +6,8 @@ a `day` is such a time divided by DAY, and `floor` is the oldest time that a que
 
 # ruff: noqa: S608 - statements are built from constants; all values are bound
 
-import zlib
 from collections import Counter
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
@@ -17,19 +15,19 @@ import apsw
 import msgspec
 from msgspec.structs import replace
 
-from crewlet.errors import CorruptEvent
 from crewlet.events import decode, types
 from crewlet.storage.event_store.added import AddedPage, Cursor, added, last_row
 from crewlet.storage.event_store.conditions import LATEST, Conditions, conditions_of, span_of
+from crewlet.storage.event_store.conversation_sums import ConversationSums, KeptSums
 from crewlet.storage.event_store.day_files import FAILURES, DayFiles
 from crewlet.storage.event_store.rows import (
     Bucket,
+    ConversationShare,
     EventRow,
     Filter,
     Key,
     NoEventStore,
     ReadTooSlow,
-    Start,
     StoredEvent,
     Sum,
     Tally,
@@ -41,7 +39,6 @@ from crewlet.storage.event_store.schema import (
     packed,
     read_event,
     read_row,
-    uncompressed,
 )
 from crewlet.storage.event_store.spend import Change, Period, Periods
 
@@ -75,14 +72,6 @@ SELECT source, 'dropped', substr(rest, 1, instr(rest, ': ') - 1), count(*) FROM 
 """For each source and reason: the skipped notifications. The reason follows the first `: `."""
 
 _MERGED: Final = f"SELECT {_WITH_BODY} {_OF_TYPE}"
-
-_BODY_IF_RESUMED: Final = """(SELECT json FROM body WHERE body.no = event.no AND
-  (instr(json, CAST('"resumed":true' AS BLOB)) OR substr(json, 1, 1) = CAST('x' AS BLOB)))"""
-"""The body of a start that may be a resumed turn's: it has that text, or is compressed."""
-
-_FAILED_OR_SPENT: Final = (
-    f"(failed OR type IN ('{types.AGENT_PHASE_COMPLETED}', '{types.AUXILIARY_SPEND}')) AND "
-)
 
 
 class Reader:
@@ -288,29 +277,31 @@ class Reader:
                     matching.add(turn)
         return keys & {Key(at, turn) for turn, at in first.items() if turn in matching}
 
-    def starts(self, wanted: Filter, floor: int) -> list[Start]:
-        """Return all starts of turns that meet the filter. It decodes next to no bodies."""
-        where = conditions_of(replace(wanted, type=types.AGENT_TURN_STARTED))
-        low, high = span_of(wanted, None, floor)
-        sql = (
-            f"SELECT at, id, turn, coalesce(seat, ''), coalesce(item, ''), {_BODY_IF_RESUMED} "
-            f"FROM event INDEXED BY {where.index} WHERE {where.indexed} {where.rest} "
-            "turn IS NOT NULL AND at >= :since AND at < :until"
-        )
-        values = where.values | {"since": low, "until": high.microseconds}
-        return [
-            Start(Key(at, id), turn, seat, item.strip(), body is not None and _is_resumed(body))
-            for day in self._between(low, high.microseconds)
-            for at, id, turn, seat, item, body in self._sums(day, sql, values)
-        ]
+    def conversation(self, kept: KeptSums, wanted: Filter, floor: int) -> ConversationShare | None:
+        """Sum the turns of `wanted.conversation` whose starts meet the filter."""
+        sums, days = kept.take(wanted, floor), self._between(floor)
+        try:
+            read = self._add_starts(sums, days)
+            if any(day >= floor // DAY and day not in read for day in sums.heads):
+                sums = ConversationSums(wanted, floor)  # a day that was counted is gone or replaced
+                read = self._add_starts(sums, days)
+            others = [self._in_time(day, partial(sums.others_in, day=day)) for day in read]
+        except ReadTooSlow:
+            kept.keep(sums)
+            raise
+        share = sums.finish(one for of_day in others for one in of_day or ())
+        if None not in others:  # or a day is missing, and would not be read again
+            kept.keep(sums)
+        return share
 
-    def turn_events(
-        self, turn_ids: Sequence[str], floor: int, *, failed_or_spent: bool = False
-    ) -> list[StoredEvent]:
+    def _add_starts(self, sums: ConversationSums, days: list[int]) -> list[int]:
+        """Return the days that could be read, and have not been replaced."""
+        return [day for day in days if self._in_time(day, partial(sums.add_starts, day=day))]
+
+    def turn_events(self, turn_ids: Sequence[str], floor: int) -> list[StoredEvent]:
         sql = (
             f"SELECT {_WITH_BODY} FROM event INDEXED BY by_turn WHERE turn {_AMONG} "
-            f"AND turn IS NOT NULL AND {_FAILED_OR_SPENT if failed_or_spent else ''} "
-            "at >= :floor ORDER BY at, id LIMIT :most"
+            "AND turn IS NOT NULL AND at >= :floor ORDER BY at, id LIMIT :most"
         )
         events: list[StoredEvent] = []
         among = _json(turn_ids)
@@ -480,12 +471,6 @@ def _parts(
         return _parts(since, until, finer, rows)
     edges = _parts(since, first, finer, rows) + _parts(last, until, finer, rows)
     return [("events", tallies[0], first, last), *edges]
-
-
-def _is_resumed(body: bytes) -> bool:
-    with suppress(CorruptEvent, zlib.error):
-        return decode(uncompressed(body)).value("resumed", bool, False)
-    return False
 
 
 def _has_origin(db: apsw.Connection, node: str) -> bool:

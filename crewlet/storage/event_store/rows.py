@@ -8,6 +8,7 @@ from msgspec import Raw, Struct
 from crewlet.errors import CrewletError
 from crewlet.events import Event, types
 from crewlet.events.bodies import WorkItem
+from crewlet.events.phases import Spend
 
 KEEP_DAYS: Final = 30
 MAX_ROWS: Final = 500
@@ -175,14 +176,18 @@ class Sum(Struct, frozen=True, array_like=True, gc=False):
         )
 
 
-class Start(Struct, frozen=True, gc=False):
-    """The start of a turn, as far as the sums of its conversation need it."""
+class ConversationShare(Struct, frozen=True, kw_only=True):
+    """One node's part of a conversation. `last` is the key of its latest start."""
 
-    key: Key
-    turn: str
-    seat: str
+    key: str
+    seats: tuple[str, ...]
+    turns: int
+    failed: int
+    first: int
+    last: Key
+    last_turn: str
     work_item: str
-    resumed: bool
+    spend: Spend
 
 
 class Tally(Struct, frozen=True, array_like=True):

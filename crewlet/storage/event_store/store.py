@@ -18,6 +18,7 @@ from crewlet.errors import CorruptEvent
 from crewlet.events import Event, decode, encode, types
 from crewlet.storage.event_store.added import AddedPage, Cursor
 from crewlet.storage.event_store.backlog import Backlog
+from crewlet.storage.event_store.conversation_sums import KeptSums
 from crewlet.storage.event_store.day_files import FAILURES, DayFiles, DaysInMemory
 from crewlet.storage.event_store.erasure import erase_day, erased_if_covered
 from crewlet.storage.event_store.gaps import Gaps
@@ -26,13 +27,14 @@ from crewlet.storage.event_store.rows import (
     KEEP_DAYS,
     MAX_ROWS,
     Bucket,
+    ConversationShare,
     EventRow,
     Filter,
     Key,
     NoEventStore,
     NotCommitted,
+    ReadTooSlow,
     RecordHealth,
-    Start,
     StoredEvent,
     Sum,
     Tally,
@@ -76,6 +78,7 @@ class EventStore:
         self._backlog = Backlog(self._writer, self.gaps)
         self._readers: ThreadPoolExecutor | None = None
         self._periods = Periods()
+        self._sums = KeptSums()
         self._erased: deque[Scope] = deque(maxlen=REMEMBERED)
         self._stopped = False
         if folder is None:
@@ -218,19 +221,20 @@ class EventStore:
         most = _capped(limit)
         return await self._read(lambda reader: reader.turn_starts(filter, before, most, floor))
 
-    async def starts(self, filter: Filter, floor: int = 0) -> list[Start]:
-        """Return each start of a turn that meets the filter, in no order. Raises ReadTooSlow."""
-        return await self._read(lambda reader: reader.starts(filter, floor))
+    async def conversation(self, filter: Filter, floor: int = 0) -> ConversationShare | None:
+        """Sum the turns of `filter.conversation`, or return None if the filter selects no start.
 
-    async def turn_events(
-        self, turn_ids: Sequence[str], floor: int = 0, *, failed_or_spent: bool = False
-    ) -> list[StoredEvent]:
-        """Return all events of these turns, oldest first. Raises ReadTooSlow above 50,000.
-
-        With `failed_or_spent`, return only those that have failed or have a spend.
+        Raises ReadTooSlow.
         """
-        read = partial(Reader.turn_events, failed_or_spent=failed_or_spent)
-        return await self._read(lambda reader: read(reader, list(turn_ids), floor))
+        read = partial(Reader.conversation, kept=self._sums, wanted=filter, floor=floor)
+        try:
+            return await self._read(read)
+        except ReadTooSlow:  # the second read goes on where the first has stopped
+            return await self._read(read)
+
+    async def turn_events(self, turn_ids: Sequence[str], floor: int = 0) -> list[StoredEvent]:
+        """Return all events of these turns, oldest first. Raises ReadTooSlow above 50,000."""
+        return await self._read(lambda reader: reader.turn_events(list(turn_ids), floor))
 
     async def spend(self, since: datetime, until: datetime, seat: str = "") -> list[Sum]:
         """Sum the model requests from `since` up to `until` once for each dimension.

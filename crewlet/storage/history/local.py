@@ -3,7 +3,6 @@
 import asyncio
 from collections.abc import Callable, Sequence
 from fnmatch import fnmatchcase
-from itertools import batched
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -16,11 +15,11 @@ from crewlet.events import types
 from crewlet.events.redaction import ERASED
 from crewlet.storage.event_store.rows import (
     MAX_ROWS,
+    ConversationShare,
     EventRow,
     Filter,
     Key,
     NoEventStore,
-    ReadTooSlow,
     StoredEvent,
     Tally,
     micros,
@@ -35,7 +34,6 @@ from crewlet.storage.history.wire import (
     NO_BODY,
     VERSION,
     ChatTitle,
-    ConversationShare,
     Mark,
     Question,
     Reply,
@@ -52,9 +50,6 @@ ENVELOPE_BYTES: Final = 32 * 1024
 
 SUMS_S: Final = 0.5
 """After this time, a node sums no further conversations; they go to the next page."""
-
-TURNS_AT_ONCE: Final = 2000
-"""The turns of a conversation whose failures and spend are read together."""
 
 TITLE_CHARS: Final = 100
 
@@ -187,7 +182,7 @@ class LocalHistory:
         until = self._monotonic() + SUMS_S
         for key in question.ids:
             wanted = replace(question.filter, conversation=key)
-            share = turns.conversation_share(await self._all(wanted, question), wanted)
+            share = await self._store.conversation(wanted, question.floor)
             parts.append((share, await self._title(wanted, question.floor)))
             if self._monotonic() > until:
                 break
@@ -208,22 +203,6 @@ class LocalHistory:
                 at = stored.row.key.microseconds
                 return ChatTitle(wanted.conversation, at, text, ERASED in event.body)
         return None
-
-    async def _all(self, wanted: Filter, question: Question) -> list[Mark]:
-        """Return the marks that count for the sums of one conversation: the starts of its turns,
-        and their failures and spend."""
-        until = self._monotonic() + 4 * SUMS_S
-        starts = await self._store.starts(wanted, question.floor)
-        marks = [turns.mark_of_start(one, wanted.conversation) for one in starts]
-        ids = list(dict.fromkeys(one.turn for one in starts))
-        for some in batched(ids, TURNS_AT_ONCE, strict=False):
-            if self._monotonic() > until:
-                raise ReadTooSlow(
-                    "a conversation has too many turns to sum; ask for a shorter period"
-                )
-            events = await self._store.turn_events(some, question.floor, failed_or_spent=True)
-            marks += turns.marks_of(events)
-        return marks
 
     async def _spend(self, question: Question) -> Reply:
         wanted = question.filter

@@ -9,15 +9,22 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import pairwise
 from typing import Final
 
-from msgspec.structs import astuple, replace
+from msgspec.structs import replace
 
 from crewlet.errors import CorruptEvent
 from crewlet.events import Event, decode, types
 from crewlet.events.bodies import WorkItem
-from crewlet.events.phases import Spend
-from crewlet.storage.event_store.rows import Filter, Key, Start, StoredEvent, micros, moment
+from crewlet.events.phases import Spend, total
+from crewlet.storage.event_store.rows import (
+    ConversationShare,
+    Filter,
+    Key,
+    StoredEvent,
+    micros,
+    moment,
+)
 from crewlet.storage.history.answers import ConversationRow, TurnRow
-from crewlet.storage.history.wire import SECOND, ChatTitle, ConversationShare, Mark
+from crewlet.storage.history.wire import SECOND, ChatTitle, Mark
 
 RUNNING: Final = "running"
 INTERRUPTED: Final = "interrupted"
@@ -43,19 +50,6 @@ def marks_of(events: Iterable[StoredEvent]) -> list[Mark]:
     """Return a mark for each readable event that starts or ends a turn, or has its spend."""
     marked = ((stored, opened(stored)) for stored in events if stored.row.type in _MARKED)
     return [_mark(stored, event) for stored, event in marked if event is not None]
-
-
-def mark_of_start(start: Start, conversation: str) -> Mark:
-    """Return a mark with the fields that `conversation_share` reads."""
-    return Mark(
-        kind="start",
-        key=start.key,
-        turn=start.turn,
-        seat=start.seat,
-        conversation=conversation,
-        resumed=start.resumed,
-        work_item=start.work_item,
-    )
 
 
 def _mark(stored: StoredEvent, event: Event) -> Mark:
@@ -90,12 +84,6 @@ def by_turn(marks: Iterable[Mark]) -> dict[str, list[Mark]]:
     for key in sorted(unique):
         turns[unique[key].turn].append(unique[key])
     return dict(turns)
-
-
-def total(spends: Iterable[Spend | None]) -> Spend:
-    columns = zip(*(astuple(spend) for spend in spends if spend is not None), strict=True)
-    spend = Spend(**dict(zip(Spend.__struct_fields__, map(sum, columns), strict=False)))
-    return replace(spend, cost_usd=round(spend.cost_usd, 9))
 
 
 def fold_turn(marks: Sequence[Mark], restarts: Mapping[str, int] | None = None) -> TurnRow:
@@ -175,24 +163,6 @@ def turns_of_page(
     placed = {key: marks for marks in turns.values() if (key := position(marks, wanted))}
     kept = sorted((key for key in placed if edge is None or key >= edge), reverse=True)
     return [fold_turn(placed[key], restarts) for key in kept]
-
-
-def conversation_share(marks: Sequence[Mark], wanted: Filter) -> ConversationShare | None:
-    """Sum the marks that one node has of the conversation `wanted.conversation`."""
-    starts = sorted(_selected(marks, wanted), key=lambda mark: mark.key)
-    if not starts:
-        return None
-    return ConversationShare(
-        key=wanted.conversation,
-        seats=tuple(sorted({mark.seat for mark in starts})),
-        turns=len({mark.turn for mark in starts if not mark.resumed}),
-        failed=sum(mark.failed for mark in marks),
-        first=starts[0].key.microseconds,
-        last=starts[-1].key,
-        last_turn=starts[-1].turn,
-        work_item=max(mark.work_item for mark in starts),
-        spend=total(mark.spend for mark in marks),
-    )
 
 
 def conversations_of_page(

@@ -11,6 +11,7 @@ from crewlet.events.phases import Spend
 from crewlet.storage.event_store.rows import (
     KEEP_DAYS,
     Bucket,
+    ConversationShare,
     EventRow,
     Filter,
     Gap,
@@ -102,20 +103,6 @@ class Mark(Struct, frozen=True, kw_only=True, omit_defaults=True):
     failed: bool = False
     reason: str = ""
     spend: Spend | None = None
-
-
-class ConversationShare(Struct, frozen=True, kw_only=True):
-    """One node's part of a conversation. `last` is the key of its latest start."""
-
-    key: str
-    seats: tuple[str, ...]
-    turns: int
-    failed: int
-    first: int
-    last: Key
-    last_turn: str
-    work_item: str
-    spend: Spend
 
 
 class ChatTitle(Struct, frozen=True, array_like=True):
