@@ -162,8 +162,8 @@ def automerge_item(key: str, off: bool, data: Path, out: Output) -> None:
     """Let an item's work merge when it passes.
 
     What you have written so far is instruction, and no longer makes the node ask. It covers the
-    item's parts too, but lifts no hold on a part. A finding, another person's words, and your later
-    words still ask."""
+    item's parts too, but lifts no hold on a part. The node still asks after a finding of its
+    checks, or if another person comments, or if you comment again."""
     out.rows(map(encode, set_automerge(key, data, off=off)), _SETTLED)
 
 

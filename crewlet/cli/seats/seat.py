@@ -136,9 +136,7 @@ ACTS: Final = (
     RemoteCommand(
         words="seat quiesce",
         about="Stop deliveries to a seat until unquiesce.",
-        more=(
-            "Other actions that resume the seat also undo this. For a lasting stop, hold or pause."
-        ),
+        more="A hand-off or a restart also ends it. For a lasting stop, use `seat pause`.",
         params=(handle(),),
         columns=DONE,
         examples="seat quiesce dev",
