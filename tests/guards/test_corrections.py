@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from crewlet.features.landing.checks.people.holds import HoldFinder
-from tests.features.landing.checks.test_keeper import controller_of, in_shop, offer
+from tests.features.landing.checks.test_controller import controller_of, in_shop, offer
 from tests.features.work.wakes.scene import ADA, seat
 
 COLLEAGUE = replace(seat("lead"), turn="t1")

@@ -103,7 +103,7 @@ def test_the_report_has_the_words_if_the_item_is_closed():
 
         Framework(night, dropped)
         await night.new(assignee="code")
-        assert await night.chases() == []
+        assert await night.reminders() == []
         assert await kinds_with_the_words(night) == ["alarm"]
 
     play(test)
@@ -113,7 +113,7 @@ def test_the_report_has_the_words_if_no_person_can_be_asked():
     async def test(night):
         Framework(night, refused(UNSAFE))
         await night.new(assignee="code")
-        assert await night.chases() == []
+        assert await night.reminders() == []
         assert await kinds_with_the_words(night) == ["alarm"]
 
     play(test, company=COMPANY.replace("  - {name: Ada, kind: human}\n", ""))
@@ -123,7 +123,7 @@ def test_a_person_is_asked_on_the_seats_item():
     async def test(night):
         Framework(night, refused(UNSAFE))
         await night.new(assignee="code")
-        assert await night.chases() == ["ada"]
+        assert await night.reminders() == ["ada"]
         assert await kinds_with_the_words(night) == ["asked"]
 
     play(test)

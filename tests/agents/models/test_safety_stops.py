@@ -121,7 +121,7 @@ def test_an_item_waits_for_a_person_who_reads_the_providers_words():
         await night.replace_node("n2")
         await sleep(400)
         assert sum("handle dev" in one.system for one in vendor.seen) == 2
-        assert await night.chases() == ["ada"]
+        assert await night.reminders() == ["ada"]
         (row,) = (await night.report())["needs_you"]
         assert (row["kind"], WHY in row["question"]) == ("asked", True)
         assert sum(WORDS in one["text"] for one in night.notices) == 1
@@ -205,7 +205,7 @@ def test_the_stop_of_a_sub_agent_ends_the_turn_before_its_next_call():
 def test_a_filter_or_the_code_in_a_quoted_text_is_no_safety_stop():
     async def test(night, vendor):
         await night.new(assignee="dev", wait_s=200)
-        assert await night.chases() == [""]
+        assert await night.reminders() == [""]
 
     refusal = Failure(400, "The text 'misalignment_policy_violation' was flagged.")
     with_vendor(test, refusal, "Later.")

@@ -26,7 +26,7 @@ from crewlet.features.work.tracker.queries import ItemHistory, start_of
 from crewlet.features.work.tracker.schema import token
 from crewlet.sources.native import POSITION, TRACKER
 from tests.features.landing.checks.exploration import SOURCE
-from tests.features.landing.checks.test_keeper import controller_of, in_shop
+from tests.features.landing.checks.test_controller import controller_of, in_shop
 from tests.features.work.wakes.scene import ADA, ROOT, seat
 from tests.guards.merging.rows import PASSED, PULL, REQUEST, UNCLAIMED, YES, at
 

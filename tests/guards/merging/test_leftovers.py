@@ -27,7 +27,7 @@ from tests.features.landing.checks.exploration import (
     finding,
     work,
 )
-from tests.features.landing.checks.test_keeper import controller_of, in_shop
+from tests.features.landing.checks.test_controller import controller_of, in_shop
 from tests.guards.merging.rows import (
     APPROVED,
     FAILED,

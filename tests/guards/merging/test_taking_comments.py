@@ -13,7 +13,7 @@ from crewlet.features.landing.checks.consent import comments
 from crewlet.features.landing.checks.merging.controller import LandingController
 from crewlet.turns.runs.request import Verdict
 from crewlet.turns.runs.state_machine import IllegalInput
-from tests.features.landing.checks.test_keeper import controller_of, in_shop, offer, say
+from tests.features.landing.checks.test_controller import controller_of, in_shop, offer, say
 from tests.features.work.wakes.scene import ADA, ROOT
 
 

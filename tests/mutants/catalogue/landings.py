@@ -23,7 +23,7 @@ from tests.mutants.mutant import Patches, Tier
 
 TIER = Tier("landings")
 STEP = "tests/features/landing/checks/test_step.py::test_"
-KEEPER = "tests/features/landing/checks/test_keeper.py::test_"
+KEEPER = "tests/features/landing/checks/test_controller.py::test_"
 RETRIES = "tests/features/landing/checks/test_retries.py::test_"
 RULES = "tests/features/landing/checks/test_rules.py::test_"
 YES = f"{STEP}without_a_yes_for_this_change_and_base_only_undoubted_work_of_auto_is_pushed"

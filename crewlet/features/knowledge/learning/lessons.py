@@ -39,12 +39,12 @@ LESSONS: Final = StoreTable(
 OPEN: Final = StoreTable(
     MEMORY, "_open.{handle}.{digest}", datetime, until="the decision", erasure="no_text"
 )
-"""A mark for each open proposal, with its time, so that the inbox need not read all lessons."""
+"""An index of the open proposals, with their times, so the inbox need not read all lessons."""
 
 IN_FLIGHT: Final = timedelta(minutes=5)
-"""The age from which a mark in OPEN without a proposal is deleted.
+"""The age from which an entry in OPEN without a proposal is deleted.
 
-The mark is written first, so the proposal of a younger one may still be on its way.
+The entry is written first, so the proposal of a younger one may still be on its way.
 """
 
 type Change = Callable[[Lesson], Lesson]

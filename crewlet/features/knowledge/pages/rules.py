@@ -25,7 +25,7 @@ def moved(page: Page, record: PageRecord) -> Page:
     )
 
 
-def _claims_title(old: Page, new: Page) -> bool:
+def _takes_title(old: Page, new: Page) -> bool:
     """Whether the change takes or frees a title, as a rename, a move or a restore does."""
     return (old.space, old.title, old.trashed) != (new.space, new.title, new.trashed)
 
@@ -46,7 +46,7 @@ def scope(old: Page, new: Page) -> tuple[str, ...]:
     """Return the paths that cover every row that `check` and the record read or write."""
     both = [page for page in (old, new) if page.space]
     paths = list(page_paths(old, new))
-    if _claims_title(old, new):
+    if _takes_title(old, new):
         paths += (names.title_path(page.space, page.canonical) for page in both)
     if _changes_tree(old, new):
         paths += (names.tree_path(page.space) for page in both)
@@ -58,7 +58,7 @@ def check(tables: Tables, old: Page, new: Page) -> None:
     """Raise Rejected if the page cannot take its new place."""
     if new.space != old.space and not tables.one("SELECT 1 FROM space WHERE key = ?", (new.space,)):
         raise Rejected("unknown_space", f"there is no space {new.space[:64]!r}")
-    if _claims_title(old, new) and not new.trashed:
+    if _takes_title(old, new) and not new.trashed:
         _check_title(tables, new)
     if not _changes_tree(old, new):
         return

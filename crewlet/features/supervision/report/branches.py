@@ -29,7 +29,7 @@ async def unmerged_branches(host: Host, since: datetime) -> list[Need]:
     store = LandingStore(host.store)
     recent = (one for one in await store.unmerged() if one.at >= since)
     # The lander sets `is_left` when a branch's task ends. A removed seat has no lander any more, so
-    # its branches count without that mark.
+    # its branches count without that flag.
     due = [one for one in recent if one.is_left or one.seat not in specs]
     notes = sorted(due, key=lambda one: one.at)[-MAX_BRANCHES:]
     landings = filter(None, await asyncio.gather(*(store.get(one.id) for one in notes)))

@@ -129,7 +129,7 @@ def save(tables: Tables, item: Item) -> None:
     """Write only the columns that differ, because each index of a written column costs a page."""
     values = structs.astuple(item)
     if (old := tables.one("SELECT * FROM item WHERE id = ?", (item.id,))) is None:
-        tables.execute(f"INSERT INTO item VALUES ({marks(len(values))})", values)
+        tables.execute(f"INSERT INTO item VALUES ({placeholders(len(values))})", values)
         return
     columns = zip(Item.__struct_fields__, values, old, strict=True)
     if changed := {name: value for name, value, before in columns if value != before}:
@@ -137,7 +137,7 @@ def save(tables: Tables, item: Item) -> None:
         tables.execute(f"UPDATE item SET {names} = ? WHERE id = ?", (*changed.values(), item.id))
 
 
-def marks(count: int) -> str:
+def placeholders(count: int) -> str:
     """Return `count` SQL placeholders, such as `?, ?, ?`."""
     return ", ".join("?" * count)
 

@@ -11,7 +11,7 @@ from typing import Final, Literal
 
 from msgspec import Struct
 
-from crewlet.features.work.tracker.items import Item, by_id, item_with, marks, tags_of
+from crewlet.features.work.tracker.items import Item, by_id, item_with, placeholders, tags_of
 from crewlet.storage.statelog.domain import Tables
 
 PLAN: Final = "plan"
@@ -96,7 +96,7 @@ def last_stage(tables: Tables, goal: Item) -> Step:
     A new assignee of a goal that waits must write its own plan, so that counts as ASKED.
     """
     names = (ASKED, PROPOSED, *ANSWERS)
-    is_stage = f"field = '{PLAN}' AND new IN ({marks(len(names))})"
+    is_stage = f"field = '{PLAN}' AND new IN ({placeholders(len(names))})"
     [(position, by, turn, field, name)] = tables.all(
         "SELECT position, author, turn, field, new FROM history WHERE item = ?"
         f" AND ({is_stage} OR field = 'assignee' AND ?) ORDER BY position DESC, n DESC LIMIT 1",

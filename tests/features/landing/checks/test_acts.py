@@ -23,7 +23,7 @@ from crewlet.features.landing.checks.storage.acts import ORIGINS, Origin, key_of
 from crewlet.features.work.tracker.arguments import ListEdit
 from crewlet.framework.merge_states import MergeStates
 from tests.features.landing.checks.exploration import finding
-from tests.features.landing.checks.test_keeper import SHOP, controller_of, offer, state
+from tests.features.landing.checks.test_controller import SHOP, controller_of, offer, state
 from tests.features.supervision.board.team import in_team
 from tests.features.work.wakes.scene import ADA, seat
 

@@ -1,12 +1,13 @@
 """The records of 0.3.1 become landings once, before any landing is used."""
 
+import pytest
 from msgspec.structs import replace
 
 from crewlet.agents.conversation.log_store import digest_of
 from crewlet.features.landing.checks.upgrade.feature import _Conversion
 from crewlet.features.landing.checks.upgrade.step import PENDING, WORK
 from tests.features.landing.checks.exploration import finding, work
-from tests.features.landing.checks.test_keeper import controller_of, in_shop, offer
+from tests.features.landing.checks.test_controller import controller_of, in_shop, offer
 
 PASSED = replace(work("1"), branch="crewlet/dev/eng-1", check=finding("passed", "1"))
 
@@ -27,6 +28,7 @@ async def file(team):
     await team.new(assignee="dev")
 
 
+@pytest.mark.certifies(4275)
 def test_a_recorded_branch_gets_its_landing_and_the_old_rows_go():
     async def test(team):
         await file(team)
@@ -39,6 +41,7 @@ def test_a_recorded_branch_gets_its_landing_and_the_old_rows_go():
     in_shop(test)
 
 
+@pytest.mark.certifies(4275)
 def test_old_records_are_not_read_without_the_migration():
     async def test(team):
         await file(team)
@@ -47,6 +50,7 @@ def test_old_records_are_not_read_without_the_migration():
     in_shop(test)
 
 
+@pytest.mark.certifies(4275)
 def test_a_record_does_not_replace_a_landing():
     async def test(team):
         landing = await offer(team)

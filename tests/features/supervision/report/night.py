@@ -63,7 +63,7 @@ class Night(Scene):
             row["key"]: row["code"] for row in report["stuck"] + report["working"] if row["key"]
         }
 
-    async def chases(self, key="ENG-1"):
+    async def reminders(self, key="ENG-1"):
         """Return whom each comment of the node asks; '' for a reminder."""
         return [one.ask for one in (await self.item(key)).comments if one.by == "crewlet"]
 

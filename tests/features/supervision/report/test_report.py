@@ -29,7 +29,7 @@ from crewlet.features.supervision.report.results import CompanyReport
 from crewlet.node.console.printer import Console, Progress
 from crewlet.storage.statelog.retention.rows import LastBackup, now_us
 from tests.features.supervision.report.night import COMPANY, NOTIFY, idle, play
-from tests.features.supervision.report.test_chase import slow
+from tests.features.supervision.report.test_stall_reminders import slow
 from tests.features.work.wakes.scene import ADA, seat
 
 pytestmark = pytest.mark.slow

@@ -26,8 +26,8 @@ from crewlet.features.work.tracker.items import (
     by_id,
     by_key,
     find,
-    marks,
     paths_of_key,
+    placeholders,
     tags_of,
 )
 from crewlet.features.work.tracker.queries import OneItem
@@ -437,7 +437,7 @@ def _is_below(item: Item, goal: Item, parent_of: Callable[[Item], Item | None]) 
 
 def _last_act(tables: Tables, args: Names) -> int:
     """Return the position of the last change of the items with these ids, or else of any item."""
-    among = f" WHERE id IN ({marks(len(args.names))})" if args.names else ""
+    among = f" WHERE id IN ({placeholders(len(args.names))})" if args.names else ""
     [(position,)] = tables.all(f"SELECT max(changed) FROM item{among}", args.names)
     return int(position or 0)
 
@@ -449,7 +449,8 @@ def _open_items(tables: Tables, args: Names) -> list[str]:
 def _open_writes(tables: Tables, args: Names) -> list[str]:
     """Return those of the turns that have filed or changed an item that is open."""
     sql = f"""SELECT DISTINCT turn FROM item CROSS JOIN history ON history.item = item.id
-        WHERE open AND turn IN ({marks(len(args.names))}) AND (field = 'created' OR {_IS_WRITE})"""
+        WHERE open AND turn IN ({placeholders(len(args.names))})
+        AND (field = 'created' OR {_IS_WRITE})"""
     return [turn for (turn,) in tables.all(sql, args.names)]
 
 

@@ -20,10 +20,10 @@ DEV_IN_A_TURN = Author(name="dev", role=SEAT, seat="dev", turn="t-1")
 def test_a_forgetful_agent_finishes_after_one_chase():
     async def test(night):
         await night.new(assignee="dev", wait_s=95)
-        assert await night.chases() == []
+        assert await night.reminders() == []
         assert await night.waits() == {"ENG-1": "stalled"}
         await sleep(400)
-        assert await night.chases() == [""]
+        assert await night.reminders() == [""]
         assert "nothing will move this item" in night.model.requests[1].text
         assert (await night.item()).state == "done"
 
@@ -37,7 +37,7 @@ def test_an_agent_that_never_works_costs_two_turns_and_one_question(nodes):
         await night.new(assignee="dev", wait_s=170)
         await night.replace_node("n3")
         await sleep(600)
-        assert await night.chases() == ["", "ada"]
+        assert await night.reminders() == ["", "ada"]
         assert len(night.model.requests) == 2
         assert (await night.item()).state == "todo"
         assert await night.needs() == [("asked", "ENG-1")]
@@ -63,7 +63,7 @@ def test_only_a_person_or_a_new_assignee_starts_the_count_again(act, second):
         await night.new(assignee="dev", wait_s=170)
         await act(night)
         await sleep(170)
-        assert await night.chases() == ["", second]
+        assert await night.reminders() == ["", second]
 
     play(test)
 
@@ -85,7 +85,7 @@ def test_an_item_that_waits_for_something_is_not_chased(act, code):
         await night.new(assignee="ada")
         await act(night)
         await sleep(250)
-        assert await night.chases() == []
+        assert await night.reminders() == []
         assert (await night.waits()).get("ENG-1") == code
 
     play(test)
@@ -101,7 +101,7 @@ def test_a_long_turn_and_the_item_behind_it_are_not_chased():
         await night.new(assignee="dev")
         await night.new(assignee="dev", wait_s=200)
         assert await night.waits() == {"ENG-1": "working", "ENG-2": "queued"}
-        assert await night.chases() == await night.chases("ENG-2") == []
+        assert await night.reminders() == await night.reminders("ENG-2") == []
 
     play(test, slow)
 
@@ -112,7 +112,7 @@ def test_an_item_that_a_person_has_stopped_is_only_listed():
         (turn,) = night.first.node.turns.all_running()
         await night.first.ask("turn.stop", handle="dev", turn_id=turn.turn_id)
         await sleep(300)
-        assert await night.chases() == []
+        assert await night.reminders() == []
         assert await night.waits() == {"ENG-1": "stopped"}
 
     play(test, slow)
@@ -123,7 +123,7 @@ def test_an_item_that_waits_for_a_run_is_not_chased():
         args = {"title": "Dear", "assignee": "dev", "budget_usd": 0.01}
         await night.first.one("state.write", verb="work.new", args=args)
         await sleep(300)
-        assert await night.chases() == []
+        assert await night.reminders() == []
         assert [kind for kind, _ in await night.needs()] == ["approval"]
 
     play(test)
@@ -135,7 +135,7 @@ def test_an_item_from_before_the_upgrade_is_only_listed():
         await survey.REMINDED_FROM.delete(night.first.node.broker.store, "")
         await night.replace_node("n2")
         await sleep(300)
-        assert await night.chases() == []
+        assert await night.reminders() == []
         assert await night.waits() == {"ENG-1": "stalled"}
 
     play(test)
@@ -146,7 +146,7 @@ def test_a_seat_gets_one_chase_in_a_sweep():
         for handle in ("dev", "dev", "ops"):
             await night.new(assignee=handle, wait_s=1)
         await sleep(140)
-        assert [await night.chases(f"ENG-{n}") for n in (1, 2, 3)] == [[""], [], [""]]
+        assert [await night.reminders(f"ENG-{n}") for n in (1, 2, 3)] == [[""], [], [""]]
 
     play(test)
 
@@ -154,7 +154,7 @@ def test_a_seat_gets_one_chase_in_a_sweep():
 def test_zero_turns_the_chase_off():
     async def test(night):
         await night.new(assignee="dev", wait_s=200)
-        assert await night.chases() == []
+        assert await night.reminders() == []
 
     play(test, company=COMPANY.replace("after_s: 100", "after_s: 0"))
 
@@ -166,10 +166,10 @@ def test_nothing_is_chased_while_a_fact_cannot_be_read(monkeypatch):
     async def test(night):
         monkeypatch.setattr(night.first.node.runs, "all", broken)
         await night.new(assignee="dev", wait_s=300)
-        assert await night.chases() == []
+        assert await night.reminders() == []
         monkeypatch.undo()
         await sleep(65)
-        assert await night.chases() == [""]
+        assert await night.reminders() == [""]
 
     play(test)
 
@@ -227,7 +227,7 @@ def test_an_item_that_a_seat_gave_itself_has_the_rights_of_that_turn(sender):
 def test_a_deadline_does_not_delay_the_chase():
     async def test(night):
         await night.new(assignee="dev", due="2999-01-01", wait_s=170)
-        assert await night.chases() == [""]
+        assert await night.reminders() == [""]
 
     play(test)
 
@@ -235,7 +235,7 @@ def test_a_deadline_does_not_delay_the_chase():
 def test_a_chase_is_counted_whatever_its_words(monkeypatch):
     async def test(night):
         await night.new(assignee="dev", wait_s=500)
-        assert await night.chases() == ["", "ada"]
+        assert await night.reminders() == ["", "ada"]
 
     monkeypatch.setattr(reminders, "_STALLED", "the item rests")
     play(test)
