@@ -10,7 +10,6 @@ import itertools
 import json
 import resource
 import sys
-import time
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from functools import partial
@@ -22,7 +21,9 @@ import psutil
 from tests.features.landing.checks.shop import Shop, running
 from tests.web.dashboard.browser import Tab, chromium
 
-GOALS, PARTS, PAIRS = 50, 9, 11
+GOALS, PARTS, PAIRS = 50, 9, 7
+IDLE_PERCENT = 5
+type Change = Callable[[Shop, int], None]
 SEATS = {"dev": {"check": "sh check.sh", "merge": "auto", "sandbox": "off"}}
 
 
@@ -70,7 +71,18 @@ def change_all(shop: Shop, number: int) -> None:
     """Apply a revision, after which all states are read again."""
     company = json.loads((shop.folder / "company.yaml").read_text())
     shop.call("apply", text=json.dumps(company | {"mission": f"Sell {number}"}))
-    time.sleep(0.5)  # the node takes the revision up
+    until_idle(shop)
+
+
+def restart(shop: Shop, number: int) -> None:
+    shop.restart()
+    until_idle(shop)
+
+
+def until_idle(shop: Shop) -> None:
+    """Wait until the node has done its background work, in which it reads the states."""
+    while psutil.Process(shop.process.pid).cpu_percent(interval=0.5) > IDLE_PERCENT:
+        pass
 
 
 def main(release: Path) -> None:
@@ -81,10 +93,10 @@ def main(release: Path) -> None:
         assert shops[1].command("work", "ls", "-n", "0").stdout.count(b"will ask") >= 2 * GOALS
         numbers = itertools.count()
 
-        def measure(name: str, acts: list[Callable[[], object]]) -> None:
+        def measure(name: str, acts: list[Callable[[], object]], *more: Change) -> None:
             children = psutil.Process().children(recursive=True)
             browser = [one for one in children if "chrom" in one.name()]
-            for change in (change_one, change_all):
+            for change in (change_one, change_all, *more):
                 pairs: list[list[float]] = []
                 for number in itertools.islice(numbers, PAIRS):
                     pairs.append([])
@@ -94,7 +106,7 @@ def main(release: Path) -> None:
                 report(f"{name}, {change.__name__}", pairs)
 
         measure("work ls", [partial(ls, shop) for shop in shops])
-        measure("work ls -n 0", [partial(ls, shop, "-n", "0") for shop in shops])
+        measure("work ls -n 0", [partial(ls, shop, "-n", "0") for shop in shops], restart)
         browser = stack.enter_context(chromium())
         tabs = [Tab(browser, shop.link()) for shop in shops]
         measure("the board", [partial(board, tab) for tab in tabs])
