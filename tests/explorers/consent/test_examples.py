@@ -251,3 +251,13 @@ def test_a_second_automerge_does_not_make_a_colleagues_earlier_words_the_task(au
     auto.automerge("bob", "ENG-1")
     auto.set("ada", "ENG-2", assignee="dev")
     assert outcome(auto, "ENG-2") == "asks"
+
+
+@pytest.mark.certifies(3506)
+def test_a_repeated_refusal_still_holds_a_part_that_was_filed_between_the_two(auto):
+    auto.file("ada", assignee="lead")
+    lead_files_a_part(auto)
+    auto.refuse("ada", "ENG-2")
+    lead_files_a_part(auto)
+    auto.refuse("ada", "ENG-2")
+    assert outcome(auto, "ENG-3") == "asks"

@@ -58,7 +58,7 @@ def test_each_message_of_a_chat_is_kept_or_said_to_be_lost(effect, written):
 
 def test_a_refusal_by_command_that_is_stored_twice_counts_once():
     twice = [Act(effect="no", by="ada", at=day(at), operation="workspace.refuse") for at in (1, 2)]
-    assert ActLog().adding(*twice).acts == (twice[1],)
+    assert ActLog().adding(*twice).as_acts() == (twice[1],)
 
 
 def test_a_message_passes_for_no_other_of_the_same_instant():

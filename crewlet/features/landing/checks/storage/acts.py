@@ -30,8 +30,8 @@ MAX_OF_WRITER: Final = 100
 
 It is less than MAX_MARKS, so that one person's flood pushes out no other's.
 """
-MAX_AUTOMERGES: Final = 10
-"""How many of one person's latest `automerge` acts are kept, besides their first."""
+MAX_COMMANDS: Final = 10
+"""How often one person's command, such as `automerge`, is kept besides its first use."""
 
 
 class Origin(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -94,8 +94,8 @@ class ActLog(Struct, frozen=True, kw_only=True, omit_defaults=True):
         acts = sorted({*self.acts, *new}, key=lambda one: (one.at, one.effect), reverse=True)
         sent = sorted(acts, key=lambda one: one.sent_at or one.at, reverse=True)
         wanted = {*_first_of_each(acts), *_first_of_each(sent)}
-        # What people wrote after a person's first `automerge` is never the task.
-        wanted.update({one.by: one for one in acts if one.effect == "automerge"}.values())
+        # A repeat does not replace the first: that has decided about all that came between them.
+        wanted.update({(one.by, one.effect): one for one in acts if _is_command(one)}.values())
         kept = [one for one in acts if one in wanted]
         cut_at = kept[MAX_LOGGED_ACTS].at if len(kept) > MAX_LOGGED_ACTS else self.cut_at
         wanted.difference_update(kept[MAX_LOGGED_ACTS:])
@@ -113,7 +113,10 @@ class ActLog(Struct, frozen=True, kw_only=True, omit_defaults=True):
             Act(effect="words", by=by, at=at, text=text, is_cut=True)
             for by, at in self.trimmed.items()
         )
-        return (*lost, *self.acts)
+        # `crewlet refuse` stores its no twice, and a request must quote it once.
+        noes = [one for one in self.acts if one.effect == "no" and _is_command(one)]
+        repeated = set(noes).difference({one.by: one for one in noes}.values())
+        return (*lost, *(one for one in self.acts if one not in repeated))
 
     def before_delayed(self, sent_at: datetime, due_at: datetime) -> ActLog:
         """Return the row in which all that people did while a task was delayed follows that task.
@@ -142,10 +145,12 @@ def _first_of_each(acts: Iterable[Act]) -> Iterator[Act]:
     counts = Counter[tuple[str, str]]()
     for one in acts:
         counts[one.by, one.effect] += 1
-        is_quoted = one.effect == "words" or (one.effect == "no" and _has_text(one))
-        most = MAX_OF_WRITER if is_quoted else MAX_AUTOMERGES if one.effect == "automerge" else 1
-        if counts[one.by, one.effect] <= most:
+        if counts[one.by, one.effect] <= (MAX_COMMANDS if _is_command(one) else MAX_OF_WRITER):
             yield one
+
+
+def _is_command(act: Act) -> bool:
+    return act.effect != "words" and not _has_text(act)
 
 
 def _has_text(act: Act) -> bool:
