@@ -12,7 +12,7 @@ from actors.ports import Unavailable
 from crewlet.broker.jetstream.client import JetStreamBroker
 from crewlet.broker.jetstream.wire.dial import Address
 from crewlet.broker.server.embedded import EmbeddedServer
-from crewlet.broker.settings import ClusterSettings, TlsSettings, membership
+from crewlet.broker.settings import ClusterSettings, Sync, TlsSettings, membership
 from tests.broker.ports import free_ports
 from tests.broker.real import eventually, send, started, until
 
@@ -29,6 +29,7 @@ class Cluster:
         folder: Path,
         signed: Callable[[str], TlsSettings] | None = None,
         leaf_secret: str = "",
+        sync: Sync = "interval",
     ) -> None:
         ports = free_ports(9)
         self.folder = folder
@@ -37,6 +38,7 @@ class Cluster:
         self.leaf_ports = ports[6:]
         self.leaf_secret = leaf_secret
         self.signed = signed
+        self.sync = sync
         self._killed: set[int] = set()
         self.servers = [self.server(f"node-{at + 1}", at) for at in range(3)]
 
@@ -60,7 +62,7 @@ class Cluster:
             tls=self.signed(name) if self.signed is not None else None,
         )
         member = membership(settings, name)
-        return EmbeddedServer(self.folder / name, sync="interval", member=member)
+        return EmbeddedServer(self.folder / name, sync=self.sync, member=member)
 
     async def start(self) -> None:
         await asyncio.gather(*(server.start() for server in self.servers))

@@ -43,6 +43,15 @@ async def run(folder, point="", data=None):
         await child.wait()
 
 
+def write_node_file(folder, cluster):
+    address = cluster.servers[0].address
+    url = address.servers[0].replace("//", f"//{address.user}:{address.password}@")
+    (folder / "node.yaml").write_text(
+        LEASE + f"stream: {{type: nats, url: '{url}', replicas: 3}}\n"
+    )
+    (folder / "node.yaml").chmod(0o600)
+
+
 def assert_nothing_lost_or_repeated(folder):
     report = json.loads(Path(folder, "report.json").read_text())
     answers, runs = defaultdict(set), defaultdict(list)
@@ -83,11 +92,7 @@ def test_kills_of_a_busy_node_on_three_servers(tmp_path):
         cluster = Cluster(tmp_path / "cluster")
         await cluster.start()
         try:
-            address = cluster.servers[0].address
-            url = address.servers[0].replace("//", f"//{address.user}:{address.password}@")
-            stream = f"stream: {{type: nats, url: '{url}', replicas: 3}}\n"
-            (tmp_path / "node.yaml").write_text(LEASE + stream)
-            (tmp_path / "node.yaml").chmod(0o600)
+            write_node_file(tmp_path, cluster)
             for point in (*POINTS, ""):
                 await run(tmp_path, point)
         finally:
