@@ -136,7 +136,7 @@ ACTS: Final = (
     RemoteCommand(
         words="seat quiesce",
         about="Stop deliveries to a seat until unquiesce.",
-        more="A hand-off or a restart also ends it. For a lasting stop, use `seat pause`.",
+        more="The node may end it, as at a hand-off. For a lasting stop, use `seat pause`.",
         params=(handle(),),
         columns=DONE,
         examples="seat quiesce dev",
