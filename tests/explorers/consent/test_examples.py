@@ -261,3 +261,14 @@ def test_a_repeated_refusal_still_holds_a_part_that_was_filed_between_the_two(au
     lead_files_a_part(auto)
     auto.refuse("ada", "ENG-2")
     assert outcome(auto, "ENG-3") == "asks"
+
+
+@pytest.mark.certifies(3509)
+def test_a_goal_that_a_person_makes_its_parts_blocker_ends_a_yes(ask):
+    ask.file("bob", assignee="lead")
+    lead_files_a_part(ask)
+    ask.settle()
+    ask.hold_checks()
+    ask.approve("bob", "ENG-2")
+    ask.set("ada", "ENG-2", blocked_by={"add": ["ENG-1"]})
+    assert outcome(ask, "ENG-2") != "merges"

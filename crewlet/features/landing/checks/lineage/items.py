@@ -171,13 +171,17 @@ def _described(act: eligibility.Act) -> str:
 
 
 def _blockings(ancestors: Sequence[AncestorItem]) -> Iterator[tuple[AncestorItem, Blocking]]:
-    """Yield each blocker in the lineage, except one whose own work this is."""
-    own = {one.item.key for one in ancestors if one.relation != "origin"}
+    """Yield each blocker in the lineage, except one whose own work this is.
+
+    A goal that blocks the work's very item counts, because that link can only mean "wait".
+    """
+    own = {one.item.key for one in ancestors if one.relation == "own"}
+    goals = {one.item.key for one in ancestors if one.relation == "goal"}
     return (
         (ancestor, one)
         for ancestor in ancestors
         for one in ancestor.item.blockers
-        if one.key not in own
+        if one.key not in own and (ancestor.relation == "own" or one.key not in goals)
     )
 
 
