@@ -1,7 +1,7 @@
 """Builds the events that say why a message got no turn, or why the node gave a turn up.
 
-A message is skipped if an earlier turn has handled it, for example. A *guard* is a limit or a
-safety rule that ends a turn. Without these events, such a message would vanish from the history.
+A message is skipped if an earlier turn has handled it, for example. A turn is given up at a limit
+or by a safety rule. Without these events, such a message would vanish from the history.
 """
 
 from datetime import datetime

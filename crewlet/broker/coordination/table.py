@@ -39,7 +39,7 @@ class Codec[T](Struct, frozen=True):
 TEXT: Final = Codec[str](str.encode, bytes.decode)
 BYTES: Final = Codec[bytes](bytes, bytes)
 
-MARK: Final = Codec[bool](lambda _: b"{}", lambda _: True)
+FLAG: Final = Codec[bool](lambda _: b"{}", lambda _: True)
 """For a row that only has to exist."""
 
 
@@ -233,7 +233,7 @@ class StoreTable[T]:
         It first reads the row, and raises UnreadableRow in place of overwriting an unreadable one.
         `check=False` saves that read, for a key that is new or that the caller has just read.
         """
-        if check and self.codec is not MARK:
+        if check and self.codec is not FLAG:
             await self.get(store, key)
         return await store.put(self.bucket, self.stored_key(key), self.codec.encode(value))
 

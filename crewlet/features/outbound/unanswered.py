@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from crewlet import topics
 from crewlet.broker.coordination.store import UNFINISHED
-from crewlet.broker.coordination.table import MARK, StoreTable
+from crewlet.broker.coordination.table import FLAG, StoreTable
 from crewlet.errors import StoreUnavailable
 from crewlet.events import Event, decode, types
 from crewlet.events.bodies import DeadLetterStored
@@ -48,7 +48,7 @@ OWED: Final = StoreTable(
 )
 """The notices that are stored and not yet posted."""
 
-TOLD: Final = StoreTable(UNFINISHED, "told.{id}", MARK, erasure="no_text")
+TOLD: Final = StoreTable(UNFINISHED, "told.{id}", FLAG, erasure="no_text")
 """The messages that have had a notice."""
 
 

@@ -8,7 +8,7 @@ from crewlet.broker.queue.decode import event_of
 from crewlet.errors import NodeRefused
 from crewlet.turns.context import CALLING, NodeTurnContext
 from crewlet.turns.contract.step import HANDLER_TASK, current_step
-from crewlet.turns.durable.branches import ancestors
+from crewlet.turns.durable.subtasks import ancestors
 from crewlet.turns.running import TurnRegistry
 
 

@@ -22,7 +22,7 @@ from crewlet.events import types
 from crewlet.events.phases import Spend, total
 from crewlet.storage.event_store.added import Cursor, last_row
 from crewlet.storage.event_store.conditions import LATEST, conditions_of, span_of
-from crewlet.storage.event_store.rows import ConversationShare, Filter, Key
+from crewlet.storage.event_store.rows import ConversationSubtotal, Filter, Key
 from crewlet.storage.event_store.schema import uncompressed
 
 LONG_TURNS: Final = 100
@@ -157,7 +157,7 @@ class ConversationSums:
         spend = total(_fields_of(body).spend for (body,) in bodies)
         return Others(len(rows) - len(spent), spend, min(at for _, _, at, _ in rows))
 
-    def finish(self, others: Iterable[Others]) -> ConversationShare | None:
+    def finish(self, others: Iterable[Others]) -> ConversationSubtotal | None:
         """Return the sums, or None if no turn has started in the period."""
         self._others = sum(others, self._others)
         self._counted = dict(self.heads)
@@ -166,7 +166,7 @@ class ConversationSums:
         if not self._turns:
             return None
         at, id, turn = self._last
-        return ConversationShare(
+        return ConversationSubtotal(
             key=self.key.conversation,
             seats=tuple(sorted(self._seats)),
             turns=len(self._begun),

@@ -22,7 +22,7 @@ from crewlet.storage.event_store.conversation_sums import ConversationSums, Kept
 from crewlet.storage.event_store.day_files import FAILURES, DayFiles
 from crewlet.storage.event_store.rows import (
     Bucket,
-    ConversationShare,
+    ConversationSubtotal,
     EventRow,
     Filter,
     Key,
@@ -277,7 +277,9 @@ class Reader:
                     matching.add(turn)
         return keys & {Key(at, turn) for turn, at in first.items() if turn in matching}
 
-    def conversation(self, kept: KeptSums, wanted: Filter, floor: int) -> ConversationShare | None:
+    def conversation(
+        self, kept: KeptSums, wanted: Filter, floor: int
+    ) -> ConversationSubtotal | None:
         """Sum the turns of `wanted.conversation` whose starts meet the filter."""
         sums, days = kept.take(wanted, floor), self._between(floor)
         try:

@@ -176,7 +176,7 @@ class Sum(Struct, frozen=True, array_like=True, gc=False):
         )
 
 
-class ConversationShare(Struct, frozen=True, kw_only=True):
+class ConversationSubtotal(Struct, frozen=True, kw_only=True):
     """One node's part of a conversation. `last` is the key of its latest start."""
 
     key: str

@@ -27,7 +27,7 @@ from crewlet.storage.event_store.rows import (
     KEEP_DAYS,
     MAX_ROWS,
     Bucket,
-    ConversationShare,
+    ConversationSubtotal,
     EventRow,
     Filter,
     Key,
@@ -221,7 +221,7 @@ class EventStore:
         most = _capped(limit)
         return await self._read(lambda reader: reader.turn_starts(filter, before, most, floor))
 
-    async def conversation(self, filter: Filter, floor: int = 0) -> ConversationShare | None:
+    async def conversation(self, filter: Filter, floor: int = 0) -> ConversationSubtotal | None:
         """Sum the turns of `filter.conversation`, or return None if the filter selects no start.
 
         Raises ReadTooSlow.

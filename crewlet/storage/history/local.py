@@ -15,7 +15,7 @@ from crewlet.events import types
 from crewlet.events.redaction import ERASED
 from crewlet.storage.event_store.rows import (
     MAX_ROWS,
-    ConversationShare,
+    ConversationSubtotal,
     EventRow,
     Filter,
     Key,
@@ -34,9 +34,9 @@ from crewlet.storage.history.wire import (
     NO_BODY,
     VERSION,
     ChatTitle,
-    Mark,
     Question,
     Reply,
+    TurnFact,
     Versioned,
 )
 
@@ -63,8 +63,8 @@ class LocalHistory:
     """Turns a `Question` into a `Reply` of at most `room` bytes, plus its envelope.
 
     A question called `rows` is answered by the method `_rows`, and so on. A page that does not fit
-    is cut, and its `stop` says where the next one goes on. A `Mark` is a turn's start, its end or
-    an amount that it spent (see turns.py).
+    is cut, and its `stop` says where the next one goes on. A `TurnFact` is a turn's start, its end
+    or an amount that it spent (see turns.py).
     """
 
     def __init__(
@@ -159,26 +159,26 @@ class LocalHistory:
             keys, stop = keys[:count], keys[count - 1]
         return Reply(version=VERSION, keys=tuple(keys), stop=stop)
 
-    async def _marks_of(self, ids: Sequence[str], floor: int) -> list[Mark]:
-        return turns.marks_of(await self._store.turn_events(ids, floor)) if ids else []
+    async def _facts_of(self, ids: Sequence[str], floor: int) -> list[TurnFact]:
+        return turns.facts_of(await self._store.turn_events(ids, floor)) if ids else []
 
-    async def _marks(self, question: Question) -> Reply:
-        found = turns.by_turn(await self._marks_of(question.ids, question.floor))
+    async def _facts(self, question: Question) -> Reply:
+        found = turns.by_turn(await self._facts_of(question.ids, question.floor))
         shares = [found.get(id, []) for id in question.ids]
         covered = fitting(shares, self._room)
-        marks = tuple(mark for share in shares[:covered] for mark in share)
-        return Reply(version=VERSION, marks=marks, covered=covered)
+        facts = tuple(fact for share in shares[:covered] for fact in share)
+        return Reply(version=VERSION, facts=facts, covered=covered)
 
     async def _turn(self, question: Question) -> Reply:
         events = await self._store.turn_events(question.ids, question.floor)
-        marks = tuple(turns.marks_of(events))
-        kept = lightened(without_middle(events, MAX_ROWS), self._room - size(marks))
+        facts = tuple(turns.facts_of(events))
+        kept = lightened(without_middle(events, MAX_ROWS), self._room - size(facts))
         omitted = len(events) - len(kept)
-        return Reply(version=VERSION, marks=marks, events=tuple(kept), omitted=omitted)
+        return Reply(version=VERSION, facts=facts, events=tuple(kept), omitted=omitted)
 
     async def _conversations(self, question: Question) -> Reply:
         """Sum as many of the conversations in `ids` as time and room allow."""
-        parts: list[tuple[ConversationShare | None, ChatTitle | None]] = []
+        parts: list[tuple[ConversationSubtotal | None, ChatTitle | None]] = []
         until = self._monotonic() + SUMS_S
         for key in question.ids:
             wanted = replace(question.filter, conversation=key)

@@ -199,9 +199,9 @@ class FleetHistory:
         wanted = _filter(args, read)
         listed, edge = await _listed_turns(read, wanted, before, args.limit)
         ids = tuple(dict.fromkeys(id for _, id in listed))
-        replies = await read.ask("marks", ids=ids) if ids else []
+        replies = await read.ask("facts", ids=ids) if ids else []
         ids, edge = _covered(listed, ids, replies, edge)
-        found = turns.by_turn(mark for reply in replies for mark in reply.marks)
+        found = turns.by_turn(fact for reply in replies for fact in reply.facts)
         found = {id: found[id] for id in ids if id in found}
         rows = turns.turns_of_page(found, wanted, edge, read.restarts())
         since = min([_period(wanted, read, edge)[0], *(micros(row.started_at) for row in rows)])
@@ -229,16 +229,16 @@ class FleetHistory:
         read = self._begin()
         replies = await read.ask("turn", ids=(args.id,), until_s=FIRST_OF_TWO_S)
         events, omitted = merge.merge_events(replies)
-        marks = turns.by_turn(mark for reply in replies for mark in reply.marks).get(args.id, [])
+        facts = turns.by_turn(fact for reply in replies for fact in reply.facts).get(args.id, [])
         inputs = await _inputs(read, events)
-        if not marks:
+        if not facts:
             coverage = self._not_found(read, "turn", args.id)
-        elif turns.is_from_start(marks):
-            keys = (marks[0].key, *(each.row.key for each in inputs))
+        elif turns.is_from_start(facts):
+            keys = (facts[0].key, *(each.row.key for each in inputs))
             coverage = self._coverage(read, min(keys).microseconds)
         else:
             coverage = self._coverage(read, read.floor)
-        summary = turns.fold_turn(marks, read.restarts()) if marks else None
+        summary = turns.summarise_turn(facts, read.restarts()) if facts else None
         tasks = turn_detail.tasks_of(events, inputs)
         return answers.TurnAnswer(
             summary=summary,

@@ -76,8 +76,8 @@ def answer_of(events: Sequence[StoredEvent]) -> str | None:
 def asked_of(events: Sequence[StoredEvent]) -> str:
     """Return the colleagues that the turn asked, joined by commas, or "" if it has a real answer.
 
-    A *receipt* is the text that confirms that a question was sent. The colleagues are returned only
-    if the turn's answer consists of nothing but receipts.
+    They are returned only if the answer consists of nothing but confirmations that a question was
+    sent.
     """
     receipt = ASK_RECEIPT.format(handle=r"([\w-]+)", channel=r"[\w-]+")
     answer = answer_of(events) or ""

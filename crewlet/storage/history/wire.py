@@ -1,4 +1,4 @@
-"""The messages with which one node, the *asker*, reads the event stores of the other nodes.
+"""The messages with which one node reads the event stores of the other nodes.
 
 Times are microseconds since 1970.
 """
@@ -11,7 +11,7 @@ from crewlet.events.phases import Spend
 from crewlet.storage.event_store.rows import (
     KEEP_DAYS,
     Bucket,
-    ConversationShare,
+    ConversationSubtotal,
     EventRow,
     Filter,
     Gap,
@@ -42,7 +42,7 @@ type Name = Literal[
     "trace",
     "counts",
     "turn_starts",
-    "marks",
+    "facts",
     "turn",
     "conversations",
     "spend",
@@ -84,7 +84,7 @@ class Question(Struct, frozen=True, kw_only=True):
         return self.instant - self.days * 86400 * SECOND
 
 
-class Mark(Struct, frozen=True, kw_only=True, omit_defaults=True):
+class TurnFact(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """What a turn's summary needs from one event: a start, an end, or a phase's spend."""
 
     kind: Literal["start", "end", "spend"]
@@ -131,8 +131,8 @@ class Reply(Struct, frozen=True, kw_only=True, omit_defaults=True):
     events: tuple[StoredEvent, ...] = ()
     keys: tuple[Key, ...] = ()
     buckets: tuple[Bucket, ...] = ()
-    marks: tuple[Mark, ...] = ()
-    conversations: tuple[ConversationShare, ...] = ()
+    facts: tuple[TurnFact, ...] = ()
+    conversations: tuple[ConversationSubtotal, ...] = ()
     titles: tuple[ChatTitle, ...] = ()
     sums: tuple[Sum, ...] = ()
     tallies: tuple[Tally, ...] = ()

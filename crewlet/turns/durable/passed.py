@@ -20,10 +20,10 @@ from crewlet.errors import CrewletError, StepFailed
 from crewlet.turns.contract.outcomes import errors_in, raised, reason_of
 from crewlet.turns.contract.step import HANDLER_TASK
 from crewlet.turns.contract.turn import Nak
-from crewlet.turns.durable.branches import LOOP_ROUNDS, Branch, ancestors
 from crewlet.turns.durable.errors import StoredError, rebuilt, stored_error
 from crewlet.turns.durable.journal import Journal, StepDamaged
 from crewlet.turns.durable.rows import TaskSteps
+from crewlet.turns.durable.subtasks import LOOP_ROUNDS, Subtask, ancestors
 
 
 class _Raised(Struct, frozen=True, omit_defaults=True):
@@ -38,24 +38,24 @@ class _Raised(Struct, frozen=True, omit_defaults=True):
 
 @dataclass(eq=False)
 class _Received:
-    """An error that the `branch` has got in this attempt, from the step `name`.
+    """An error that the `subtask` has got in this attempt, from the step `name`.
 
     `later` has the keys of the steps and waits that the handler has begun since. `beside` has the
-    tasks that were running then, and that did not await the branch.
+    tasks that were running then, and that did not await the subtask.
     """
 
     steps: TaskSteps
     name: str
     error: BaseException
-    branch: Branch | None
+    subtask: Subtask | None
     stored: _Raised | None = None
     later: set[str] = field(default_factory=set)
-    beside: set[Branch] = field(init=False)
+    beside: set[Subtask] = field(init=False)
 
     def __post_init__(self) -> None:
-        above = ancestors(self.branch) if self.branch else set()
-        is_branch = HANDLER_TASK.get() in above
-        self.beside = asyncio.all_tasks() - above - {self.branch} if is_branch else set()
+        above = ancestors(self.subtask) if self.subtask else set()
+        is_subtask = HANDLER_TASK.get() in above
+        self.beside = asyncio.all_tasks() - above - {self.subtask} if is_subtask else set()
 
     @property
     def is_cancellation(self) -> bool:
@@ -72,9 +72,9 @@ class PassedErrors:
         self._storing = asyncio.Lock()
         self._arriving = 0
         self._none_arrives = asyncio.Event()
-        self._branches: dict[Branch, set[Branch]] = {}  # the running ones, with their ancestors
-        self._cut_by_chance: set[Branch] = set()
-        """Branches that a group has cancelled for an error which no later attempt will get."""
+        self._subtasks: dict[Subtask, set[Subtask]] = {}  # the running ones, with their ancestors
+        self._cut_by_chance: set[Subtask] = set()
+        """Subtasks that a group has cancelled for an error which no later attempt will get."""
 
     def enter(self) -> None:
         """Count a step or a wait whose rows are being read."""
@@ -87,37 +87,37 @@ class PassedErrors:
             self._none_arrives.set()
 
     def received(self, steps: TaskSteps, name: str, error: BaseException) -> None:
-        """Note that the calling branch gets this error from the step `name`."""
+        """Note that the calling subtask gets this error from the step `name`."""
         is_users = all(
             isinstance(one, Exception) and not isinstance(one, CrewletError | BrokerError | Fenced)
             for one in errors_in(error)
         )
         is_new = all(one.error is not error or one.name != name for one in self._received)
-        branch = asyncio.current_task()
+        subtask = asyncio.current_task()
         is_cut = isinstance(error, asyncio.CancelledError)
-        if is_cut and branch and self._cut_by_chance & {branch, *self._branches.get(branch, ())}:
+        if is_cut and subtask and self._cut_by_chance & {subtask, *self._subtasks.get(subtask, ())}:
             return  # once stored, the step would wait for a cancellation that never comes
         if is_new and (is_users or is_cut):
-            self._received.append(_Received(steps, name, error, branch))
+            self._received.append(_Received(steps, name, error, subtask))
 
-    def _watch(self, branch: Branch | None) -> None:
-        if branch is None or branch is HANDLER_TASK.get() or branch in self._branches:
+    def _watch(self, subtask: Subtask | None) -> None:
+        if subtask is None or subtask is HANDLER_TASK.get() or subtask in self._subtasks:
             return
-        above = ancestors(branch)
+        above = ancestors(subtask)
         if HANDLER_TASK.get() not in above:
             return
-        for one in {branch, *above} - self._branches.keys():
+        for one in {subtask, *above} - self._subtasks.keys():
             if HANDLER_TASK.get() in (own := ancestors(one)):
-                self._branches[one] = own
-                one.add_done_callback(self._on_branch_ended)
+                self._subtasks[one] = own
+                one.add_done_callback(self._on_subtask_ended)
 
-    def _on_branch_ended(self, branch: Branch) -> None:
-        """This runs just after the branch's group has cancelled the others, if it does."""
-        above = self._branches.pop(branch)
-        if branch.cancelled() or (error := getattr(branch, "_exception", None)) is None:
+    def _on_subtask_ended(self, subtask: Subtask) -> None:
+        """This runs just after the subtask's group has cancelled the others, if it does."""
+        above = self._subtasks.pop(subtask)
+        if subtask.cancelled() or (error := getattr(subtask, "_exception", None)) is None:
             return
         if _causes(error).isdisjoint(id(one.error) for one in self._received):
-            self._cut_by_chance |= {one for one in self._branches if one.cancelling()} - above
+            self._cut_by_chance |= {one for one in self._subtasks if one.cancelling()} - above
 
     def finished(self, key: str) -> None:
         """Note that the step or wait with this key has its value."""
@@ -125,26 +125,28 @@ class PassedErrors:
             self._finished.add(key)
 
     async def go_past(self, key: str) -> None:
-        """Store the errors that the calling branch goes past when it begins the step `key`."""
-        branch = asyncio.current_task()
-        self._watch(branch)
-        passed = [one for one in self._received if self._goes_past(branch, one)]
+        """Store the errors that the calling subtask goes past when it begins the step `key`."""
+        subtask = asyncio.current_task()
+        self._watch(subtask)
+        passed = [one for one in self._received if self._goes_past(subtask, one)]
         for one in passed:
             one.later.add(key)
         if any(one.stored is None for one in passed):
             async with self._storing:
                 await self._store([one for one in passed if one.stored is None])
 
-    def _goes_past(self, branch: Branch | None, one: _Received) -> bool:
+    def _goes_past(self, subtask: Subtask | None, one: _Received) -> bool:
         root = HANDLER_TASK.get()
         # In a `gather`, the error is on its way to the parent while the siblings go on.
-        is_sibling = branch is not None and not one.beside.isdisjoint({branch, *ancestors(branch)})
+        is_sibling = subtask is not None and not one.beside.isdisjoint(
+            {subtask, *ancestors(subtask)}
+        )
         if one.is_cancellation:  # a `finally` block may run while the whole turn is cancelled
             # A group may have cancelled the step for an error that is then never stored.
-            unwinding = (branch, root, one.branch if is_sibling else None)
+            unwinding = (subtask, root, one.subtask if is_sibling else None)
             return not any(task and task.cancelling() for task in unwinding)
         return not (
-            is_sibling and one.branch is not None and _has_ended_with(one.branch, one.error)
+            is_sibling and one.subtask is not None and _has_ended_with(one.subtask, one.error)
         )
 
     async def _store(self, passed: list[_Received]) -> None:
@@ -181,7 +183,7 @@ class PassedErrors:
             self.enter()
 
     async def _let_others_replay(self) -> None:
-        """Wait until the other branches have their stored values, which the error may cancel."""
+        """Wait until the other subtasks have their stored values, which the error may cancel."""
         while True:
             await self._none_arrives.wait()
             for _ in range(LOOP_ROUNDS):
@@ -236,15 +238,15 @@ class PassedErrors:
         return Nak(reason_of(reason), retry=False)
 
     def _cut_after(self, error: _Received) -> list[str]:
-        """Return the steps whose branches were cancelled after this error, as by its group."""
+        """Return the steps whose subtasks were cancelled after this error, as by its group."""
         later = self._received[self._received.index(error) + 1 :]
         cut = (one for one in later if one.is_cancellation and one.steps is error.steps)
-        return [one.name for one in cut if one.branch and one.branch.cancelled()]
+        return [one.name for one in cut if one.subtask and one.subtask.cancelled()]
 
 
-def _has_ended_with(branch: Branch, error: BaseException) -> bool:
+def _has_ended_with(subtask: Subtask, error: BaseException) -> bool:
     # `exception()` would mark the error as retrieved, and asyncio would never log it.
-    return branch.done() and getattr(branch, "_exception", None) is error
+    return subtask.done() and getattr(subtask, "_exception", None) is error
 
 
 def _causes(error: BaseException) -> set[int]:

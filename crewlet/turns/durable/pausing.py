@@ -1,4 +1,4 @@
-"""Decides when a wait ends its attempt: once no other branch of the handler can go on.
+"""Decides when a wait ends its attempt: once no other subtask of the handler can go on.
 
 In `gather(turn.wait("manager"), notify())`, the signal may depend on a step of `notify`. If the
 wait ended the attempt at once, that step would never run.
@@ -11,16 +11,16 @@ from typing import Final, NoReturn
 
 from crewlet.turns.contract.step import HANDLER_TASK
 from crewlet.turns.contract.waits import Waiting
-from crewlet.turns.durable.branches import LOOP_ROUNDS, Branch, is_any_at_work
+from crewlet.turns.durable.subtasks import LOOP_ROUNDS, Subtask, is_any_at_work
 
 GRACE_S: Final = 5.0
-"""How long a branch may work outside steps. One that never ends must not keep the task's slot."""
+"""How long a subtask may work outside steps. One that never ends must not keep the task's slot."""
 
 FIRST_LOOK_S: Final = 0.001
 
 
 class PauseTracker:
-    """Counts an attempt's steps that are under way, and the branches that wait.
+    """Counts an attempt's steps that are under way, and the subtasks that wait.
 
     `has_begun` is true once the attempt is being ended. It never becomes false again.
     """
@@ -31,7 +31,7 @@ class PauseTracker:
         self._changes = 0
         self._changed = asyncio.Event()
         self._released = asyncio.Event()
-        self._waiting: set[Branch] = set()
+        self._waiting: set[Subtask] = set()
         self._watcher: asyncio.Task[None] | None = None
 
     def enter(self) -> None:
@@ -52,16 +52,16 @@ class PauseTracker:
             self.leave()
 
     async def wait(self) -> NoReturn:
-        """Raise Waiting once the other branches wait too, or have ended."""
-        branch = asyncio.current_task()
-        assert branch is not None
-        self._waiting.add(branch)
+        """Raise Waiting once the other subtasks wait too, or have ended."""
+        subtask = asyncio.current_task()
+        assert subtask is not None
+        self._waiting.add(subtask)
         if not self._released.is_set() and (self._watcher is None or self._watcher.done()):
             self._watcher = asyncio.create_task(self._watch(HANDLER_TASK.get()))
         try:
             await self._released.wait()
         finally:
-            self._waiting.discard(branch)
+            self._waiting.discard(subtask)
         raise Waiting
 
     def begin(self) -> None:
@@ -75,7 +75,7 @@ class PauseTracker:
             self._watcher.cancel()
         self._released.set()
 
-    async def _watch(self, root: Branch | None) -> None:
+    async def _watch(self, root: Subtask | None) -> None:
         idle_s = 0.0  # since the last step began or ended
         while self._waiting:
             seen = self._changes

@@ -1,6 +1,6 @@
 """Records a turn's questions to colleagues, so that its caller waits for the final answer.
 
-An *inquiry* links the caller's message to those questions (`rules` has an example). This module
+An `Inquiry` links the caller's message to those questions (`rules` has an example). This module
 finds the inquiries that one turn takes part in, and adds its questions and its end to them.
 
 Most turns have no inquiry, and must not pay for a read of the store. So it is read only if the turn

@@ -1,7 +1,7 @@
 """Decides when the callers of a seat that has asked colleagues get their answer, and which.
 
 A caller asks the lead, who asks a developer and ends its turn with "I have asked". The caller
-should get the lead's later answer, after the reply. An *inquiry* tracks that.
+should get the lead's later answer, after the reply. An `Inquiry` tracks that.
 
 It begins with a model's first question about a message. It ends with the turn after which no
 message is due: neither a colleague's reply, nor the caller's own if its turn must run again. No

@@ -1,8 +1,8 @@
 """Stores inquiries: which callers wait for a seat's answer while it asks its colleagues.
 
 Ada sends the lead a task, and the lead asks a developer. The lead's inquiry then lists two message
-ids: Ada's task, and the developer's reply that is yet to come. The node must find the inquiry
-from either id, so each id has an index entry, its *link*.
+ids: Ada's task, and the developer's reply that is yet to come. The node must find the inquiry from
+either id, so each id is stored with a link to its inquiry.
 
 The link is written before the id is added to the inquiry. A crash in between leaves a link to an
 inquiry that does not list the id, and readers ignore such a link.

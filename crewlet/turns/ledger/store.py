@@ -1,7 +1,7 @@
 """Records which messages have had their turn, so that a redelivered one does not run again.
 
-This is the *completion ledger*. The broker delivers a message again if its node dies between the
-end of the turn and the ack, and the row here then stops it.
+The broker delivers a message again if its node dies between the end of the turn and the ack, and
+the row here then stops it.
 
 Rows are keyed by the ids of the original events, never of a merged one, and by the source identity
 of each thread message that the turn was shown. If the ledger cannot be read, the turn runs: a
@@ -56,8 +56,7 @@ class Worked(Struct, frozen=True, omit_defaults=True):
     """A row of the ledger: which turn handled an event, and when.
 
     - `event_id` is the event's id. It may also be a `message_key` or a `resumed_key`.
-    - `result` is the turn's result. Only the row of a *named* task, one whose sender gave it an id,
-      has it.
+    - `result` is the turn's result. Only the row of a task with an id has it.
     - `result_in` is used if several tasks share a result. One row then has the result, and the
       others have that row's `event_id` here.
     - `root` is the conversation that the turn has served, as `HANDLE/CONVERSATION`, or ''. An

@@ -1,7 +1,7 @@
 """Merges the waiting messages of one conversation into one input, so that they share one turn.
 
-That input is the *trigger*, and its text the *digest*. Texts are never truncated, because the
-handler would answer half a conversation. The digest omits only repeated and superseded text.
+The turn gets their texts joined, as its `digest`. Texts are never truncated, because the handler
+would answer half a conversation. The digest omits only repeated and superseded text.
 """
 
 import re

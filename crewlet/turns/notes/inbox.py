@@ -1,6 +1,6 @@
 """Queues a person's notes to a running turn (`crewlet seat tell`) until the turn reads them.
 
-An event records each note's *fate*: it was delivered, or it expired because the turn had ended.
+An event records whether each note was delivered, or expired because the turn had ended.
 """
 
 import asyncio
@@ -41,7 +41,7 @@ def is_id_of_told(note_id: str) -> bool:
     return True
 
 
-def fate_id(note: Note) -> str:
+def outcome_event_id(note: Note) -> str:
     """Return the id of the event that records the fate and the text of a note from `seat tell`."""
     return derived_id(note.id, "steered")
 
@@ -74,7 +74,7 @@ class NoteOutcomes(Struct, frozen=True):
         )
         now = self.clock.now()
         trace = self.trace.child()
-        id = fate_id(note) if is_told(note) else ""
+        id = outcome_event_id(note) if is_told(note) else ""
         event = Event.new(types.AGENT_TURN_STEERED, id=id, at=now, trace=trace, body=body)
         self.queue.record_soon(event)
 

@@ -1,8 +1,8 @@
 """Pure rules for a provider outage: when to probe next, and when a failure starts a new outage.
 
-Each failure doubles the wait. A try is *free* if it uses none of a message's deliveries, and the
-wait between free tries is capped at ten minutes. The wait between other tries is not: with that
-cap, they would use all 25 deliveries of a message in four hours.
+Each failure doubles the wait. The wait between tries that use none of a message's deliveries
+(`free`) is capped at ten minutes. The wait between other tries is not: with that cap, they would
+use all 25 deliveries of a message in four hours.
 
 A wrong set-up is an outage too, with its own hold.
 """

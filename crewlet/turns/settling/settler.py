@@ -1,8 +1,8 @@
 """Acts on what a handler returned: completes, retries, suspends or gives up its turn.
 
-A finished turn is recorded before its messages are acked, so that a crash cannot run it twice. That
-write is *fenced*: if another node owns the seat by then, the store refuses it and nothing more is
-done for the turn.
+A finished turn is recorded before its messages are acked, so that a crash cannot run it twice. If
+another node owns the seat by then, the store refuses that write, and nothing more is done for the
+turn.
 """
 
 from collections.abc import Sequence

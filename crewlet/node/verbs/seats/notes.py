@@ -21,7 +21,7 @@ from crewlet.node.parts import NodeParts
 from crewlet.node.verbs.operation import agent_seat
 from crewlet.turns.context import NodeTurnContext
 from crewlet.turns.contract.turn import Note
-from crewlet.turns.notes.inbox import MAX_WAITING, fate_id
+from crewlet.turns.notes.inbox import MAX_WAITING, outcome_event_id
 from crewlet.turns.notes.saved import SavedNote, SavedNotes, forget_note
 
 MAX_CHARACTERS: Final = 8000
@@ -78,8 +78,8 @@ async def tell(node: NodeParts, args: Tell, caller: Caller) -> Rows:
         text = await _as_data(context, text)
     note = Note(id=new_id(), text=text, by=caller.user, sent_at=node.clock.now())
     consents = consents_among(node.features.provides)
-    await consents.touch_turn(running.turn_id, "seat.tell", caller.user, fate_id(note))
-    await consents.touch_named(args.text, caller.user, fate_id(note), running.conversation)
+    await consents.touch_turn(running.turn_id, "seat.tell", caller.user, outcome_event_id(note))
+    await consents.touch_named(args.text, caller.user, outcome_event_id(note), running.conversation)
     stored = next(one for one in node.features.provides if isinstance(one, SavedNotes))
     await stored.add(handle, SavedNote(running.triggers, note, running.turn_id))
     # The note is stored first. If the turn cannot take it, the stored copy is removed again.

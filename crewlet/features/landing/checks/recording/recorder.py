@@ -56,7 +56,7 @@ from crewlet.turns.context import conversation_in, event_of_log, log_of_event, n
 from crewlet.turns.contract.turn import Note, Outcome, Suspend, Turn
 from crewlet.turns.hooks import Call
 from crewlet.turns.inquiries.rules import reply_id, request_id
-from crewlet.turns.notes.inbox import fate_id, is_told
+from crewlet.turns.notes.inbox import is_told, outcome_event_id
 from crewlet.turns.pending import PendingTurn
 
 AGAIN_S: Final = 2.0
@@ -302,14 +302,14 @@ class Recorder:
                 by=by,
                 at=note.sent_at,
                 operation="seat.tell",
-                event_id=fate_id(note),
+                event_id=outcome_event_id(note),
             )
             await self.record(turn.seat.handle, await self.conversation_for(turn), act)
 
     def unread_note(self, event_id: str) -> str:
         """Return the text of a note whose event is not recorded yet, or ''."""
         notes = (note for one in self.running.values() for note in _unread_notes(one.turn))
-        return next((note.text for note in notes if fate_id(note) == event_id), "")
+        return next((note.text for note in notes if outcome_event_id(note) == event_id), "")
 
     async def conversation_for(self, turn: Turn) -> str:
         """Return the name of the turn's conversation, or of its task if it has no conversation.

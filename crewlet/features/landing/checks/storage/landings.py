@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from crewlet.agents.conversation.log_store import digest_of
 from crewlet.broker.coordination.store import LANDINGS, MERGES, Store
-from crewlet.broker.coordination.table import MARK, StoreTable
+from crewlet.broker.coordination.table import FLAG, StoreTable
 from crewlet.broker.coordination.unreadable import UnreadableRow
 from crewlet.events.ids import named_id
 from crewlet.features.landing.checks.machine.landing import ENDED, Landing
@@ -56,7 +56,7 @@ BY_BRANCH: Final = StoreTable(
 )
 _WITHOUT_ITEM: Final = BY_BRANCH.aged(KEPT.total_seconds())
 
-OPEN: Final = StoreTable(LANDINGS, "open.{handle}.{id}", MARK, until="it ends", erasure="no_text")
+OPEN: Final = StoreTable(LANDINGS, "open.{handle}.{id}", FLAG, until="it ends", erasure="no_text")
 """The index of a seat's open landings, which its background task moves on."""
 
 BY_ITEM: Final = StoreTable(
@@ -67,7 +67,7 @@ BY_ITEM: Final = StoreTable(
 UNMERGED: Final = StoreTable(_BRIEF, "unmerged.{handle}.{id}", UnmergedEntry, erasure="no_text")
 """Lists passed work that no item looks after."""
 
-HELP: Final = StoreTable(_BRIEF, "help.{name}.{id}", MARK, erasure="no_text")
+HELP: Final = StoreTable(_BRIEF, "help.{name}.{id}", FLAG, erasure="no_text")
 """Lists work that a colleague has asked for on an item."""
 
 MERGED: Final = StoreTable(MERGES, "merged.{day}.{id}.{head}", Landing, erasure="redact")

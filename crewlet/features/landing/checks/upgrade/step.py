@@ -14,7 +14,7 @@ import structlog
 from msgspec.structs import replace
 
 from crewlet.broker.coordination.store import CONVERSATIONS, LANDINGS, Entry
-from crewlet.broker.coordination.table import MARK, StoreTable
+from crewlet.broker.coordination.table import FLAG, StoreTable
 from crewlet.broker.coordination.unreadable import UnreadableRow
 from crewlet.broker.upgrade import Step, Upgrade
 from crewlet.features.landing.checks.machine.acts import Act
@@ -26,7 +26,7 @@ from crewlet.features.landing.checks.upgrade.fields import upgraded
 from crewlet.sources.native import TRACKER
 
 PENDING: Final = StoreTable(
-    LANDINGS, "unconverted", MARK, until="the landings are first used", erasure="no_text"
+    LANDINGS, "unconverted", FLAG, until="the landings are first used", erasure="no_text"
 )
 """It exists until feature.py has done its part of the conversion."""
 

@@ -1,4 +1,4 @@
-"""Looks at the *branches* of a handler: the asyncio tasks of its `gather` and `TaskGroup` calls.
+"""Looks at a handler's subtasks: the asyncio tasks of its `gather` and `TaskGroup` calls.
 
 It reads the graph that asyncio keeps for `asyncio.print_call_graph`. No I/O.
 """
@@ -8,7 +8,7 @@ import inspect
 from collections.abc import Collection
 from typing import Any, Final
 
-type Branch = asyncio.Task[Any]
+type Subtask = asyncio.Task[Any]
 
 LOOP_ROUNDS: Final = 3
 """The rounds of the event loop in which a task that was just created comes to its first step."""
@@ -17,10 +17,10 @@ _JOINING: Final = frozenset({"TaskGroup._aexit", "_wait"})
 """The coroutines in which asyncio waits for other tasks."""
 
 
-def ancestors(branch: Branch) -> set[Branch]:
+def ancestors(subtask: Subtask) -> set[Subtask]:
     """Return the tasks that await this one, directly or through others."""
-    found: set[Branch] = set()
-    todo = [branch]
+    found: set[Subtask] = set()
+    todo = [subtask]
     while todo:
         parents = set(getattr(todo.pop(), "_asyncio_awaited_by", None) or ()) - found
         found |= parents
@@ -28,10 +28,10 @@ def ancestors(branch: Branch) -> set[Branch]:
     return found
 
 
-def is_any_at_work(root: Branch, waiting: Collection[Branch]) -> bool:
-    """Whether the handler's own task, or a branch of it, may yet begin a step by itself.
+def is_any_at_work(root: Subtask, waiting: Collection[Subtask]) -> bool:
+    """Whether the handler's own task, or a subtask of it, may yet begin a step by itself.
 
-    That is so unless each is one of the `waiting` ones, or only awaits other branches.
+    That is so unless each is one of the `waiting` ones, or only awaits other subtasks.
     """
     if root in waiting:  # common case, which spares a look at all tasks of the node
         return False
@@ -41,13 +41,13 @@ def is_any_at_work(root: Branch, waiting: Collection[Branch]) -> bool:
     return any(root in ancestors(task) and not _joins(task) for task in others)
 
 
-def _joins(branch: Branch) -> bool:
-    awaited = getattr(branch, "_fut_waiter", None)
+def _joins(subtask: Subtask) -> bool:
+    awaited = getattr(subtask, "_fut_waiter", None)
     if awaited is None or awaited.done():  # it is about to run
         return False
     if isinstance(awaited, asyncio.Task) or type(awaited).__name__ == "_GatheringFuture":
         return True
-    coroutine: object = branch.get_coro()
+    coroutine: object = subtask.get_coro()
     while inspect.iscoroutine(coroutine):
         if coroutine.cr_code.co_qualname in _JOINING:
             return True
