@@ -60,7 +60,7 @@ async def after_merge(host: Host, landing: Landing) -> None:
 async def _restore(host: Host, key: str, commit: str, merges: Sequence[str] = ()) -> None:
     """End the state `undone` of the item, and of each goal above it. `merges` are back as well.
 
-    A goal whose own work was undone keeps its mark, because a part's merge does not return that.
+    A goal whose own work was undone stays `undone`, because a part's merge does not return that.
     """
     is_goal = False
     while key and (item := await read_item(host.state_logs, key, stale=True)):

@@ -1,12 +1,14 @@
 """The rows that say where work came from (`Origin`) and who has acted there (`ActLog`).
 
-A *mark* is a stored `Act` that the tracker's history does not show, such as a chat message.
+The node reads them before a merge, to find objections that the tracker's history does not show,
+such as a chat message. They hold names and times but no text, so they can stay when a conversation
+is erased.
 
 The node reads them before a merge, to find objections outside the work's own item. They hold names
 and times but no text, so they can stay when a conversation is erased.
 
-A *place* is an item, a seat's conversation, or a task that has no conversation. `conversation_of`
-in crewlet/agents/workspaces/service.py gives a turn's place its name.
+Each item and each of a seat's conversations has its own `ActLog`. A task that has no conversation
+counts as one.
 """
 
 from collections import Counter
@@ -24,11 +26,11 @@ from crewlet.features.landing.checks.machine.acts import Act
 from crewlet.features.landing.checks.machine.landing import NEVER
 
 MAX_LOGGED_ACTS: Final = 200
-"""How many marks are kept for one place."""
+"""How many acts are kept in one `ActLog`."""
 MAX_OF_WRITER: Final = 100
-"""How many of one person's words, and of their written refusals, a place keeps for a review.
+"""How many of one person's words, and of their written refusals, an `ActLog` keeps for a review.
 
-It is less than MAX_MARKS, so that one person's flood pushes out no other's.
+It is less than MAX_LOGGED_ACTS, so that one person's flood pushes out no other's.
 """
 MAX_COMMANDS: Final = 10
 """How often one person's command, such as `automerge`, is kept besides its first use."""
@@ -37,7 +39,7 @@ MAX_COMMANDS: Final = 10
 class Origin(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Where a turn ran that has filed or changed an item, or asked a colleague.
 
-    - `seat` and `conversation` name the turn's place, and `at` is when it filed or asked.
+    - `seat` and `conversation` say where it ran, and `at` is when it filed or asked.
     - `since` is when its work was ordered there. Only later messages can be objections.
     - `was_asked`: the turn itself works on a colleague's question, so it has an origin too.
     - `messages` are the ids of the turn's tasks that a sender has named, and so can cancel.
@@ -63,13 +65,13 @@ class OpenTask(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class ActLog(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The stored row of one place: its marks, the oldest first, and its open tasks.
+    """The stored row of an item or a conversation: its acts, the oldest first, and its open tasks.
 
-    `trimmed` has, for each writer past MAX_OF_WRITER, the time of their last mark that is lost.
-    `cut_at` is set if there were more than MAX_MARKS: marks up to that time are lost. `at` is the
-    time from which lineage/sweep.py counts the row's age. An ordinary message does not renew it,
-    and a delayed task puts it at its due time. `began` is when the row was made. `missed_until` is
-    when the last delayed task was due that had been sent before the row began or was cut.
+    `trimmed` has, for each writer past MAX_OF_WRITER, the time of their last act that is lost.
+    `cut_at` is set if there were more than MAX_LOGGED_ACTS: acts up to that time are lost. `at` is
+    the time from which lineage/sweep.py counts the row's age. An ordinary message does not renew
+    it, and a delayed task puts it at its due time. `began` is when the row was made. `missed_until`
+    is when the last delayed task was due that had been sent before the row began or was cut.
     """
 
     acts: tuple[Act, ...] = field(default=(), name="marks")
@@ -86,7 +88,7 @@ class ActLog(Struct, frozen=True, kw_only=True, omit_defaults=True):
         return is_cut or (self.missed_until is not None and self.missed_until >= task_time)
 
     def adding(self, *new: Act) -> ActLog:
-        """Return the row with these marks added, within MAX_OF_WRITER and MAX_MARKS.
+        """Return the row with these acts added, within MAX_OF_WRITER and MAX_LOGGED_ACTS.
 
         Both the last to arrive and the last to be sent are kept. A writer's delayed tasks, which
         arrive later, must not push out what they have written since.
@@ -101,13 +103,13 @@ class ActLog(Struct, frozen=True, kw_only=True, omit_defaults=True):
         wanted.difference_update(kept[MAX_LOGGED_ACTS:])
         lost = {one.by: one.at for one in reversed(acts) if _has_text(one) and one not in wanted}
         acts = kept[:MAX_LOGGED_ACTS][::-1]
-        # A writer without a mark is past `cut_at`, which holds the work by itself.
+        # A writer without an act is past `cut_at`, which holds the work by itself.
         writers = {one.by for one in acts}
         trimmed = {by: at for by, at in (self.trimmed | lost).items() if by in writers}
         return replace(self, acts=tuple(acts), trimmed=trimmed, cut_at=cut_at)
 
     def as_acts(self) -> tuple[Act, ...]:
-        """Return the marks, after one for each writer that stands for their lost ones."""
+        """Return the acts, after one for each writer that stands for their lost ones."""
         text = "(wrote more before this, which the node has not kept)"
         lost = (
             Act(effect="words", by=by, at=at, text=text, is_cut=True)
@@ -170,10 +172,10 @@ conversation in which the colleague works on it.
 IN_CONVERSATIONS: Final = StoreTable(
     _BUCKET, "conversation.{handle}.{digest}", ActLog, erasure="no_text", until=_UNTIL
 )
-"""The marks in a conversation or a task, by `conversation_key`."""
+"""The acts in a conversation or a task, by `conversation_key`."""
 
 ON_ITEMS: Final = StoreTable(_BUCKET, "item.{digest}", ActLog, erasure="no_text", until=_UNTIL)
-"""The marks on an item, by `key_of` its id."""
+"""The acts on an item, by `key_of` its id."""
 
 
 def key_of(name: str) -> str:
