@@ -3,12 +3,8 @@
 from collections.abc import Collection, Container, Sequence
 from functools import partial
 
-from actors.consumer.leased_mailbox import (
-    LeasedAttachment,
-    LeasedMailbox,
-    LeasedMailboxes,
-    Verdicts,
-)
+from actors.consumer.leased_mailbox import LeasedAttachment, LeasedMailbox, Verdicts
+from actors.consumer.leased_mailboxes import LeasedMailboxes
 from actors.delivery import Delivery, Done, FreeRequeue, Mailbox, Requeue, Retry, Verdict
 from actors.ports import PUBLISH_S, Attachment, Broker, MailboxState, Receipt
 from actors.simulation.history import FREE

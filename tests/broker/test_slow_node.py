@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from actors.consumer.leased_mailbox import MAX_FETCH_BYTES
+from actors.consumer.leased_reader import MAX_FETCH_BYTES
 from actors.ports import Attachment
 from crewlet.broker.jetstream.client import JetStreamBroker
 from crewlet.broker.jetstream.wire.dial import RECORD_BYTES

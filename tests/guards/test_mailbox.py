@@ -7,7 +7,7 @@ import pytest
 from msgspec.structs import replace
 from structlog.testing import capture_logs
 
-from actors.consumer import leased_mailbox
+from actors.consumer import leased_mailbox, leased_reader, leased_remover
 from actors.delivery import Dead, Done, FreeRequeue, FreeRetry, Mailbox, Requeue, Retry
 from actors.machines.mailbox_order import OVERDUE_S, Attempts, MailboxOrder, OwnerRecord
 from actors.ports import NoMailbox, NotLive, StoredMessage, Unavailable
@@ -326,7 +326,7 @@ async def test_a_fetch_of_large_messages_is_bounded(is_requeued, monkeypatch):
     owner = await owner_of(4)
     if is_requeued:
         await owner.leased.settle([(one, Requeue()) for one in await owner.fetch()])
-    monkeypatch.setattr(leased_mailbox, "MAX_FETCH_BYTES", 2)
+    monkeypatch.setattr(leased_reader, "MAX_FETCH_BYTES", 2)
     assert [list(counts(await owner.fetch())) for _ in range(2)] == [[2, 4], [6, 8]]
 
 
@@ -401,11 +401,11 @@ async def test_each_verdict_goes_to_its_own_kind_of_mailbox():
 
 def test_the_purges_of_busy_seats_are_spread_over_the_second():
     boxes = [Mailbox(f"seat-{n}", "") for n in range(40)]
-    times = {box: leased_mailbox._next_purge(box, 100, 1) for box in boxes}
+    times = {box: leased_remover._next_purge(box, 100, 1) for box in boxes}
     assert {int(at * 4) for at in times.values()} == {400, 401, 402, 403}
     for box, at in times.items():
         for late_s in (-0.001, 0.3):
-            following = leased_mailbox._next_purge(box, at + late_s, 1)
+            following = leased_remover._next_purge(box, at + late_s, 1)
             assert following == pytest.approx(at + 1, abs=0.002)
 
 
@@ -501,7 +501,7 @@ async def test_a_replica_that_lags_delays_neither_a_new_message_nor_a_requeued_o
 @pytest.mark.parametrize(("most", "max_bytes"), [(2, 99), (9, 2)])
 @virtual
 async def test_a_fetch_reads_no_more_of_a_backlog_than_it_hands_out(most, max_bytes, monkeypatch):
-    monkeypatch.setattr(leased_mailbox, "MAX_FETCH_BYTES", max_bytes)
+    monkeypatch.setattr(leased_reader, "MAX_FETCH_BYTES", max_bytes)
     owner = await owner_of(4)
     read, asked = owner.read, []
 

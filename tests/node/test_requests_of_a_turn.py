@@ -12,7 +12,7 @@ from typing import Final
 
 import pytest
 
-from actors.consumer import leased_mailbox
+from actors.consumer import leased_remover
 from crewlet import Node, topics
 from crewlet.broker.jetstream.broadcast import NOT_STORED
 from crewlet.broker.jetstream.client import JetStreamBroker
@@ -155,7 +155,7 @@ def test_a_webhook_and_its_turn_cost_exactly_these_requests(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, reflects: bool
 ) -> None:
     monkeypatch.setenv("T_SECRET", "only for tests, and long")
-    monkeypatch.setattr(leased_mailbox, "REMOVE_EVERY_S", 0.0)
+    monkeypatch.setattr(leased_remover, "REMOVE_EVERY_S", 0.0)
     monkeypatch.setattr(direct, "WITHIN_S", 60.0)
 
     async def reflect(_: Event) -> None:
@@ -196,7 +196,7 @@ def test_a_webhook_and_its_turn_cost_exactly_these_requests(
 
 def test_a_request_with_an_id_costs_seven_messages(tmp_path, monkeypatch):
     """The inbox's purge is not counted: all turns of a second share it."""
-    monkeypatch.setattr(leased_mailbox, "REMOVE_EVERY_S", 0.0)
+    monkeypatch.setattr(leased_remover, "REMOVE_EVERY_S", 0.0)
     monkeypatch.setattr(answers, "FIRST_READ_S", 30.0)
 
     async def work(_):

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from actors.consumer.leased_mailbox import ISOLATE_AFTER
+from actors.consumer.leased_mailboxes import ISOLATE_AFTER
 from actors.consumer.seat import INBOX
 from actors.delivery import MAX_DELIVERIES, Ack, Nak, ReceivedMessage
 from actors.machines import signals

@@ -5,7 +5,7 @@ import contextlib
 from collections.abc import Awaitable, Callable
 from typing import Final, Protocol
 
-from actors.consumer.leased_mailbox import REMOVE_AFTER_S
+from actors.consumer.leased_remover import REMOVE_AFTER_S
 from actors.delivery import Delivery, Mailbox, Requeue
 from actors.ports import Unavailable
 from crewlet import topics

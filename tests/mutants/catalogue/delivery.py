@@ -6,7 +6,8 @@ from typing import Any
 
 from actors.consumer import turn
 from actors.consumer.actor import ConsumerActor
-from actors.consumer.leased_mailbox import LeasedAttachment, LeasedMailboxes
+from actors.consumer.leased_mailbox import LeasedAttachment
+from actors.consumer.leased_mailboxes import LeasedMailboxes
 from actors.consumer.mailbox import MailboxConsumer
 from actors.delivery import Dead, Defer, Done, Nak, Requeue, Retry
 from actors.machines import batching as collection

@@ -2,8 +2,11 @@
 
 from typing import Any
 
-from actors.consumer import leased_mailbox
-from actors.consumer.leased_mailbox import LeasedMailbox, LeasedMailboxes
+from actors.consumer import leased_mailboxes
+from actors.consumer.leased_mailbox import LeasedMailbox
+from actors.consumer.leased_mailboxes import LeasedMailboxes
+from actors.consumer.leased_reader import LeasedReader
+from actors.consumer.leased_remover import Remover
 from actors.machines import mailbox_order
 from actors.machines.mailbox_order import Attempts, MailboxOrder, OwnerRecord, Removal
 from crewlet.broker.memory.seat_log import MemorySeatLog
@@ -47,10 +50,10 @@ def settled_above_an_open_one_stays(patch: Patches) -> None:
 def hand_off_before_the_removal(patch: Patches) -> None:
     """A hand-off does not wait for the purge, and the successor repeats the last turn."""
 
-    async def at_once(box: LeasedMailbox) -> None:
+    async def at_once(remover: Remover) -> None:
         pass
 
-    patch.set(LeasedMailbox, "flush", at_once)
+    patch.set(Remover, "flush", at_once)
     _forget_what_is_settled(patch)
 
 
@@ -97,20 +100,20 @@ def crash_counts_the_whole_batch(patch: Patches) -> None:
 @TIER.fault(memory("leased_turns_that_crashed_repeatedly_run_one_at_a_time"), lines=(286,))
 def crashers_are_not_isolated(patch: Patches) -> None:
     """A turn that runs beside a crashing one becomes a dead letter with it."""
-    patch.set(leased_mailbox, "ISOLATE_AFTER", 1000)
+    patch.set(leased_mailboxes, "ISOLATE_AFTER", 1000)
 
 
 @TIER.fault(model("a_message_arrives_however_long_a_deposed_leader_answers"), lines=(288,))
 def empty_answer_moves_the_cursor(patch: Patches) -> None:
     """The owner believes a stale server's empty answer, and later purges the skipped message."""
-    scan = LeasedMailbox._scan
+    scan = LeasedReader._scan
 
-    async def believing(box: LeasedMailbox, most: int) -> Any:
+    async def believing(box: LeasedReader, most: int) -> Any:
         if not (page := await scan(box, most)):
             box.order.cursor = max(box.order.cursor, box._checked)
         return page
 
-    patch.set(LeasedMailbox, "_scan", believing)
+    patch.set(LeasedReader, "_scan", believing)
 
 
 @TIER.fault(
@@ -118,12 +121,12 @@ def empty_answer_moves_the_cursor(patch: Patches) -> None:
 )
 def replicas_answer_every_read(patch: Patches) -> None:
     """A replica that lags gives the new owner messages that its predecessor has deleted."""
-    page = LeasedMailbox._page
+    page = LeasedReader._page
 
-    async def from_any(box: LeasedMailbox, after: int, most: int, *, leader: bool) -> Any:
+    async def from_any(box: LeasedReader, after: int, most: int, *, leader: bool) -> Any:
         return await page(box, after, most, leader=False)
 
-    patch.set(LeasedMailbox, "_page", from_any)
+    patch.set(LeasedReader, "_page", from_any)
     _forget_what_is_settled(patch)
 
 
@@ -151,7 +154,7 @@ def a_dead_letter_is_purged_unrecorded(patch: Patches) -> None:
 
     def unrecorded(box: LeasedMailbox, delivery: Any, verdict: Any, now: float) -> None:
         apply(box, delivery, verdict, now)
-        box._record_first = False
+        box.remover.record_first = False
 
     patch.set(LeasedMailbox, "apply", unrecorded)
 

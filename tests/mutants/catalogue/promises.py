@@ -7,7 +7,8 @@ from typing import Any
 from msgspec.structs import replace
 
 from actors.consumer.actor import ConsumerActor
-from actors.consumer.leased_mailbox import LeasedMailbox, LeasedMailboxes
+from actors.consumer.leased_mailboxes import LeasedMailboxes
+from actors.consumer.leased_reader import LeasedReader
 from actors.machines.mailbox_order import Attempts, MailboxOrder, Removal
 from crewlet.broker.memory.mailbox import MemoryMailbox
 from crewlet.broker.memory.server import MemoryServer
@@ -77,28 +78,28 @@ def a_purge_passes_an_open_message(patch: Patches) -> None:
 @TIER.fault(seeds("S25", "braked", 2), lines=(288,))
 def an_empty_read_moves_the_cursor(patch: Patches) -> None:
     """The owner believes a stale replica that has no message, skips it, and later purges it."""
-    page = LeasedMailbox._page
+    page = LeasedReader._page
 
-    async def trusting(box: LeasedMailbox, after: int, most: int, *, leader: bool) -> Any:
+    async def trusting(box: LeasedReader, after: int, most: int, *, leader: bool) -> Any:
         announced = box._broker.announced(box.mailbox)
         found = await page(box, after, most, leader=leader)
         if not found and not leader:
             box.order.cursor = max(box.order.cursor, announced)
         return found
 
-    patch.set(LeasedMailbox, "_page", trusting)
+    patch.set(LeasedReader, "_page", trusting)
 
 
 @TIER.fault(seeds("S7", "moved", 3), lines=(288,))
 def a_new_owner_reads_from_a_replica(patch: Patches) -> None:
     """The first read after a hand-off goes to a replica that still has purged messages."""
-    opened = LeasedMailbox._open
+    opened = LeasedReader._open
 
-    async def forgetful(box: LeasedMailbox) -> None:
+    async def forgetful(box: LeasedReader) -> None:
         await opened(box)
         box._opened_at = 0
 
-    patch.set(LeasedMailbox, "_open", forgetful)
+    patch.set(LeasedReader, "_open", forgetful)
     patch.set(MailboxOrder, "inherit_settled", lambda order, ranges: None)  # the second guard
 
 

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from actors.consumer.leased_mailbox import LeasedMailboxes
+from actors.consumer.leased_mailboxes import LeasedMailboxes
 from actors.delivery import Dead, Mailbox, Requeue
 from crewlet import topics
 from crewlet.errors import StoreUnavailable

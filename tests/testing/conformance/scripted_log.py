@@ -3,7 +3,7 @@
 import asyncio
 from collections import Counter
 
-from actors.consumer.leased_mailbox import LeasedMailboxes
+from actors.consumer.leased_mailboxes import LeasedMailboxes
 from actors.machines.ranges import Ranges
 from actors.ports import LogState, StoredMessage, Unavailable
 from crewlet import topics

@@ -20,7 +20,7 @@ from typing import Any, Final
 
 import structlog
 
-from actors.consumer.leased_mailbox import LeasedMailboxes
+from actors.consumer.leased_mailboxes import LeasedMailboxes
 from actors.delivery import Delivery, Mailbox
 from actors.machines.mailbox_order import Attempts, OwnerRecord, Removal
 from actors.machines.ranges import Range, Ranges
