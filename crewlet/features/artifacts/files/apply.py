@@ -20,6 +20,12 @@ from crewlet.storage.statelog.domain import Applied, Rejected, Stored, Tables
 COLLECTED_AT_ONCE: Final = 500
 """The most strays, and the most contents, that one record collects."""
 
+_END_GRACE: Final = """
+UPDATE content SET unnamed_since = ?1 WHERE unnamed_since IS NOT NULL AND sha256 IN (
+  SELECT ?2 UNION SELECT sha256 FROM piece WHERE id IN (SELECT id FROM piece WHERE sha256 = ?2))
+"""
+"""Makes a content due that no file names, and the uploaded parts with which it shares its blobs."""
+
 
 def apply(tables: Tables, stored: Stored) -> Applied:
     if stored.record.kind not in _KINDS:
@@ -81,7 +87,10 @@ def _save(tables: Tables, artifact: Artifact, stored: Stored) -> Applied:
 
 
 def _purge(tables: Tables, record: records.Purge, stored: Stored) -> Applied:
+    named = tables.all("SELECT DISTINCT sha256 FROM file WHERE artifact = ?", (record.id,))
     _drop_versions(tables, record.id, rows.require(tables, record.id).head, stored)
+    for (sha256,) in named if record.at_once else ():
+        tables.execute(_END_GRACE, (stored.at_us - names.GRACE_US, sha256))
     tables.execute("DELETE FROM share WHERE artifact = ?", (record.id,))
     tables.execute("DELETE FROM artifact WHERE id = ?", (record.id,))
     kinds = (records.VERSION, records.TRASH, records.SHARE, records.PURGE)

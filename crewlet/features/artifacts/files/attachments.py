@@ -10,14 +10,14 @@ from functools import partial
 from typing import Any, Final
 
 from crewlet.agents.tools.images import MAX_IMAGES, image_of
-from crewlet.features.artifacts.files import commands, operations, questions
+from crewlet.features.artifacts.files import collector, commands, operations, questions
 from crewlet.features.artifacts.files.arguments import (
     ListArtifacts,
     OfArtifact,
     OfFile,
-    SetTrashed,
     ShowArtifact,
 )
+from crewlet.features.artifacts.files.hosting import Hosting
 from crewlet.features.artifacts.files.names import ATTACHMENT, MIB
 from crewlet.features.work.tracker.arguments import Purge
 from crewlet.features.work.tracker.attachments import UNSHARED, Purging
@@ -38,7 +38,7 @@ DAMAGED: Final = (
 
 
 async def purge(access: Access, item: Purge) -> None:
-    """Delete the item's attachments, except those that another item links."""
+    """Delete the item's attachments with their bytes, except those that another item links."""
     listed = await operations.list_artifacts(access, ListArtifacts(item=item.key, limit=500))
     uploaded = tuple(one.id for one in listed.value.artifacts)
     asked = Purging(key=item.key, if_match=item.if_match, uploaded=uploaded)
@@ -47,8 +47,11 @@ async def purge(access: Access, item: Purge) -> None:
         with suppress(Rejected):  # the item links an artifact that no longer exists
             found = (await access.read(questions.SHOW, ShowArtifact(artifact=id))).value
             if found.note == ATTACHMENT and not found.turn:
-                await write(commands.TRASH, SetTrashed(artifact=id, trashed=True))
-                await write(commands.PURGE, OfArtifact(artifact=id))
+                await write(commands.PURGE_AT_ONCE, OfArtifact(artifact=id))
+    # Also without an attachment, because this may be the repeat of a purge that was interrupted.
+    if (hosting := access.use(Hosting)).blobs is not None:
+        async with hosting.store(writes=False) as blobs:
+            await collector.collect(access.service, blobs)
 
 
 async def shown(access: Access, ids: Sequence[str], offset: int = 0) -> dict[str, Any]:

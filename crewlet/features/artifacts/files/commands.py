@@ -108,6 +108,11 @@ def _purge(tables: Tables, args: OfArtifact, deciding: Deciding) -> Draft:
     return _draft(records.PURGE, artifact, records.Purge(artifact.id), CONTENT)
 
 
+def _purge_at_once(tables: Tables, args: OfArtifact, deciding: Deciding) -> Draft:
+    artifact = rows.require(tables, args.artifact)
+    return _draft(records.PURGE, artifact, records.Purge(artifact.id, at_once=True), CONTENT)
+
+
 def _share(tables: Tables, args: SetShare, deciding: Deciding) -> Draft:
     artifact = rows.require(tables, args.artifact)
     if artifact.trashed and args.digest:
@@ -125,5 +130,6 @@ STAGE: Final = Command(DOMAIN, "stage", records.Stage, _content_scope, _stage)
 ADD_VERSION: Final = Command(DOMAIN, "add_version", AddVersion, _version_scope, _add_version)
 TRASH: Final = Command(DOMAIN, "trash", SetTrashed, _scope, _trash)
 PURGE: Final = Command(DOMAIN, "purge", OfArtifact, _scope, _purge)
+PURGE_AT_ONCE: Final = Command(DOMAIN, "purge_at_once", OfArtifact, _scope, _purge_at_once)
 SHARE: Final = Command(DOMAIN, "share", SetShare, _scope, _share)
 COLLECT: Final = Command(DOMAIN, "collect", records.Collect, _content_scope, _collect)

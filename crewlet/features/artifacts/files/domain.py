@@ -28,6 +28,7 @@ ARTIFACTS: Final = Domain(
         commands.ADD_VERSION,
         commands.TRASH,
         commands.PURGE,
+        commands.PURGE_AT_ONCE,
         commands.SHARE,
         commands.COLLECT,
     ),

@@ -45,8 +45,11 @@ class Trash(Struct, frozen=True):
     trashed: bool
 
 
-class Purge(Struct, frozen=True):
+class Purge(Struct, frozen=True, omit_defaults=True):
+    """With `at_once`, the bytes get no grace period, so a backup that runs now may lack them."""
+
     id: str
+    at_once: bool = False
 
 
 class Share(Struct, frozen=True):

@@ -107,5 +107,7 @@ def test_a_purge_deletes_the_attachments_that_no_other_item_links() -> None:
         assert len(await left()) == 6
         await purge()
         assert (await left(), await left(trashed=True)) == ({shared, other}, set())
+        blobs = team.first.node.broker.blobs
+        assert {await blobs.get(id) for id in await blobs.ids()} == {bytes([3]), b"report"}
 
     in_team(test, company=WITH_FILES)
