@@ -1,4 +1,7 @@
-"""Opens SQLite databases with apsw, which brings the same SQLite to every node."""
+"""Opens SQLite databases with apsw, which brings the same SQLite to every node.
+
+A new file gets a checksum for each page, because SQLite alone notices no changed byte in a value.
+"""
 
 import contextlib
 import os
@@ -6,13 +9,33 @@ from pathlib import Path
 from typing import Final
 
 import apsw
+import apsw.sqlite_extra
 
 BUSY_MS: Final = 250
 CACHE_KIB: Final = 16 * 1024
 WAL_BYTES: Final = 32 * 2**20
 CHECKPOINT_PAGES: Final = 4000
 
-CORRUPT: Final = (apsw.CorruptError, apsw.NotADBError)
+CHECKSUM_BYTES: Final = 8
+
+
+def _load_checksums() -> bool:
+    """Have each later connection write and check checksums. Not each build of apsw can."""
+    if not apsw.sqlite_extra.has("cksumvfs"):
+        return False
+    with contextlib.closing(apsw.Connection(":memory:")) as db:
+        apsw.sqlite_extra.load(db, "cksumvfs")
+    return True
+
+
+HAS_CHECKSUMS: Final = _load_checksums()
+
+
+def is_corrupt(error: BaseException) -> bool:
+    is_wrong_sum = isinstance(error, apsw.IOError) and (
+        getattr(error, "extendedresult", None) == apsw.SQLITE_IOERR_DATA
+    )
+    return is_wrong_sum or isinstance(error, apsw.CorruptError | apsw.NotADBError)
 
 
 def create_private(path: Path) -> None:
@@ -30,6 +53,8 @@ def open_writer(path: Path) -> apsw.Connection:
     try:
         db.set_busy_timeout(BUSY_MS)
         is_new = not db.pragma("user_version")
+        if HAS_CHECKSUMS and not db.pragma("page_count"):
+            db.reserve_bytes(reserve=CHECKSUM_BYTES)
         db.pragma("synchronous", "OFF" if is_new else "NORMAL")  # a new file has nothing to lose
         db.pragma("journal_mode", "WAL")
         db.pragma("synchronous", "NORMAL")

@@ -4,16 +4,19 @@ import asyncio
 import os
 import shutil
 import signal
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 
 import pytest
+from structlog.testing import capture_logs
 
+from actors.admin import Refused
 from crewlet import Node
 from crewlet.broker.server import embedded, store_check
 from crewlet.broker.server.blocks import Block
 from crewlet.broker.server.store_check import DROP_VARIABLE, REPORT, SUMS, StoreCheck, damage_in
 from crewlet.company import parse_company
 from crewlet.errors import BrokerRefused
+from crewlet.storage import sqlite
 from tests.node.operated import Operated
 
 pytestmark = pytest.mark.real
@@ -277,3 +280,50 @@ def test_a_wrong_byte_in_the_nodes_other_files_repeats_no_step(data, share):
         if size := path.stat().st_size:
             flip(path, int(size * share), 0xFF)
     assert finish(data) == ([], "done", [])
+
+
+@pytest.mark.certifies(4102)
+def test_a_check_that_is_out_of_time_reads_only_the_blocks_that_have_changed(data, monkeypatch):
+    path = block_of(data, STEPS)
+    whole = path.read_bytes()
+    StoreCheck(data / "stream").check()
+    flip(path, whole.index(b"paid in full"))
+    read = []
+    check_block = StoreCheck._check_block
+    monkeypatch.setattr(store_check, "READ_S", 0.0)
+    monkeypatch.setattr(StoreCheck, "_check_block", lambda *a: read.append(a[1]) or check_block(*a))
+    StoreCheck(data / "stream").check()
+    assert (read, path.read_bytes()) == ([path], whole)
+
+
+@pytest.mark.quick
+@pytest.mark.skipif(not sqlite.HAS_CHECKSUMS, reason="this build of apsw has no checksums")
+@pytest.mark.certifies(4101)
+def test_a_wrong_byte_in_a_value_of_a_sqlite_file_is_named_and_never_served(tmp_path):
+    async def fill():
+        async with running(tmp_path, []) as one:
+            await one.ask("state.write", verb="work.new", args={"title": "Pay 100 euros"})
+            await one.node.request("dev", "Pay 100 euros", conversation="ada")
+
+    async def read():
+        async with running(tmp_path, []) as one:
+            while "100 euros" not in (shown := await texts(one)):
+                assert "900 euros" not in shown
+            assert "900 euros" not in str(await one.ask("history.details", limit=100))
+            return await one.node.erase("dev", "ada")
+
+    async def texts(one):
+        with suppress(Refused):  # while the copy is built again
+            return str(await one.ask("state.read", verb="work.show", args={"key": "ENG-1"}))
+        await asyncio.sleep(0.05)
+        return ""
+
+    asyncio.run(fill())
+    damaged = [path for path in tmp_path.glob("*/**/*.db") if b"100 euros" in path.read_bytes()]
+    assert {path.relative_to(tmp_path).parts[0] for path in damaged} == {"record", "state"}
+    for path in damaged:
+        path.write_bytes(path.read_bytes().replace(b"100 euros", b"900 euros"))
+    with capture_logs() as logged:
+        result = asyncio.run(read())
+    assert {"record_broken", "state_log_file_corrupt"} <= {line["event"] for line in logged}
+    assert result.state == "partial" and ".db.broken" in str(result.kept)

@@ -22,7 +22,7 @@ import msgspec
 import structlog
 from msgspec import Struct
 
-from crewlet.broker.coordination.store import OWNERSHIP, Bucket
+from crewlet.broker.coordination.store import BUCKETS, OWNERSHIP, Bucket
 from crewlet.broker.health import Damage
 from crewlet.broker.jetstream import names
 from crewlet.broker.server.blocks import Block, checksum, is_in_index, single_changes
@@ -42,6 +42,9 @@ HASH_S: Final = 5.0
 SUSPECT_S: Final = 30.0
 """How long a check may hash what has no CRC, and blocks whose CRC is wrong."""
 
+READ_S: Final = 5.0
+"""How long a check may read blocks that show no sign of a change, so that a start stays short."""
+
 MOST_REPORTED: Final = 100
 
 _STREAMS: Final = "jetstream/*/streams"
@@ -50,6 +53,9 @@ _SETTINGS: Final = ("meta.inf", "meta.sum")
 _LOSS_REPEATS_NOTHING: Final = frozenset({names.EVENTS, names.AGENT})
 """The streams whose damaged records are dropped without asking. In any other, a missing row might
 say that a step is not done, or that a seat is not paused."""
+
+_STATE: Final = (names.AGENT, *{names.bucket(names.log_of(one)) for one in BUCKETS})
+"""The streams with waiting messages, and with the rows that say what is done."""
 
 _STEPS: Final = names.keys_of(Bucket("steps", log=OWNERSHIP), "")
 
@@ -104,11 +110,9 @@ class StoreCheck:
                     self._check_other(path)
             for path in self._files("*/meta.inf"):
                 self._check_settings(path)
-            blocks = self._files("*/msgs/*.blk")
-            for path in sorted(blocks, key=lambda one: one.stat().st_mtime_ns, reverse=True):
-                self._check_block(path)
+            self._check_blocks()
             if self._unchecked:
-                log.warning("broker_files_unchecked", blocks=self._unchecked, after_s=HASH_S)
+                log.warning("broker_files_unchecked", blocks=self._unchecked, after_s=READ_S)
             # The server will rewrite the other files, and their old CRCs would undo that.
             self._sums = {name: one for name, one in self._sums.items() if _is_followed(name)}
             if had_closed_files:
@@ -131,6 +135,24 @@ class StoreCheck:
                 self._save(durable=False)
 
     # -- the check ------------------------------------------------------------------------
+
+    def _check_blocks(self) -> None:
+        """Check those that have changed since their CRC, and then others while there is time.
+
+        Those without a CRC go first, then those whose loss repeats work, and the newest.
+        """
+        ranked = []
+        for path in self._files("*/msgs/*.blk"):
+            stat, known = path.stat(), self._sums.get(self._name(path))
+            now = stat.st_size, stat.st_mtime_ns
+            has_changed = known is not None and now != (known.size, known.changed_ns)
+            is_history = self._stream(path) not in _STATE
+            ranked.append((not has_changed, known is not None, is_history, -stat.st_mtime_ns, path))
+        for may_be_left, *_, path in sorted(ranked):
+            if may_be_left and time.monotonic() > self._began + READ_S:
+                self._unchecked += 1
+            else:
+                self._check_block(path)
 
     def _check_block(self, path: Path) -> None:
         stream = self._stream(path)

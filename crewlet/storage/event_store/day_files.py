@@ -26,11 +26,14 @@ It is short, because all those pages are synced at once. A broker on the same di
 and with it every turn.
 """
 
-CORRUPT: Final = (*sqlite.CORRUPT, zlib.error, UnicodeDecodeError)
-FAILURES: Final = (apsw.Error, OSError, *CORRUPT)
+FAILURES: Final = (apsw.Error, OSError, zlib.error, UnicodeDecodeError)
 
 _NAME: Final = re.compile(r"(\d{4}-\d\d-\d\d)\.db(\.broken)?")
 _FIRST: Final = date(1970, 1, 1)
+
+
+def is_corrupt(error: BaseException) -> bool:
+    return sqlite.is_corrupt(error) or isinstance(error, zlib.error | UnicodeDecodeError)
 
 
 def day_name(day: int) -> str:

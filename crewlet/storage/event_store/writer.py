@@ -18,11 +18,11 @@ from actors.ports import Clock
 from crewlet.broker.server.space import MIB, Space, space_of
 from crewlet.storage.event_store import inserts
 from crewlet.storage.event_store.day_files import (
-    CORRUPT,
     FAILURES,
     DayFiles,
     DaysInMemory,
     day_name,
+    is_corrupt,
 )
 from crewlet.storage.event_store.gaps import Gaps
 from crewlet.storage.event_store.retention import Retention
@@ -149,7 +149,7 @@ class Writer:
                 if isinstance(error, apsw.FullError) or _no_space(error):
                     self._stop_writing(f"the disk of {self._days.folder} refuses writes: {error}")
                     return FULL
-                if not (isinstance(error, CORRUPT) and self._set_aside(day, error)):
+                if not (is_corrupt(error) and self._set_aside(day, error)):
                     self._give_up(day, error)
                     break
             else:
@@ -177,7 +177,7 @@ class Writer:
 
     def unreadable(self, day: int, error: BaseException) -> None:
         """Handle the failure of a read."""
-        if isinstance(error, CORRUPT):
+        if is_corrupt(error):
             if day not in self._broken or self._is_corrupt(day):  # else it was just replaced
                 self._set_aside(day, error)
         else:
@@ -190,7 +190,7 @@ class Writer:
             with self._days.reading(day) as db:
                 return db is not None and db.execute("PRAGMA quick_check(1)").get != "ok"
         except FAILURES as error:
-            return isinstance(error, CORRUPT)
+            return is_corrupt(error)
 
     def _set_aside(self, day: int, error: BaseException) -> bool:
         """Rename a corrupt file, so that a new one can replace it. Return whether that worked."""
@@ -224,7 +224,7 @@ class Writer:
                     self._days.writing(day).execute("BEGIN IMMEDIATE; ROLLBACK")
             except FAILURES as error:
                 self._days.close(day)
-                if not (isinstance(error, CORRUPT) and self._set_aside(day, error)):
+                if not (is_corrupt(error) and self._set_aside(day, error)):
                     self._give_up(day, error)
                     continue
             del self._unusable[day]

@@ -33,7 +33,7 @@ from crewlet.broker.logs import (
     StateLogs,
 )
 from crewlet.errors import CrewletError
-from crewlet.storage.sqlite import CORRUPT
+from crewlet.storage.sqlite import is_corrupt
 from crewlet.storage.statelog import schema
 from crewlet.storage.statelog.copy import fold
 from crewlet.storage.statelog.copy.fold import Batch, Outcome
@@ -228,7 +228,7 @@ class Applier:
 
     def read_failed(self, error: BaseException) -> None:
         """Note the error of a read. If it shows that the file is corrupt, the file is replaced."""
-        if isinstance(error, CORRUPT) and self._loaded:
+        if is_corrupt(error) and self._loaded:
             self._corrupt = str(error)
             self.doubt()
 
@@ -344,7 +344,7 @@ class Applier:
             name = self._domain.name
             log.warning("state_log_retrying", domain=name, problem=problem, exc_info=not expected)
         self._problem = problem
-        if isinstance(error, CORRUPT):
+        if is_corrupt(error):
             self._corrupt = problem
         elif self._failing_since is None and not of_peer:
             self._failing_since = self._clock.monotonic()
@@ -354,7 +354,9 @@ class Applier:
         if not self._corrupt:
             try:
                 await self._store.open()
-            except CORRUPT as error:
+            except fold.FAULTS as error:
+                if not is_corrupt(error):
+                    raise
                 self._corrupt = str(error)
             else:
                 return

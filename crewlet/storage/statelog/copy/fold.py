@@ -23,7 +23,6 @@ from msgspec.structs import replace
 
 from crewlet import topics
 from crewlet.broker.logs import LogEntry
-from crewlet.storage.sqlite import CORRUPT
 from crewlet.storage.statelog import envelope, own_records, schema, scope, verdicts
 from crewlet.storage.statelog.domain import Applied, Domain, Rejected, Stored
 from crewlet.storage.statelog.envelope import Envelope
@@ -36,7 +35,8 @@ MAX_ROWS: Final = 4000
 """A batch ends once it has changed this many rows."""
 
 FAULTS: Final = (
-    *CORRUPT,
+    apsw.CorruptError,
+    apsw.NotADBError,
     apsw.IOError,
     apsw.FullError,
     apsw.NoMemError,

@@ -16,7 +16,7 @@ from crewlet.broker.snapshots import StreamCopy
 from crewlet.common import disk
 from crewlet.errors import CrewletError, NodeRefused
 from crewlet.storage.event_store import copies
-from crewlet.storage.sqlite import CORRUPT
+from crewlet.storage.sqlite import is_corrupt
 from crewlet.storage.statelog.broker_time import moment
 from crewlet.storage.statelog.domain import Domain
 from crewlet.storage.statelog.position import Position
@@ -114,7 +114,9 @@ async def copy_of(keeper: LogKeeper, folder: Path) -> tuple[BackedUpLog, str]:
     try:
         at = await keeper.replica.snapshot(path)
         await keeper.scratch.run(store.inspect, path, keeper.replica.domain)
-    except (UnusableFile, *CORRUPT) as error:
+    except Exception as error:
+        if not (isinstance(error, UnusableFile) or is_corrupt(error)):
+            raise
         path.unlink(missing_ok=True)
         raise UnusableFile(str(error).replace(str(path), f"state/{path.name}")) from None
     await keeper.scratch.run(files.sync, path)
