@@ -1,4 +1,4 @@
-"""The time of a page of `history`, and of an erasure, among 1,000 turns and among 100,000.
+"""The time of a page of `history` among 1,000 turns and among 100,000.
 
 Half of the turns are in the conversation that is read. Their events go straight into the node's
 event store, spread over its last ten days, because a node would need ten minutes to run them.
@@ -47,8 +47,6 @@ async def measure(report: Report, sizes: tuple[int, int]) -> None:
         for name, page in pages.items():
             rounds = [[await _page_ms(node, *page) for node in (small, large)] for _ in range(41)]
             _compare(report, name, sizes, rounds)
-        rounds = [[await _erase_ms(node, n) for node in (small, large)] for n in (1, 3, 5)]
-        _compare(report, "erasing a conversation of one task", sizes, rounds)
 
 
 def _compare(report: Report, name: str, sizes: tuple[int, int], rounds: list[list[float]]) -> None:
@@ -87,14 +85,6 @@ async def add_turns(node: Node, turns: int) -> None:
 
 async def _retain(node: Node, event: Event) -> None:
     await node.broker.publish(topics.event(event.type), encode(event), message_id=event.id)
-
-
-async def _erase_ms(node: Node, number: int) -> float:
-    began = time.monotonic()
-    erasure = await node.erase("dev", f"customer-{number}", within_s=600)
-    if (erasure.state, erasure.turns) != ("done", 1):
-        raise RuntimeError(f"the erasure has ended as {erasure}")
-    return 1000 * (time.monotonic() - began)
 
 
 async def _page_ms(node: Node, conversation: str, before: str, answers: int) -> float:

@@ -1,9 +1,13 @@
 """An optional part of the broker port: finding and deleting single stored messages."""
 
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from datetime import datetime
 from typing import Protocol, runtime_checkable
 
+from msgspec import Struct
+
 from actors.delivery import Mailbox
+from crewlet.broker.coordination.store import Bucket, Entry
 
 
 @runtime_checkable
@@ -12,6 +16,9 @@ class Erasing(Protocol):
 
     def events_after(self, position: int) -> AsyncIterator[Sequence[tuple[int, bytes]]]:
         """Yield the events after `position` in pages of (position, body), oldest first."""
+
+    async def events_at(self, positions: Sequence[int]) -> Mapping[int, bytes]:
+        """Return the bodies of those of these events that are still retained."""
 
     async def erase_events(self, positions: Sequence[int]) -> None:
         """Delete retained events."""
@@ -22,6 +29,28 @@ class Erasing(Protocol):
         That includes settled ones that are still stored. The seat's node may already have fetched a
         copy, which this cannot take back.
         """
+
+
+class Extent(Struct, frozen=True):
+    """The first and the last position of a log, and the broker's time of the last write."""
+
+    first: int = 0
+    last: int = 0
+    at: datetime | None = None
+
+
+@runtime_checkable
+class FollowsLogs(Protocol):
+    """A broker whose readers can go on where they have stopped, also after a restart."""
+
+    async def extent_of(self, bucket: Bucket | None, known: Extent) -> tuple[Extent, bool]:
+        """Return the extent of the bucket's log, or of the events.
+
+        The flag is False if the positions up to `known` may have other contents now.
+        """
+
+    def rows_between(self, bucket: Bucket, after: int, last: int) -> AsyncIterator[Sequence[Entry]]:
+        """Yield pages of the bucket's writes above the place `after`, at least up to `last`."""
 
 
 @runtime_checkable

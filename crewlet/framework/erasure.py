@@ -4,10 +4,13 @@ The `Scope` that each method gets has the conversation's name, and the ids of it
 and questions (its *parts*).
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import Any
 
-from crewlet.broker.coordination.table import StoreTable
+from msgspec import Struct
+
+from crewlet.broker.coordination.store import Store
+from crewlet.broker.coordination.table import Row, StoreTable
 from crewlet.common.task_status import Kept
 from crewlet.storage.event_store.scope import Part, Scope
 from crewlet.turns.context import log_of_event
@@ -25,6 +28,42 @@ def parts_of_question(channel: str, asker: str, colleague: str) -> list[Part]:
     ]
 
 
+class ByEvents(Struct, frozen=True):
+    """For a row that only the events with this `name` lead to.
+
+    Once the broker has lost those, each erasure gets the row.
+    """
+
+    name: str
+
+
+class TableIndex[T](Struct, frozen=True):
+    """Lets an erasure read only some rows of a table that grows with the node's history.
+
+    The erasure gets each row for which `names_in` has returned a name that `names_of` returns for
+    its scope. It also gets the unreadable rows, and may get others. `key_of` shortens the keys of
+    rows that are read together.
+    """
+
+    purpose: str
+    table: StoreTable[T]
+    names_in: Callable[[Row[T]], Awaitable[Iterable[str | ByEvents]]]
+    names_of: Callable[[Scope], Iterable[str]] = lambda scope: scope.names
+    key_of: Callable[[str], str] = str
+
+    @property
+    def name(self) -> str:
+        return f"{self.purpose}:{self.table.name}"
+
+    def keys_in(self, scope: Scope) -> set[str]:
+        """Return the keys that the last search has found. Only `find`, `kept` and `erase` may."""
+        return scope.rows[self.name]
+
+    async def rows_of(self, store: Store, scope: Scope) -> list[Row[T]]:
+        rows = [await self.table.read(store, key) for key in sorted(self.keys_in(scope))]
+        return [row for row in rows if row is not None]
+
+
 class Eraser:
     """Erases one feature's data. A subclass overrides only what it needs.
 
@@ -34,6 +73,7 @@ class Eraser:
     """
 
     tables: tuple[StoreTable[Any], ...] = ()
+    indexes: tuple[TableIndex[Any], ...] = ()
 
     async def find(self, scope: Scope) -> Iterable[Part]:
         """Return parts of the conversation that the broker's events may not name."""

@@ -10,6 +10,7 @@ from crewlet import Node
 from crewlet.agents.models.scripted import ScriptedModel, standing_in
 from tests.node.erasure import traces
 from tests.node.erasure.traces import MARK
+from tests.node.operated import Operated
 from tests.released.checkout import LAST_RELEASE, WITH_MIGRATION, checkout, environment
 
 pytestmark = [pytest.mark.real, pytest.mark.certifies(3375)]
@@ -47,15 +48,22 @@ asyncio.run(with_model())
 """
 
 
-def test_a_log_from_before_erasures_loses_its_copies_and_goes_on(tmp_path):
+@pytest.mark.parametrize("release", [WITH_MIGRATION, LAST_RELEASE])
+@pytest.mark.certifies(3956)
+def test_a_log_of_an_earlier_release_loses_its_copies_and_goes_on(release, tmp_path):
     (tmp_path / "company.yaml").write_text(COMPANY)
-    env = environment(checkout(tmp_path / "old", WITH_MIGRATION))
+    env = environment(checkout(tmp_path / "old", release))
     subprocess.run([sys.executable, "-c", OLD], cwd=tmp_path, env=env, check=True, timeout=200)
     model = ScriptedModel("Bob.")
 
     async def main():
         with standing_in(model):
             async with Node(tmp_path / "company.yaml", data=tmp_path / "data", web=False) as node:
+                assert (await node.erase("lead", "carl", within_s=120)).state == "done"
+                shown = str(
+                    await Operated(node).ask("seat.log", handle="lead", conversation="chat:bob")
+                )
+                assert shown.count(MARK) == 2 and "<lesson:" not in shown
                 assert (await node.erase("lead", "ada", within_s=120)).state == "done"
                 assert await traces.in_broker(node.broker) == []
                 assert await node.request("lead", "Who am I?", conversation="bob") == "Bob."

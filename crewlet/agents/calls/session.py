@@ -42,6 +42,7 @@ from crewlet.agents.calls.write_rules import (
     in_scope,
     max_writes_for,
 )
+from crewlet.agents.conversation import copies
 from crewlet.agents.conversation.memory import orders
 from crewlet.agents.conversation.memory.background import ISSUE_EDITED, rows_after, rows_before
 from crewlet.agents.conversation.memory.conversation_log import ConversationLog
@@ -188,6 +189,7 @@ class AgentSession:
         self._beyond_limit: set[str] = set()  # the seat's tools that `tool_limit` leaves out
         self._opening = asyncio.Lock()
         self._writing = asyncio.Lock()
+        self._noting = asyncio.Lock()
         self._long_results = LongResults()
         self._reads: Counter[str] = Counter()
         self._told: set[int] = set()
@@ -503,7 +505,17 @@ class AgentSession:
         elif spoken and self._runs_program and call.id and context is None and not result.replayed:
             # A program keeps its own messages, so the log would otherwise not show this call.
             await self.log.append(own_call(call, failed=result.failed))
+        if not self._runs_program:
+            return replace(result, text=copies.untagged(result.text))
+        await self.note_copies(result.text)
         return result
+
+    async def note_copies(self, text: str) -> None:
+        """Log whose lessons and episodes a program gets, because its session keeps them."""
+        if ids := copies.ids_in(text):
+            async with self._noting:
+                note = copies.noted(self.log.note(copies.PROGRAM_COPIES), ids)
+                await self.log.set_note(copies.PROGRAM_COPIES, note)
 
     @cached_property
     def _masked_lines(self) -> MaskedLines:

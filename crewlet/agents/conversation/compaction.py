@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 import structlog
 
 from crewlet.agents.context_size import FIX_TRUNCATED, fixed_prompt_error, is_truncated, with_count
+from crewlet.agents.conversation.copies import untagged
 from crewlet.agents.conversation.memory.conversation_log import ConversationLog
 from crewlet.agents.conversation.memory.dialogue import as_inputs, bytes_of, said_in
 from crewlet.agents.conversation.memory.history import (
@@ -431,7 +432,7 @@ def transcript(messages: Sequence[Json], max_bytes: int) -> str:
     parts = [
         "\n".join(
             [
-                f"[{one['role']}] {one.get('content') or ''}",
+                f"[{one['role']}] {untagged(one.get('content') or '')}",
                 *(f"calls {call.name} {call.arguments}" for call in calls_of(one)),
             ]
         )

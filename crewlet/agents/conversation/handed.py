@@ -40,8 +40,10 @@ def _handed(row: _Json) -> Iterator[tuple[_Json, str]]:
     messages = [row.get("message", {}), *row.get("previous", ()), *row.get("messages", ())]
     for message in messages:
         mark = message.get(MARK, {})  # crewlet's own fields of the message
-        is_briefing_or_summary = mark.get("topic") == NOTES or mark.get("kind") == "summary"
-        if is_briefing_or_summary or message.get("role") == "tool":
+        may_quote_results = mark.get("kind") == "summary" or (
+            mark.get("own") and mark.get("renewed")
+        )
+        if mark.get("topic") == NOTES or may_quote_results or message.get("role") == "tool":
             yield message, "content"
     for turn in (row, *row.get("earlier", ())):
         yield from ((write, "result") for write in turn.get("writes", ()) if "result" in write)

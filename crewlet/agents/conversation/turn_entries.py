@@ -7,6 +7,7 @@ from typing import Final, Literal
 from msgspec import Struct, structs
 
 from crewlet.agents.builtin_tools import REPLY
+from crewlet.agents.conversation.copies import untagged
 from crewlet.agents.conversation.memory.history import mark_of, text_of
 from crewlet.agents.conversation.memory.log_state import calls_of, shortened
 from crewlet.agents.conversation.rows import (
@@ -105,7 +106,7 @@ def page_of(entries: Iterable[Entry], after: int) -> tuple[list[Entry], bool]:
         is_full = chars >= PAGE_CHARS or len(page) >= PAGE_ENTRIES
         if is_full and entry.position > page[-1].position:
             return page, True
-        text = shortened(redacted(entry.text, longest_first), MAX_CHARS)
+        text = shortened(redacted(untagged(entry.text), longest_first), MAX_CHARS)
         page.append(structs.replace(entry, text=text))
         chars += len(text)
     return page, False

@@ -18,6 +18,7 @@ from msgspec import structs
 
 from crewlet.agents.calls.briefing import Briefing, briefing_for, keep_system, keep_tools
 from crewlet.agents.calls.session import AgentSession, agent_session
+from crewlet.agents.conversation.copies import untagged
 from crewlet.agents.conversation.memory.handover import PROGRAM_HAS_READ
 from crewlet.agents.conversation.memory.history import Mark, user_message
 from crewlet.agents.conversation.memory.situation import TIME
@@ -225,6 +226,7 @@ class ProgramTurn:
         """
         briefing = await self._briefing(session)
         standing = await self._standing_texts(briefing)
+        await session.note_copies("".join(briefing.situation.values()))
         await keep_system(session, standing[prompt.ROLE])
         await keep_tools(session, briefing.definitions)
         current = known or ProgramSession.new().taken_over_by(session.log)
@@ -260,7 +262,8 @@ class ProgramTurn:
         instructions = await repository_instructions(
             self._turn, launcher.preset.instruction_files, launcher.preset.own_instructions
         )
-        situation = {topic: text for topic, text in briefing.situation.items() if topic != TIME}
+        situation = {topic: untagged(text) for topic, text in briefing.situation.items()}
+        situation.pop(TIME, None)
         return {prompt.ROLE: role, prompt.INSTRUCTIONS: instructions, **situation}
 
     def _lasting(self, standing: Mapping[str, str]) -> dict[str, str]:

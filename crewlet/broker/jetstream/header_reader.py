@@ -38,7 +38,7 @@ class HeaderReader:
         The oldest is first, and their bodies are empty. Raises as `Api` does.
         """
         name = f"headers_{secrets.token_hex(8)}"
-        request = {"stream_name": stream, "config": _consumer(name, pattern, start)}
+        request = {"stream_name": stream, "config": consumer_of(name, pattern, start)}
         async with self._reading:
             info = await self._api.call(f"CONSUMER.CREATE.{stream}.{name}.{pattern}", request)
             found: list[Stored] = []
@@ -86,7 +86,7 @@ async def _collect(arrived: asyncio.Queue[NatsMessage], stream: str) -> list[Sto
     return page
 
 
-def _consumer(name: str, pattern: str, start: int) -> dict[str, Any]:
+def consumer_of(name: str, pattern: str, start: int) -> dict[str, Any]:
     return {
         "name": name,
         "deliver_policy": "by_start_sequence",

@@ -11,7 +11,8 @@ from datetime import datetime
 
 from msgspec.structs import replace
 
-from actors.consumer.leased_mailbox import LeasedAttachment, LeasedMailboxes, split_leased
+from actors.consumer.leased_mailbox import LeasedAttachment, split_leased
+from actors.consumer.leased_mailboxes import LeasedMailboxes
 from actors.delivery import Dead, Delivery, Done, Mailbox, Requeue, Retry, Verdict
 from actors.machines.mailbox_order import Removal
 from actors.ports import (
@@ -310,6 +311,11 @@ class MemoryClient:
     async def events_after(self, position: int) -> AsyncIterator[Sequence[tuple[int, bytes]]]:
         await self._reach()
         yield [(one.position, one.body) for one in self._broker.events() if one.position > position]
+
+    async def events_at(self, positions: Sequence[int]) -> dict[int, bytes]:
+        await self._reach()
+        wanted = set(positions)
+        return {one.position: one.body for one in self._broker.events() if one.position in wanted}
 
     async def erase_events(self, positions: Sequence[int]) -> None:
         await self._reach()

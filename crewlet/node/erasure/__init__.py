@@ -11,6 +11,7 @@ broker. If that node dies, any other takes over.
 | `waiting` | each node     | erases its own files, also after it was off                      |
 | `done`    |               | the row keeps the result for a day                               |
 
-`requests` begins an erasure, `service` and `leader` carry it out, and `row` stores it. Features add
-an `Eraser` of `crewlet.framework`. Of `crewlet.node`, this package may import `tasks` and `core`.
+`requests` begins an erasure, `service` and `leader` carry it out, and `row` stores it. `index` says
+which events and rows a search must read. Features add an `Eraser` of `crewlet.framework`. Of
+`crewlet.node`, this package may import `tasks` and `core`.
 """

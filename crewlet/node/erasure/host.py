@@ -6,6 +6,7 @@ from msgspec import Struct
 
 from actors.fleet.lease import Lease
 from crewlet.framework.erasure import Eraser
+from crewlet.node.erasure.indexer import Indexer
 from crewlet.node.tasks.host import TaskHost
 from crewlet.storage.event_store.store import EventStore
 from crewlet.storage.statelog.service import StateLogService
@@ -23,8 +24,14 @@ class ErasureHost(Struct, frozen=True, kw_only=True):
 
     tasks: TaskHost
     record: EventStore
+    indexer: Indexer
     state_logs: StateLogService
     erasers: Callable[[], Sequence[Eraser]]
     sessions: Callable[[], Sequence[Lease]]
     alive: Callable[[], Awaitable[Sequence[str]]]
     reflecting: Callable[[], set[str]]
+
+
+def nodes_with_files(sessions: Sequence[Lease]) -> set[str]:
+    """Return the nodes with a data folder. Only those publish a `seal` in their session."""
+    return {one.node for one in sessions if "seal" in one.about}

@@ -14,7 +14,7 @@ from crewlet import topics
 from crewlet.broker.erasing import Erasing
 from crewlet.common.chores import try_each
 from crewlet.common.task_status import Kept
-from crewlet.node.erasure.host import ErasureHost
+from crewlet.node.erasure.host import ErasureHost, nodes_with_files
 from crewlet.node.erasure.row import ErasureStore, Progress
 from crewlet.node.erasure.survey import Search, Survey
 from crewlet.storage.event_store.scope import Scope, mentions_in
@@ -107,7 +107,7 @@ class Leader:
                 return
         locked = await self._store.lock([led.row for led, _ in complete]) if complete else ()
         if ready := [(led, survey) for led, survey in complete if led.row.key in locked]:
-            await self._erase(ready, search.read_events)
+            await self._erase(ready, search.find_events)
 
     @property
     def _broker(self) -> Erasing:
@@ -132,7 +132,7 @@ class Leader:
                 await self._store.change(led.row, searched)
 
     async def _erase(
-        self, group: _Surveyed, read_events: Callable[[Sequence[Survey]], Awaitable[None]]
+        self, group: _Surveyed, find_events: Callable[[Sequence[Survey]], Awaitable[None]]
     ) -> None:
         """Delete what the broker has, and then have each node erase its own files."""
         host, broker = self._host, self._broker
@@ -140,7 +140,7 @@ class Leader:
         for led, survey in group:
             # List what stays first. It cannot be found again once the logs and events are gone.
             kept = await survey.kept()
-            await self._store.change(led.row, partial(_listed, kept, survey.unknown > 0))
+            await self._store.change(led.row, partial(_listed, kept, survey.is_partial))
             for letter in await survey.letters():
                 await host.tasks.broker.drop_dead_letter(letter.id)
         for eraser in host.erasers():
@@ -148,12 +148,10 @@ class Leader:
         for handle in sorted({handle for survey in surveys for handle in survey.scope.seats}):
             for mailbox in (topics.inbox_of(handle), topics.reflect_of(handle)):
                 await broker.erase_mail(mailbox, partial(_has_mail, surveys, handle))
-        await read_events(surveys)  # the erasers have announced the ends of tasks
+        await find_events(surveys)  # the erasers have announced the ends of tasks
         await broker.erase_events(sorted({at for survey in surveys for at in survey.events}))
-        # Wait for the running nodes, and for those that are off but have files. Only a node with a
-        # data folder publishes a `seal` in its session; any other keeps nothing once it is off.
-        with_files = {one.node for one in host.sessions() if "seal" in one.about}
-        pending = tuple(sorted(with_files.union(await host.alive())))
+        # Wait for the running nodes, and for those that are off but have files.
+        pending = tuple(sorted(nodes_with_files(host.sessions()).union(await host.alive())))
         for led, _ in group:
             await self._store.change(led.row, lambda now: now.waiting_for(pending))
 

@@ -1,25 +1,35 @@
-"""Deletes a conversation's log, and those of the colleagues' turns on its questions."""
+"""Deletes a conversation's logs, and takes its lessons and episodes out of other logs."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from functools import partial
+from typing import Any
 
+from msgspec.structs import replace
+
+from crewlet.agents.conversation import copies
+from crewlet.agents.conversation.handed import edited
+from crewlet.agents.conversation.log_store import FencedValues
+from crewlet.agents.conversation.memory.handover import PROGRAM_SESSION
 from crewlet.agents.conversation.rows import Events
 from crewlet.agents.conversation.transcripts import interrupted, segments, span
-from crewlet.agents.conversation.transcripts.search import logs_with_parts
+from crewlet.agents.conversation.transcripts.search import log_key, stored_spans, text_of
+from crewlet.agents.conversation.transcripts.segments import Label, Segment, Segments
 from crewlet.agents.conversation.transcripts.service import Transcripts
+from crewlet.agents.conversation.transcripts.span import Span
 from crewlet.agents.conversation.transcripts.transcript import key_of
-from crewlet.framework.erasure import Eraser
+from crewlet.broker.coordination.table import Row, StoreTable
+from crewlet.broker.coordination.unreadable import UnreadableRow
+from crewlet.framework.erasure import Eraser, TableIndex
 from crewlet.storage.event_store.scope import Part, Scope
 
 
 class LogEraser(Eraser):
-    """Deletes the erased logs, and the old pieces of the logs that other erasers have edited.
+    """Deletes the erased logs, and writes each `reader` log again without its copies.
 
     A very long turn is stored in *pieces* (`segments` calls them parts), as values of one key that
     all the seat's conversations share. A piece's *place* is its position among those values. The
     broker can only remove the oldest values of a key. So any other log with a piece older than an
     erased one is *moved*: it is written again, unchanged, which gives its pieces later places.
-
-    This eraser must run last, because an eraser that edits a log still reads the old pieces.
     """
 
     tables = (
@@ -31,14 +41,64 @@ class LogEraser(Eraser):
     def __init__(self, transcripts: Transcripts) -> None:
         self._transcripts = transcripts
         self._store = transcripts.keeping.store
+        # In the order in which a fold moves rows, so that the index misses none that moves.
+        self._with_copies: tuple[TableIndex[Any], ...] = (
+            *(
+                TableIndex("copies", table, partial(self._ids_in_rows, table), origins_of, log_key)
+                for table in (span.OPEN, interrupted.COPIES)
+            ),
+            TableIndex("copies", segments.SEGMENTS, self._ids_in_segment, origins_of),
+        )
+        self._with_pieces = TableIndex("pieces", segments.SEGMENTS, _seat_with_pieces, _seats_of)
+        self.indexes = (*self._with_copies, self._with_pieces)
+
+    async def _ids_in_rows(self, table: StoreTable[Any], row: Row[Any]) -> set[str]:
+        rows = row.value
+        if not isinstance(rows, Span):  # a large value, which is stored in parts
+            values = FencedValues(self._store, table.bucket)
+            rows = await values.read(table.stored_key(row.key), span.span_decoder.decode)
+        return copies.ids_in(text_of(rows)) if isinstance(rows, Span) else set()
+
+    async def _ids_in_segment(self, row: Row[tuple[Label, bytes]]) -> set[str]:
+        label, data = row.value
+        turn = await Segments(self._store, row.key).rows_of(Segment(label, row.revision, data))
+        return copies.ids_in(text_of(turn)) if turn else set()
 
     async def find_together(self, scopes: Sequence[Scope]) -> Sequence[Iterable[Part]]:
+        readers = await self._readers(scopes)
         changed = {log for scope in scopes for log in scope.of("log", "reader")}
         places = {
-            log: await segments.Segments(self._store, key_of(*log)).last_part()
-            for log in sorted(changed)
+            log: await Segments(self._store, key_of(*log)).last_part() for log in sorted(changed)
         }
-        return [await self._find(scope, places) for scope in scopes]
+        return [[*readers[scope], *await self._find(scope, places)] for scope in scopes]
+
+    async def _readers(self, scopes: Sequence[Scope]) -> dict[Scope, list[Part]]:
+        """Return the other logs that have a copy. Each is read once for all the erasures."""
+        found: dict[Scope, list[Part]] = {scope: [] for scope in scopes}
+        stored: dict[str, tuple[str, set[str]] | None] = {}
+        for scope in scopes:
+            keys = {key for index in self._with_copies for key in index.keys_in(scope)}
+            origins = origins_of(scope)
+            for key in sorted(keys - {key_of(*log) for log in scope.of("log", "reader")}):
+                if key not in stored:
+                    stored[key] = await self._copies_in(key)
+                handle = key.partition(".")[0]
+                if (log := stored[key]) is None:
+                    found[scope].append(Part("unreadable", handle, key))
+                elif not origins.isdisjoint(log[1]):
+                    found[scope].append(Part("reader", handle, log[0]))
+        return found
+
+    async def _copies_in(self, key: str) -> tuple[str, set[str]] | None:
+        """Return the log's name and the ids of its copies, or None if it is damaged."""
+        name, ids = "", set[str]()
+        try:
+            async for rows in stored_spans(self._store, key):
+                name = rows.conversation
+                ids |= copies.ids_in(text_of(rows))
+        except UnreadableRow:
+            return None
+        return name, ids
 
     async def _find(self, scope: Scope, last_places: Mapping[tuple[str, str], int]) -> list[Part]:
         """Return the erased logs' turns, each changed log's last piece, and the logs to move."""
@@ -50,20 +110,49 @@ class LogEraser(Eraser):
             async for turn in (await self._transcripts.reader(handle, name)).turns():
                 rows = (row for _, row in turn.decoded() if isinstance(row, Events))
                 parts += [Part("turn", handle, row.turn_id) for row in rows]
-        for handle, through in _last_place_by_seat([*scope.parts, *parts]).items():
-            names = await logs_with_parts(self._store, handle, through)
-            parts += [Part("moved", handle, one) for one in names if (handle, one) not in changed]
+        through = _last_place_by_seat(scope.parts)
+        unchanged = self._with_pieces.keys_in(scope) - {key_of(*log) for log in changed}
+        for key in sorted(unchanged - {key for _, key in scope.of("unreadable")}):
+            handle = key.partition(".")[0]
+            for one in await Segments(self._store, key).all():
+                if one.label.parts and one.label.parts[0] <= through.get(handle, 0):
+                    parts.append(Part("moved", handle, one.label.conversation))
         return parts
 
     async def erase_together(self, scopes: Sequence[Scope]) -> None:
         erased = {log for scope in scopes for log in scope.of("log")}
+        readers = {log for scope in scopes for log in scope.of("reader")}
+        moved = {log for scope in scopes for log in scope.of("moved")}
+        edit = partial(_without_copies, {id for scope in scopes for id in origins_of(scope)})
         for handle, name in sorted(erased):
             await (await self._transcripts.reader(handle, name)).erase()
-        for handle, name in sorted({log for one in scopes for log in one.of("moved")} - erased):
-            await (await self._transcripts.reader(handle, name)).rewrite(lambda rows: rows)
+        for log in sorted((readers | moved) - erased):
+            reader = await self._transcripts.reader(*log)
+            await reader.rewrite(edit if log in readers else lambda rows: rows)
         parts = (part for scope in scopes for part in scope.parts)
         for handle, through in _last_place_by_seat(parts).items():
             await segments.erase_parts(self._store, handle, through)
+
+
+def origins_of(scope: Scope) -> set[str]:
+    """Return the ids that the copies of the conversation's lessons and episodes can have."""
+    root = f"{scope.handle}/{scope.conversation}"
+    return {copies.ANY_ORIGIN, *map(copies.origin_id, [root, *scope.turns])}
+
+
+def _without_copies(ids: Collection[str], rows: Span) -> Span:
+    """The rows also stop naming an agent program's session, which has the copies too."""
+    notes = (PROGRAM_SESSION, copies.PROGRAM_COPIES)
+    new = (edited(bytes(one), partial(copies.without, ids), notes) for one in rows.rows)
+    return replace(rows, rows=span.raw(new))
+
+
+async def _seat_with_pieces(row: Row[tuple[Label, bytes]]) -> list[str]:
+    return [row.key.partition(".")[0]] if row.value[0].parts else []
+
+
+def _seats_of(scope: Scope) -> list[str]:
+    return [handle for handle, _ in scope.of("piece")]
 
 
 def _last_place_by_seat(parts: Iterable[Part]) -> dict[str, int]:

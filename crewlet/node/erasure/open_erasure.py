@@ -2,11 +2,11 @@
 
 from actors.delivery import ReceivedMessage
 from crewlet.broker.queue.decode import RUN_ENDS, event_of
-from crewlet.company import Company
 from crewlet.events import types
 from crewlet.node.erasure.row import Progress
 from crewlet.turns.context import event_of_log, log_of_event
 from crewlet.turns.pending import PendingTurn
+from crewlet.turns.runs.state_machine import Run
 
 
 class OpenErasure:
@@ -31,24 +31,17 @@ class OpenErasure:
             return (handle, message.conversation) in self.rewritten
         if event_of(message).type not in (types.A2A_MESSAGE, *RUN_ENDS):
             return (handle, log_of_event(message.id)) in self.rewritten
-        # It continues the log of an earlier message, which only the store names.
+        return self._rewrites_unnamed_log(handle)
+
+    def rewrites_log_of_run(self, run: Run) -> bool:
+        if conversation := run.origin.conversation_identity:
+            return (run.handle, conversation) in self.rewritten
+        return self._rewrites_unnamed_log(run.handle)
+
+    def _rewrites_unnamed_log(self, handle: str) -> bool:
+        """For work that continues the log of an earlier message, which only the store names."""
         return any(seat == handle and event_of_log(name) for seat, name in self.rewritten)
 
-    def waits_for(self, work: PendingTurn, company: Company) -> bool:
+    def waits_for(self, work: PendingTurn) -> bool:
         """Whether this turn of another conversation must end before the erasure can go on."""
-        handle = work.seat.handle
-        return handle in self.row.held and (
-            has_shared_state(company, handle)
-            or any(self.rewrites_log_of(handle, one) for one in work.partition.messages)
-        )
-
-
-def has_shared_state(company: Company, handle: str) -> bool:
-    """Whether an erasure of the seat's lessons must hold all its conversations.
-
-    Each session of an agent program is dropped. In a repository, a turn may begin with the log
-    of the conversation that has made its branch.
-    """
-    seat, workspace = company.seat(handle), company.workspaces.get(handle)
-    handler = seat and company.handler_of(seat)
-    return bool((handler and handler.program) or (workspace and workspace.repo))
+        return any(self.rewrites_log_of(work.seat.handle, one) for one in work.partition.messages)

@@ -58,7 +58,7 @@ async def dry_run(host: ErasureHost, handle: str, conversation: str) -> Erasure:
 
 
 async def begin(host: ErasureHost, handle: str, conversation: str, by: str) -> str:
-    """Store a new erasure, led by this node, and return its id.
+    """Store a new erasure, and return its id.
 
     `by` names the caller. An empty `handle` means the conversation at every seat. If an erasure of
     this conversation is not done yet, that one starts over and keeps its id.
@@ -68,6 +68,7 @@ async def begin(host: ErasureHost, handle: str, conversation: str, by: str) -> s
     survey = Survey(host, Scope(handle, conversation, host.tasks.clock.now()))
     await survey.find_waiting()
     key = key_of(handle, conversation)
+    leader = await host.indexer.leader()
     while True:
         stored = await ROWS.read(store, key)
         row = Progress(id=new_token(), handle=handle, conversation=conversation, at=survey.scope.at)
@@ -75,7 +76,7 @@ async def begin(host: ErasureHost, handle: str, conversation: str, by: str) -> s
             row = stored.value.asked_again(row.at)
         # The ids found so far are stored in batches (*pages*), which the row then names.
         pages = await ErasureStore(store).store_parts(row.id, survey.scope.parts)
-        row = structs.replace(row, by=by, leader=host.tasks.node_id, pages=row.pages + pages)
+        row = structs.replace(row, by=by, leader=leader, pages=row.pages + pages)
         if not row.tasks:  # a repeat keeps the counts of the earlier, fuller search
             row = row.counting(survey.scope)
         if await ROWS.try_write(store, key, row, stored.revision if stored else 0):

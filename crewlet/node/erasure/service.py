@@ -37,7 +37,7 @@ from crewlet.events import Event, encode
 from crewlet.events.redaction import ERASED, without_text
 from crewlet.node.erasure.host import ErasureHost
 from crewlet.node.erasure.leader import Leader, Led
-from crewlet.node.erasure.open_erasure import OpenErasure, has_shared_state
+from crewlet.node.erasure.open_erasure import OpenErasure
 from crewlet.node.erasure.row import ERASURES, ROWS, ErasureStore, Progress
 from crewlet.node.erasure.set_aside import SetAside
 from crewlet.node.erasure.survey import has_run, serves
@@ -157,39 +157,42 @@ class Erasures:
             if self._holds_seat(one, handle):
                 return one
             if any(one.rewrites_log_of(handle, message) for message in messages):
-                return None if self._awaits_adoption(handle, self._open_scopes()) else one
+                return None if self._awaits_adoption(handle) else one
         return None
 
     def _holds_seat(self, erasure: OpenErasure, handle: str) -> bool:
-        # After a restart, the row may list this node as quiet before it has read the parts.
+        """Whether this node has yet to read which logs are written again, as after a restart."""
         is_unprepared = erasure.row.stage == "running" and not erasure.is_withheld
-        return (
-            handle in erasure.row.held
-            and (is_unprepared or has_shared_state(self.host.tasks.company(), handle))
-            and not self._awaits_adoption(handle, self._open_scopes())
-        )
+        return handle in erasure.row.held and is_unprepared and not self._awaits_adoption(handle)
 
-    def _awaits_adoption(self, handle: str, scopes: Sequence[Scope]) -> bool:
-        """Whether another conversation's agent program has outlasted a restart, and has no turn.
+    def _awaits_adoption(self, handle: str) -> bool:
+        """Whether an agent program with a copy has outlasted a restart, and has no turn.
 
-        A new turn *adopts* such a program. The program may have read an erased lesson, so even a
-        held seat must let that turn in, and the erasure must wait for its end.
+        A new turn *adopts* such a program. So even a held conversation must let that turn in, and
+        the erasure must wait for its end.
         """
         tasks = self.host.tasks
         return any(
-            _is_other_program(run, scopes) and not tasks.turns.is_running(run.origin.turn_id)
+            self._is_other_program(run) and not tasks.turns.is_running(run.origin.turn_id)
             for run in tasks.runs.of(handle)
         )
 
+    def _is_other_program(self, run: Run) -> bool:
+        """Whether this is an agent program's unfinished run, in a log that is written again."""
+        erasures = self._unfinished()
+        is_erased = any(has_run(one.scope, run) for one in erasures)
+        is_rewritten = any(one.rewrites_log_of_run(run) for one in erasures)
+        return bool(run.process) and not run.over and is_rewritten and not is_erased
+
     async def _has_other_program(self, row: Progress, alive: Sequence[str]) -> bool:
-        """Whether another conversation's agent program may yet end its turn on a held seat.
+        """Whether an agent program may yet end its turn in a log that is written again.
 
         This reads the store, because a node that has restarted may not have the seat yet.
         """
-        tasks, scopes = self.host.tasks, self._open_scopes()
+        tasks = self.host.tasks
         runs = await RUNS.values(tasks.store) if row.held else ()
         held = {handle for handle in row.held if tasks.company().seat(handle)}
-        programs = (run for run in runs if run.handle in held and _is_other_program(run, scopes))
+        programs = (run for run in runs if run.handle in held and self._is_other_program(run))
         return any(run.node in alive or _is_awaited(run, tasks.clock.now()) for run in programs)
 
     def has_erased(self, turn_completed: Event) -> bool:
@@ -263,22 +266,23 @@ class Erasures:
             work.stop(StopRequest(row.by or HOST, ERASED, voids_answer=True), tasks.turns)
         are_done = [eraser.stop_here(scope) for eraser in self.host.erasers()]
         erasure.is_withheld = True
+        # Stop the background packing of these logs, which would write erased rows back.
+        is_frozen = self._transcripts.freeze(_log_keys(scope))
         if turns or not all(are_done):
             return False
         if not scope.turns.isdisjoint(self.host.reflecting()):
             return False  # a reflection may still store a lesson from an erased turn
-        if any(erasure.waits_for(work, tasks.company()) for work in self.turns):
+        if any(erasure.waits_for(work) for work in self.turns):
             return False
         # What this node knows of the runs of a seat that has moved on is out of date.
         own = (handle for handle in row.held if tasks.owner_of(handle) == self._node)
-        if any(self._awaits_adoption(handle, self._open_scopes()) for handle in own):
+        if any(self._awaits_adoption(handle) for handle in own):
             return False
         if isinstance(tasks.broker, DelaysEvents):
             so_far = scope.copy(tasks.clock.now())  # no new turn of the conversation has begun yet
             if not tasks.broker.edit_delayed_events(partial(_erased_if_own, so_far)):
                 return False
-        # Stop the background packing of these logs, which would write erased rows back.
-        return self._transcripts.freeze(_log_keys(scope))
+        return is_frozen
 
     async def _erase_here(self, row: Progress, scope: Scope) -> None:
         """Erase the conversation from this node's files and memory, and record that."""
@@ -324,11 +328,6 @@ def _with_quiet(node: str, is_quiet: bool, row: Progress) -> Progress:
     """Return the row with `node` in, or out of, the nodes that have stopped their work."""
     quiet = {*row.quiet, node} if is_quiet else {*row.quiet} - {node}
     return structs.replace(row, quiet=tuple(sorted(quiet)))
-
-
-def _is_other_program(run: Run, erased: Sequence[Scope]) -> bool:
-    """Whether this is an agent program's unfinished run, in a conversation that is not erased."""
-    return bool(run.process) and not run.over and not any(has_run(one, run) for one in erased)
 
 
 def _is_awaited(run: Run, now: datetime) -> bool:

@@ -17,7 +17,7 @@ from crewlet.broker.coordination.table import Row
 from crewlet.events.ids import is_named, tasks_among
 from crewlet.events.redaction import ERASED
 from crewlet.framework import unfinished
-from crewlet.framework.erasure import Eraser
+from crewlet.framework.erasure import Eraser, TableIndex
 from crewlet.node import timer_rows
 from crewlet.node.erasure.survey import has_run
 from crewlet.node.tasks import rows as task_rows
@@ -46,10 +46,18 @@ AT_ONCE: Final = 16
 """How many messages are erased at once. More could delay the renewal of the node's lease."""
 
 
+async def _messages_of(row: Row[Inquiry]) -> Iterable[str]:
+    return row.value.messages
+
+
+INQUIRIES: Final = TableIndex("messages", inquiries.ROWS, _messages_of)
+
+
 class TaskEraser(Eraser):
     """Ends the conversation's open tasks. Of each task, only the fact that it existed stays."""
 
     tables = (WORKED, task_rows.ROWS, timer_rows.ROWS, STEPS, inquiries.ROWS)
+    indexes = (INQUIRIES,)
 
     def __init__(self, host: TaskHost, answers: Answers) -> None:
         self._host = host
@@ -64,7 +72,7 @@ class TaskEraser(Eraser):
         return [Part("open", handle, id) for handle, id in scope.of("message") if id in waiting]
 
     async def _inquiries(self, scope: Scope) -> list[Row[Inquiry]]:
-        rows = await inquiries.ROWS.rows(self._store)
+        rows = await INQUIRIES.rows_of(self._store, scope)
         return [row for row in rows if not scope.messages.isdisjoint(row.value.messages)]
 
     async def erase(self, scope: Scope) -> None:

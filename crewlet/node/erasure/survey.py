@@ -1,8 +1,7 @@
 """Finds the messages, turns and questions of a conversation, and what it has published.
 
-It searches the broker's events, because they name all turns, even those of a node that is off. They
-have no index by conversation. So a `Search` reads them all once, and after that only the new ones.
-It also finds the work that they lack (`unlisted`). A *survey* is one conversation's part in it.
+It searches the broker's events and rows, because they name all turns, even those of a node that is
+off. The `Index` says which of them to read. A *survey* is one conversation's part in a `Search`.
 
 Work for a colleague belongs to the conversation too. If Ada's chat makes the lead ask Dev, then
 Dev's turn is found as well: it names the chat as its *root*.
@@ -11,7 +10,7 @@ Each find is a `Part` in the erasure's `Scope`: a kind, a seat's handle and an i
 kind `open` if it was unfinished when it was found.
 """
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
+from collections.abc import AsyncIterator, Iterable, Sequence
 
 from crewlet import topics
 from crewlet.broker.erasing import Erasing
@@ -26,7 +25,8 @@ from crewlet.framework.domains.written_by import published_by
 from crewlet.framework.erasure import parts_of_question
 from crewlet.node import timer_rows
 from crewlet.node.erasure.host import ErasureHost
-from crewlet.node.erasure.unlisted import UnlistedWork, Work
+from crewlet.node.erasure.index import OnPage
+from crewlet.node.erasure.work import Work, WorkRows
 from crewlet.node.tasks.open_work import messages_in
 from crewlet.storage.event_store.scope import Mentions, Part, Scope, lesson_part, mentions_in
 from crewlet.turns.context import log_of_event
@@ -57,8 +57,8 @@ class Survey:
     """Adds to `scope` what it finds. Methods raise StoreUnavailable or a BrokerError.
 
     - `events` are the positions of the conversation's events in the broker.
-    - `searched` counts the events that it has read.
-    - `position` is that of the last of those.
+    - `candidates` are the events that the index has named, by position; None for one that is gone.
+    - `searched` counts the events and rows that were read for it.
     - `unknown` counts the tasks and questions that may be the conversation's, but do not say.
     - `pages` is set and read only by the leader: `Progress.pages` at the last full search.
     """
@@ -68,11 +68,15 @@ class Survey:
         self.events: list[int] = []
         self.searched = 0
         self.pages: tuple[str, ...] = ()
-        self._host = host
-        self.position = 0
+        self.candidates: dict[int, Mentions | None] = {}
         self.unknown = 0
-        self._known_to_events = 0
+        self.work = WorkRows(host.tasks.store)
+        self._host = host
         self._posts: dict[str, None] = {}
+
+    @property
+    def is_partial(self) -> bool:
+        return bool(self.unknown or self.scope.of("unreadable"))
 
     async def find_waiting(self) -> None:
         """Find the conversation's logs, and its delayed, waiting and failed tasks.
@@ -106,32 +110,15 @@ class Survey:
                 run.handle, origin.conversation_identity, origin.triggers, is_open=not run.told
             )
 
-    def add_found(self, parts: Iterable[Part]) -> None:
-        """Add what an eraser has found."""
-        self.scope.add(*parts)
-        if len(self.scope.turns) + len(self.scope.lessons) > self._known_to_events:
-            # The event that began this turn or lesson is missing, so the search has passed over
-            # later events that name it. The next search starts from the beginning.
-            self.position = 0
-            self.events.clear()
+    def add_events(self) -> None:
+        """Add what the candidates name, in the order in which they were stored."""
+        events = sorted(self.candidates.items())
+        self.events = [at for at, one in events if one is not None and self._collect(one)]
 
-    def add_events(self, events: Sequence[tuple[int, Mentions, Sequence[str]]]) -> None:
-        """Add what the new ones among these events name. Each has its position and its `names`.
-
-        One pass follows questions to any depth, because a cause is stored before its effects.
-        """
-        new = [one for one in events if one[0] > self.position]
-        is_other = self.scope.names.isdisjoint
-        self.events += [at for at, one, names in new if not is_other(names) and self._collect(one)]
-        self.searched += len(new)
-        if new:
-            self.position = new[-1][0]
-
-    def add_unlisted(self, unlisted: Sequence[Work]) -> None:
-        """Add the conversation's part of the work that the events lack, once all are read."""
+    def add_work(self, found: Sequence[Work]) -> None:
+        """Add the conversation's part of this work. Call it after `add_events`."""
         scope = self.scope
-        self._known_to_events = len(scope.turns) + len(scope.lessons)
-        for work in unlisted:
+        for work in found:
             if work.root and scope.is_root(work.root):
                 # A colleague's turn is outside the conversation, and so has a log of its own.
                 handle, _, conversation = work.root.partition("/")
@@ -141,7 +128,7 @@ class Survey:
             elif work.root and is_named(work.message):  # another conversation has reused the id
                 scope.forget_message(work.handle, work.message)
         seats = scope.seats
-        unknown = (one for one in unlisted if one.root is None)
+        unknown = (one for one in found if one.root is None)
         near = {one.message for one in unknown if one.is_question or one.handle in seats}
         self.unknown = len(near - scope.messages)
 
@@ -219,6 +206,7 @@ class Survey:
         kept += [Kept(f"the post {url}") for url in self._posts]
         for eraser in host.erasers():
             kept += await eraser.kept(self.scope)
+        kept += [Kept(f"the damaged log {key}") for _, key in self.scope.of("unreadable")]
         if self.unknown:
             what = f"the answers, steps or logs of {counted(self.unknown, 'task')}"
             kept.append(Kept(f"{what} whose conversation is not recorded, until they expire"))
@@ -231,43 +219,58 @@ class Search:
     def __init__(self, host: ErasureHost, broker: Erasing) -> None:
         self._host = host
         self._broker = broker
-        self._unlisted = UnlistedWork(host.tasks.store, host.tasks.clock.now())
-        self._position = 0
+        self._index = host.indexer.index()
 
-    async def find(
-        self, surveys: Sequence[Survey], on_page: Callable[[], Awaitable[None]] | None = None
-    ) -> None:
+    async def find(self, surveys: Sequence[Survey], on_page: OnPage | None = None) -> None:
         """Find each survey's turns, and their runs, questions and waiting messages."""
         host = self._host
-        await self.read_events(surveys, on_page)
-        unlisted = await self._unlisted.read()
         runs = await RUNS.values(host.tasks.store)
+        await self._catch_up(surveys, on_page)
         for survey in surveys:
-            survey.add_unlisted(unlisted)
             survey.add_runs(runs)
+            await self._follow(survey, with_rows=True)
         scopes = [survey.scope for survey in surveys]
         for eraser in host.erasers():
-            for survey, parts in zip(surveys, await eraser.find_together(scopes), strict=True):
-                survey.add_found(parts)
+            for scope, parts in zip(scopes, await eraser.find_together(scopes), strict=True):
+                scope.add(*parts)
         seats = {handle for scope in scopes for handle in scope.seats}
         for handle in sorted(filter(None, {*seats, host.tasks.company().dead_letters_to})):
             async for message in _waiting(host, handle):
                 for survey in (one for one in surveys if one.is_erased(handle, message)):
                     survey.scope.add(Part("open", handle, message.id))
 
-    async def read_events(
-        self, surveys: Sequence[Survey], on_page: Callable[[], Awaitable[None]] | None = None
-    ) -> None:
-        """Give each survey the events that it has not seen, and await `on_page` after each page."""
-        start = min(self._position, *(one.position for one in surveys))
-        async for page in self._broker.events_after(start):
-            events = [(at, one, one.names) for at, body in page if (one := mentions_in(body))]
-            for position, event, _ in events:
-                if position > self._position and event.type == types.AGENT_TURN_STARTED:
-                    self._unlisted.note(event)
-            if events:
-                self._position = max(self._position, events[-1][0])
+    async def find_events(self, surveys: Sequence[Survey]) -> None:
+        """Give each survey the events that were stored since its last search."""
+        await self._catch_up(surveys, None)
+        for survey in surveys:
+            await self._follow(survey, with_rows=False)
+
+    async def _catch_up(self, surveys: Sequence[Survey], on_page: OnPage | None) -> None:
+        before = self._index.read
+
+        async def count() -> None:
+            nonlocal before
             for survey in surveys:
-                survey.add_events(events)
+                survey.searched += self._index.read - before
+            before = self._index.read
             if on_page is not None:
                 await on_page()
+
+        await self._index.catch_up(count)
+        await self._host.indexer.prune_if_due()
+
+    async def _follow(self, survey: Survey, *, with_rows: bool) -> None:
+        """Read what mentions the scope's names, until that adds no further name."""
+        scope, index = survey.scope, self._index
+        known = 0
+        while known < len(scope.names):
+            known = len(scope.names)
+            new = sorted(await index.events(scope.names) - survey.candidates.keys())
+            bodies = await self._broker.events_at(new)
+            survey.candidates |= {at: mentions_in(bodies.get(at, b"")) for at in new}
+            survey.searched += len(new)
+            survey.add_events()
+            if with_rows:
+                for one in index.tables:
+                    scope.rows[one.name] = await index.keys(one, {*one.names_of(scope)})
+                survey.add_work(await survey.work.read(scope))

@@ -12,15 +12,14 @@ from crewlet.events import bodies, types
 from crewlet.events.redaction import ERASED, without_text
 from crewlet.sources.native import TRACKER
 from crewlet.storage.event_store.schema import uncompressed
-from crewlet.storage.event_store.scope import Scope, mentions_in
+from crewlet.storage.event_store.scope import Mentions, Scope, lesson_part, mentions_in
+from crewlet.storage.name_index import number_of
 
 _CANDIDATES: Final = """
 SELECT no FROM event WHERE conversation = :conversation
 UNION SELECT no FROM event WHERE turn IN (SELECT value FROM json_each(:turns))
-UNION SELECT no FROM event WHERE type IN (SELECT value FROM json_each(:types)) AND turn IS NULL
-UNION SELECT no FROM event WHERE type IN (SELECT value FROM json_each(:of_lessons))
 UNION SELECT no FROM event WHERE substr(id, 1, 8) IN (SELECT value FROM json_each(:ids))
-UNION SELECT no FROM event WHERE source = :source AND type = :delivery
+UNION SELECT no FROM mention WHERE name IN (SELECT value FROM json_each(:names))
 """
 """Selects by index the events that may be the conversation's. `Scope.covers` then decides."""
 
@@ -28,10 +27,10 @@ _STARTED: Final = types.AGENT_TURN_STARTED
 
 _STARTS: Final = """
 SELECT json FROM event JOIN body USING (no) WHERE conversation = :conversation AND +type = :started
-UNION ALL SELECT json FROM event JOIN body USING (no) WHERE type = :started AND conversation IS NULL
-  AND (instr(json, CAST(:conversation AS BLOB)) OR substr(json, 1, 1) = CAST('x' AS BLOB))
+UNION ALL SELECT json FROM mention CROSS JOIN event USING (no) JOIN body USING (no)
+  WHERE name = :name AND +type = :started
 """
-"""The starts of the conversation's turns, and those that name it as a root or are compressed."""
+"""The starts of the conversation's turns, and those that name it as a root."""
 
 _QUESTIONS: Final = """
 SELECT json FROM event JOIN body USING (no)
@@ -42,7 +41,7 @@ _OUTSIDE_TURNS: Final = (
     *(types.DEAD_LETTER_STORED, types.TASK_ENDED),
     *(types.A2A_CHANNEL_CLOSED, types.TURN_TRIGGER_SKIPPED),
 )
-"""Event types that name no conversation or turn, so all of them are read. They are rare."""
+"""Event types that name no conversation or turn."""
 
 _OF_LESSONS: Final = [
     body.TYPE
@@ -52,6 +51,56 @@ _OF_LESSONS: Final = [
     )
 ]
 """Event types that name a lesson, also in the turns of other conversations."""
+
+
+_MENTIONS: Final = """
+CREATE TABLE IF NOT EXISTS mention (name INTEGER, no INTEGER, PRIMARY KEY (name, no)) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS mentions_read (one INTEGER PRIMARY KEY, no INTEGER);
+"""
+"""`mention` lists an event under the names that no column has. It is filled apart from the inserts,
+which it would slow: `mentions_read` says how far."""
+
+_UNLISTED: Final = """
+SELECT no, json FROM event NOT INDEXED CROSS JOIN body USING (no)
+WHERE no > :after AND no <= :through AND (
+  type = :started AND conversation IS NULL OR type = :delivery AND source = :tracker
+  OR type IN (SELECT value FROM json_each(:outside)) AND turn IS NULL
+  OR type IN (SELECT value FROM json_each(:of_lessons)))
+"""
+
+LISTED_AT_ONCE: Final = 5000
+
+
+def list_mentions(db: apsw.Connection) -> bool:
+    """List the next events in the table `mention`. Return whether more follow."""
+    db.execute(_MENTIONS)
+    after = db.execute("SELECT no FROM mentions_read").get or 0
+    last = db.execute("SELECT max(no) FROM event").get or 0
+    if (through := min(last, after + LISTED_AT_ONCE)) <= after:
+        return False
+    wanted = {"after": after, "through": through, "started": _STARTED, "tracker": TRACKER}
+    wanted |= {"delivery": types.INBOUND_DELIVERY, "outside": _json(_OUTSIDE_TURNS)}
+    found = db.execute(_UNLISTED, wanted | {"of_lessons": _json(_OF_LESSONS)}).fetchall()
+    rows = [
+        (number_of(name), no)
+        for no, body in found
+        if isinstance(body, bytes) and (event := mentions_in(uncompressed(body)))
+        for name in _names_without_column(event)
+        if name
+    ]
+    with db:
+        sql = "INSERT OR IGNORE INTO mention SELECT value->>0, value->>1 FROM json_each(?)"
+        db.execute(sql, (_json(rows),))
+        db.execute("REPLACE INTO mentions_read VALUES (1, ?)", (through,))
+    return through < last
+
+
+def _names_without_column(event: Mentions) -> list[str]:
+    if event.type == _STARTED:
+        return [event.root.partition("/")[2]]
+    if event.type in _OF_LESSONS:
+        return [lesson_part(id).id for id in event.lesson_ids]
+    return event.names
 
 
 def erased_if_covered(body: bytes, scope: Scope) -> bytes:
@@ -66,17 +115,16 @@ def erase_day(db: apsw.Connection, scope: Scope) -> int:
     It adds the turns and questions that it finds to `scope`, so call it for the oldest day first.
     Raises BusyError while another reader keeps the old bytes, and may then be repeated.
     """
-    _follow(db, scope, _STARTS, {"conversation": scope.conversation, "started": _STARTED})
+    while list_mentions(db):
+        pass
+    name = {"conversation": scope.conversation, "name": number_of(scope.conversation)}
+    _follow(db, scope, _STARTS, name | {"started": _STARTED})
     _follow(db, scope, _QUESTIONS, (_json(scope.turns), types.A2A_CHANNEL_OPENED))
     wanted = {
         "conversation": scope.conversation,
         "turns": _json(scope.turns),
         "ids": _json([id[:8] for id in scope.messages]),  # as indexed
-        "types": _json(_OUTSIDE_TURNS),
-        "of_lessons": _json(_OF_LESSONS if scope.lessons else []),
-        # Only an item's conversation has recorded notifications. None is NULL, and matches no row.
-        "source": TRACKER if scope.conversation.startswith(f"{TRACKER}:") else None,
-        "delivery": types.INBOUND_DELIVERY,
+        "names": _json(list(map(number_of, scope.names))),
     }
     count = 0
     has_any = False

@@ -31,6 +31,7 @@ type Kind = Literal[
     "reader",
     "piece",
     "moved",
+    "unreadable",
 ]
 """The kinds of `Part`, each with what the part's `id` is.
 
@@ -44,6 +45,7 @@ type Kind = Literal[
 - `piece` has the position in the broker of a log's last *piece*. A very long turn is stored in
   pieces, and the broker can only delete a seat's oldest ones.
 - `moved` has the name of another log with older pieces than that. It is written again, unchanged.
+- `unreadable` has the key of a damaged log, which may have a copy.
 """
 
 
@@ -197,6 +199,7 @@ class Scope:
         self.questions: set[str] = set()
         self.lessons: set[str] = set()
         self.names = {conversation}
+        self.rows: dict[str, set[str]] = {}  # on the leader: the keys that each index has given
         self.add(*parts)
 
     def add(self, *parts: Part) -> None:

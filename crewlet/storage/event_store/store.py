@@ -11,6 +11,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
+import apsw
 import structlog
 
 from actors.ports import Clock
@@ -19,8 +20,8 @@ from crewlet.events import Event, decode, encode, types
 from crewlet.storage.event_store.added import AddedPage, Cursor
 from crewlet.storage.event_store.backlog import Backlog
 from crewlet.storage.event_store.conversation_sums import KeptSums
-from crewlet.storage.event_store.day_files import FAILURES, DayFiles, DaysInMemory
-from crewlet.storage.event_store.erasure import erase_day, erased_if_covered
+from crewlet.storage.event_store.day_files import FAILURES, DayFiles, DaysInMemory, is_corrupt
+from crewlet.storage.event_store.erasure import erase_day, erased_if_covered, list_mentions
 from crewlet.storage.event_store.gaps import Gaps
 from crewlet.storage.event_store.reader import Reader
 from crewlet.storage.event_store.rows import (
@@ -80,6 +81,7 @@ class EventStore:
         self._periods = Periods()
         self._sums = KeptSums()
         self._erased: deque[Scope] = deque(maxlen=REMEMBERED)
+        self._indexed_days: set[int] = set()
         self._stopped = False
         if folder is None:
             return
@@ -144,14 +146,35 @@ class EventStore:
             if all((one.at, one.names) != (scope.at, scope.names) for one in self._erased):
                 self._erased.append(scope.copy())
             own = scope.copy()  # `erase_day` adds to it
-            try:
-                return sum(erase_day(self._days.writing(day), own) for day in self._days.days())
-            except FAILURES as error:
-                raise NotCommitted(f"the events were not erased: {error}") from error
+            return sum(
+                self._in_day(day, partial(erase_day, scope=own)) for day in self._days.days()
+            )
 
         if self._stopped:
             raise NotCommitted("the events were not erased: the event store has stopped")
         return await self._in_writer(erase)
+
+    async def index_mentions(self) -> None:
+        """Do ahead what the next erasure would do first."""
+        days = self._days.days()
+        for day in (one for one in days if one not in self._indexed_days):
+            while not self._stopped and await self._in_writer(partial(self._list_mentions, day)):
+                pass
+        self._indexed_days = set(days[:-2])  # the newest ones still get events
+
+    def _list_mentions(self, day: int) -> bool:
+        with contextlib.suppress(NotCommitted):  # an erasure tries again, and reports it
+            return day in self._days.days() and self._in_day(day, list_mentions)
+        return False
+
+    def _in_day[T](self, day: int, job: Callable[[apsw.Connection], T]) -> T:
+        """Run a job of an erasure, in the writer. A corrupt file is set aside for its repeat."""
+        try:
+            return job(self._days.writing(day))
+        except FAILURES as error:
+            if is_corrupt(error):
+                self._writer.unreadable(day, error)
+            raise NotCommitted(f"{self._days.path(day)} was not changed: {error}") from error
 
     def damaged_files(self) -> list[str]:
         """Return the files that were set aside. No erasure can read or change them."""

@@ -22,16 +22,20 @@ from msgspec import Struct, structs
 from actors.admin import Refused
 from actors.ports import Clock
 from crewlet.broker.coordination.store import OWNERSHIP, Bucket, Store
-from crewlet.broker.coordination.table import StoreTable
+from crewlet.broker.coordination.table import Row, StoreTable
+from crewlet.company import Company
 from crewlet.errors import StoreUnavailable
 from crewlet.events.ids import named_id
-from crewlet.framework.erasure import Eraser
+from crewlet.framework.erasure import Eraser, TableIndex
 from crewlet.storage.event_store.scope import Scope
 
 POLL_S: Final = 0.1
 
 _STRING: Final = re.compile(r'"(?:[^"\\]|\\.)*+"')
 """A JSON string, with its quotes."""
+
+_HANDLE: Final = re.compile(r'"handle": ?"([^"]+)"')
+"""Finds a seat that the company may no longer have."""
 
 NO_EFFECT: Final = (2, 3)
 """The exit codes of refusals. After any other failure the act may have taken effect."""
@@ -63,22 +67,38 @@ class ActEraser(Eraser):
 
     tables = (ACTS,)
 
-    def __init__(self, store: Store) -> None:
+    def __init__(self, store: Store, company: Callable[[], Company]) -> None:
         self._store = store
+        self._company = company
+        self._index = TableIndex("answers", ACTS, self._names_in)
+        self.indexes = (self._index,)
+
+    async def _names_in(self, row: Row[Attempt]) -> set[str]:
+        """Return all by which `_is_about` can know the answer."""
+        answer = row.value.answer or ""
+        found = _STRING.finditer(answer)
+        texts = {_decoded(one[0]) for one in found if not answer.startswith(":", one.end())}
+        handles = {*filter(self._company().seat, texts), *_HANDLE.findall(answer)}
+        tasks = {named_id(handle, text) for handle in handles for text in texts}
+        return texts | tasks | {text.partition("/")[2] for text in texts}
 
     async def erase(self, scope: Scope) -> None:
-        for row in await ACTS.rows(self._store):
+        for row in await self._index.rows_of(self._store, scope):
             if _is_about(row.value.answer or "", scope):
                 await ACTS.redact(self._store, row.key, partial(structs.replace, answer=""))
 
 
 def _is_about(answer: str, scope: Scope) -> bool:
     """Whether an answer names the scope's root, one of its messages or turns, or a task's id."""
-    texts = {msgspec.json.decode(one, type=str) for one in _STRING.findall(answer)}
+    texts = set(map(_decoded, _STRING.findall(answer)))
     tasks = {named_id(handle, text) for handle in texts.intersection(scope.seats) for text in texts}
     if any(map(scope.is_root, texts)):
         return True
     return not (scope.messages.isdisjoint(texts | tasks) and scope.turns.isdisjoint(texts))
+
+
+def _decoded(string: str) -> str:
+    return msgspec.json.decode(string, type=str)
 
 
 class Repeats:

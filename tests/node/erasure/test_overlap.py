@@ -6,13 +6,14 @@ import pytest
 
 from crewlet.agents.conversation.transcripts.transcript import Transcript
 from crewlet.broker.memory.client import MemoryClient
+from crewlet.features.knowledge.learning import episodes, in_turn
 from crewlet.node.erasure.leader import Leader
 from crewlet.node.erasure.shared import TurnEraser
 from crewlet.testing import Step
 from tests.node.callers.office import reply
 from tests.node.erasure import desk as desks
 from tests.node.erasure.desk import play
-from tests.node.erasure.test_copies import ada_teaches, bob_reads
+from tests.node.erasure.test_copies import ada_teaches, bob_reads, log_of
 from tests.node.erasure.test_erase import stored
 from tests.node.erasure.traces import MARK
 
@@ -121,4 +122,21 @@ def test_an_erasure_that_keeps_failing_stops_no_other(monkeypatch):
         assert [one.state for one in results] == ["running", "done"]
 
     monkeypatch.setattr(TurnEraser, "erase", fails_for_ada)
+    play(test)
+
+
+@pytest.mark.certifies(3956)
+def test_a_copy_is_found_in_any_wording_and_no_model_or_person_sees_its_id(monkeypatch):
+    async def test(desk):
+        await ada_teaches(desk)
+        await bob_reads(desk)
+        assert "<lesson:" in str(await log_of(desk)) and "<episode:" in str(await log_of(desk))
+        shown = await desk.verb("seat.log", handle="lead", conversation="chat:bob")
+        seen = str([shown, *(one.messages for one in desk.requests)])
+        assert "<lesson:" not in seen and "<episode:" not in seen
+        assert (await desk.node.erase("lead", "ada")).state == "done"
+        assert await stored(desk) == []
+
+    monkeypatch.setattr(in_turn, "OWN_HEADING", "Merke:")
+    monkeypatch.setattr(episodes, "described", lambda one: f"{one.input} {one.answer}")
     play(test)

@@ -45,6 +45,32 @@ def test_the_next_turn_begins_a_session_without_the_copy(company, source, tmp_pa
     asyncio.run(main())
 
 
+@pytest.mark.certifies(3952)
+def test_a_program_answers_a_new_conversation_while_an_erasure_waits_for_a_copy(company, tmp_path):
+    waits = f"touch {tmp_path}/waiting; while [ ! -e {tmp_path}/go ]; do sleep 0.05; done"
+    plans = (PLANS["lesson"][0], {"shell": waits}, {})
+
+    async def main():
+        async with company(*plans, top=TOP, max_concurrent=2, memory=True) as acme:
+            node = acme.node
+            await node.request("dev", f"My allergy is {MARK}.", conversation="ada")
+            await node.send("dev", "I am Bob.", conversation="bob")
+            await until(lambda: asyncio.sleep(0, (tmp_path / "waiting").exists()))
+            try:
+                assert (await node.erase("dev", "ada", within_s=0.1)).state == "running"
+                await until(lambda: is_held(node))
+                assert await node.request("dev", "I am Carl.", conversation="carl") == "done"
+                assert MARK not in str(acme.runs[-1]) and await is_held(node)
+            finally:
+                (tmp_path / "go").touch()
+            assert (await node.erase("dev", "ada", within_s=120)).state == "done"
+            assert traces.in_files(node.parts.data) == []
+            await node.request("dev", "Still Carl.", conversation="carl")
+            assert after(acme.runs[-1], "--resume") is not None
+
+    asyncio.run(main())
+
+
 def take_seats_late(monkeypatch):
     """A node takes no seat until it has led an erasure through a few rounds, or has erased."""
     has_led, rounds = asyncio.Event(), itertools.count()

@@ -12,6 +12,7 @@ from typing import Final
 
 from msgspec import structs
 
+from crewlet.agents.conversation.copies import PROGRAM_COPIES
 from crewlet.agents.conversation.memory.folding import next_start
 from crewlet.agents.conversation.memory.kept import MAX_BYTES
 from crewlet.agents.conversation.memory.log_state import LogState
@@ -21,10 +22,11 @@ from crewlet.agents.conversation.transcripts.service import Transcripts
 from crewlet.agents.workspaces.pull_requests import is_branch_of
 from crewlet.agents.workspaces.service import branches_of
 from crewlet.sources.native import TRACKER
+from crewlet.turns.context import node_context
 from crewlet.turns.contract.turn import Turn, state_of
 
 PROGRAM_SESSION: Final = "program_session"
-"""The key of the note with an agent program's session, the only note that is handed over."""
+"""The key of the note with an agent program's session."""
 
 PROGRAM_HAS_READ: Final = "program_has_read"
 """The key of the note on what a `CallCheck` has shown to that session.
@@ -46,9 +48,12 @@ async def first_row(
     maker = await maker_of_branch(logs, turn, conversation)
     if not _have_same_readers(maker, conversation):
         return Start(at=now)
+    if (context := node_context(turn)) is not None:
+        logs.lend(turn.seat.handle, maker, context)
     state = await read_state(logs, turn.seat.handle, maker)
     start = next_start(state, now, logs.retention, affordable=affordable)
-    notes = {key: text for key, text in start.notes.items() if key == PROGRAM_SESSION}
+    handed_over = (PROGRAM_SESSION, PROGRAM_COPIES)
+    notes = {key: text for key, text in start.notes.items() if key in handed_over}
     return structs.replace(start, notes=notes)
 
 

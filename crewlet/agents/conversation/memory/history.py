@@ -13,6 +13,7 @@ from typing import Literal
 import msgspec
 from msgspec import Struct
 
+from crewlet.agents.conversation.copies import untagged
 from crewlet.agents.conversation.memory.log_state import calls_of, images_of
 from crewlet.agents.conversation.rows import MARK
 from crewlet.agents.limits import Progress
@@ -153,9 +154,10 @@ def request_messages(system: str, messages: Sequence[Json]) -> list[Json]:
 def user_text(message: Json) -> str:
     """A user message as it is sent: fenced, unless the node or the company's people wrote it."""
     mark = mark_of(message)
+    text: str = untagged(message["content"]) if mark.kind or mark.own else message["content"]
     if mark.trusted or mark.kind in ("note", "hint"):
-        return str(message["content"])
-    return "\n\n".join(filter(None, [fenced(message["content"]), mark.words]))
+        return text
+    return "\n\n".join(filter(None, [fenced(text), mark.words]))
 
 
 def is_mail(message: Json) -> bool:
@@ -179,6 +181,8 @@ def _with_mail_last(messages: Iterable[Json]) -> list[Json]:
 
 def _as_sent(message: Json) -> Json:
     sent = {key: value for key, value in message.items() if key != MARK}
+    if sent["role"] == "tool":
+        sent["content"] = untagged(sent["content"])
     return {**sent, "images": images} if (images := images_of(message)) else sent
 
 

@@ -5,6 +5,7 @@ from typing import Final
 
 from msgspec import Struct
 
+from crewlet.agents.conversation.copies import untagged
 from crewlet.agents.conversation.memory.log_state import calls_of, shortened
 from crewlet.agents.conversation.rows import (
     SYSTEM,
@@ -45,7 +46,7 @@ def lines_of(rows: Iterable[tuple[int, Row]]) -> Iterator[LogLine]:
                 if key in row.notes:
                     lines += _describe(Note(key=key, text=row.notes[key]))
         for kind, text in lines:
-            yield LogLine(position, kind, shortened(redacted(text), MAX_CHARS))
+            yield LogLine(position, kind, shortened(redacted(untagged(text)), MAX_CHARS))
 
 
 def _describe(row: Row) -> Iterator[tuple[str, str]]:

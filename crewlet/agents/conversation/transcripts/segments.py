@@ -166,7 +166,7 @@ class Segments:
         last is, the log seems to end early: no turn may read it, and an interrupted call must be
         repeated. Raises Conflict if another segment is appended meanwhile.
         """
-        if not (stored := await self._all()):
+        if not (stored := await self.all()):
             return
         latest = {one.label.last: one for one in stored}  # an interrupted call has left some twice
         old = stored[-1]
@@ -179,9 +179,10 @@ class Segments:
 
     async def last_part(self) -> int:
         """Return the place of this log's last part, or 0 if it has none."""
-        return max((place for one in await self._all() for place in one.label.parts), default=0)
+        return max((place for one in await self.all() for place in one.label.parts), default=0)
 
-    async def _all(self) -> list[Segment]:
+    async def all(self) -> list[Segment]:
+        """Return each stored segment, also those of an earlier log of the conversation."""
         return [segment_of(self._store, one) async for one in _values(self._store, self._key)]
 
     async def _at(self, key: str, place: int) -> Entry | None:

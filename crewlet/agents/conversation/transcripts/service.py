@@ -10,6 +10,7 @@ from datetime import timedelta
 from functools import partial
 from itertools import islice
 from typing import Final
+from weakref import WeakKeyDictionary
 
 import structlog
 
@@ -29,6 +30,7 @@ from crewlet.agents.services import AgentServices
 from crewlet.broker.coordination.plain_archive import archive_of
 from crewlet.broker.coordination.store import Conflict, Store
 from crewlet.errors import StoreUnavailable
+from crewlet.turns.context import NodeTurnContext
 
 FOLD_AFTER_S: Final = 3.0
 """The wait between a turn's end and its fold.
@@ -94,6 +96,7 @@ class Transcripts:
         self._stopped = False
         self._frozen: set[str] = set()
         self._folding: list[str] = []
+        self._lent: WeakKeyDictionary[NodeTurnContext, str] = WeakKeyDictionary()
 
     async def open(
         self, handle: str, conversation: str, fence: Fence | None, event_ids: Collection[str] = ()
@@ -129,7 +132,7 @@ class Transcripts:
             await asyncio.wait(list(self._tasks))
 
     def freeze(self, keys: set[str]) -> bool:
-        """Fold none of these logs until `thaw`. Return True if none is being folded right now.
+        """Fold none of these logs until `thaw`. Return True if none is being folded or is lent.
 
         Call it before erasing a log. A fold writes rows that it has read earlier, so it would undo
         the erasure.
@@ -137,7 +140,14 @@ class Transcripts:
         self._frozen |= keys
         for key in keys:
             self._ended.pop(key, None)
-        return keys.isdisjoint(self._folding)
+        lent = (key for context, key in self._lent.items() if not context.over)
+        return keys.isdisjoint([*self._folding, *lent])
+
+    def lend(self, handle: str, conversation: str, context: NodeTurnContext) -> None:
+        """Let a turn of another conversation copy from this log. Raises StoreUnavailable."""
+        if (key := key_of(handle, conversation)) in self._frozen:
+            raise StoreUnavailable(f"an erasure writes the log of {conversation} again")
+        self._lent[context] = key
 
     def thaw(self, keys: set[str]) -> None:
         self._frozen -= keys

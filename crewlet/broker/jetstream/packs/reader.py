@@ -1,16 +1,20 @@
 """Reads the stream of events in the order in which they were stored, alone or in packs."""
 
+import asyncio
 import heapq
 from collections import deque
-from collections.abc import AsyncIterator, Iterator, Mapping
+from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import aclosing
 from datetime import datetime
+from itertools import batched
 from typing import Final
 
 from crewlet import topics
 from crewlet.broker.jetstream import names
+from crewlet.broker.jetstream.erasure import AT_ONCE
 from crewlet.broker.jetstream.packs.format import (
     PACKED_AT,
+    SLOTS,
     RetainedEvent,
     events_in,
     packs_with,
@@ -71,6 +75,20 @@ class EventReader:
             async for events in self._unpacked(messages, pattern):
                 yield events
             at = done + 1
+
+    async def at(self, positions: Sequence[int]) -> dict[int, bytes]:
+        """Return the bodies of the events at these positions, without those that are gone."""
+        wanted = set(positions)
+        found: dict[int, bytes] = {}
+        for some in batched(sorted({one // SLOTS for one in wanted}), AT_ONCE, strict=False):
+            for events in await asyncio.gather(*map(self._events_of, some)):
+                found |= {one.position: one.body for one in events if one.position in wanted}
+        return found
+
+    async def _events_of(self, sequence: int) -> list[RetainedEvent]:
+        message = await self._api.message(names.EVENTS, {"seq": sequence})
+        message = message or await next_rest(self._api, sequence, sequence)
+        return [] if message is None else events_in(message, sequence, topics.EVENTS)
 
     async def _first_page(self, pattern: str, at: int | datetime) -> list[Stored]:
         async with aclosing(self._history.since(names.EVENTS, pattern, at)) as pages:

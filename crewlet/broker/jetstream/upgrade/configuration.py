@@ -17,7 +17,7 @@ from crewlet.broker.jetstream.streams import (
 from crewlet.broker.jetstream.upgrade.permissions import check_permissions
 from crewlet.broker.jetstream.wire.api import Api
 
-PURGED: Final = (LEASES,)
+PURGED: Final = (LEASES, TRANSCRIPTS)
 """One bucket of each stream from which a step erases values."""
 
 

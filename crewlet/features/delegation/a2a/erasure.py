@@ -1,15 +1,27 @@
 """Finds and deletes the questions that an erased conversation has led to."""
 
 from collections.abc import Iterable
+from typing import Final
 
 from crewlet.broker.coordination.store import Store
+from crewlet.broker.coordination.table import Row
+from crewlet.features.delegation.a2a.channel import Channel, is_channel_id
 from crewlet.features.delegation.a2a.store import ROWS
-from crewlet.framework.erasure import Eraser, parts_of_question
+from crewlet.framework.erasure import Eraser, TableIndex, parts_of_question
 from crewlet.storage.event_store.scope import Part, Scope
+
+
+async def _names_in(row: Row[Channel]) -> Iterable[str]:
+    one = row.value
+    return one.asked_in, one.root.partition("/")[2], one.turn_id
+
+
+INDEX: Final = TableIndex("askers", ROWS, _names_in)
 
 
 class QuestionEraser(Eraser):
     tables = (ROWS,)
+    indexes = (INDEX,)
 
     def __init__(self, store: Store) -> None:
         self._store = store
@@ -21,7 +33,7 @@ class QuestionEraser(Eraser):
         that asked it have expired.
         """
         parts = []
-        for one in await ROWS.values(self._store):
+        for one in (row.value for row in await INDEX.rows_of(self._store, scope)):
             is_own = scope.is_own(one.asker, one.asked_in) or scope.is_root(one.root)
             if is_own or one.turn_id in scope.turns:
                 parts += parts_of_question(one.id, one.asker, one.target)
@@ -30,5 +42,5 @@ class QuestionEraser(Eraser):
         return parts
 
     async def erase(self, scope: Scope) -> None:
-        for id in scope.questions.intersection(await ROWS.keys(self._store)):
+        for id in sorted(filter(is_channel_id, scope.questions)):
             await ROWS.delete(self._store, id)

@@ -10,7 +10,7 @@ from weakref import WeakKeyDictionary
 
 from msgspec import Struct
 
-from crewlet.agents.conversation.memory.handover import PROGRAM_SESSION
+from crewlet.agents.conversation.copies import tagged
 from crewlet.broker.coordination.store import MEMORY
 from crewlet.broker.coordination.table import Row, StoreTable
 from crewlet.events.bodies import Signal
@@ -19,7 +19,7 @@ from crewlet.framework.feature import Host
 from crewlet.storage.statelog.search.one_off import ranked
 from crewlet.turns.context import NodeTurnContext, node_context
 from crewlet.turns.contract.tool import Tool, ToolResult
-from crewlet.turns.contract.turn import Turn, state_of
+from crewlet.turns.contract.turn import Turn
 
 MAX_EPISODES: Final = 200
 MAX_CHARS: Final = 500
@@ -53,6 +53,11 @@ class Episode(Struct, frozen=True, kw_only=True):
     cost_usd: float
     root: str = ""
     """The conversation that the turn served, also through questions, for an erasure."""
+
+    def origin_at(self, handle: str) -> str:
+        """Return what an erasure knows the episode of this seat by."""
+        return self.root or (f"{handle}/{self.conversation}" if self.conversation else self.turn_id)
+
     cost_guessed: bool = False
 
 
@@ -125,23 +130,9 @@ class Episodes:
         found = [episodes[number] for number in ranked(texts, query)[:RECALLED]]
         if (context := node_context(turn)) is not None:
             self._recalled.setdefault(context, []).extend((handle, one) for one in found)
-        await _note_for_program(turn, found)
-        # It is not cut into pages, because an erasure knows a copy by the result's first line.
-        text = "\n\n".join(map(described, found)) or "No earlier turn has these words."
-        return ToolResult(text, whole=True)
-
-
-def recalled_note(conversation: str) -> str:
-    """Return the key of the note that a program's session has an episode of this conversation."""
-    return f"recalled:{digest(conversation)[:12]}"
-
-
-async def _note_for_program(turn: Turn, episodes: Sequence[Episode]) -> None:
-    """Note whose episodes an agent program gets, because its session may outlast the log's copy."""
-    if (session := state_of(turn).session) is not None and session.log.note(PROGRAM_SESSION):
-        for one in episodes:
-            name = one.root.partition("/")[2] or one.conversation
-            await session.log.set_note(recalled_note(name), "1")
+        shown = (tagged("episode", one.origin_at(handle), described(one)) for one in found)
+        # It is not cut into pages, because a page from the middle of a copy would have no tag.
+        return ToolResult("\n\n".join(shown) or "No earlier turn has these words.", whole=True)
 
 
 def described(one: Episode) -> str:

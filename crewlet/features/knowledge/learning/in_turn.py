@@ -12,6 +12,7 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from actors.admin import Refused
+from crewlet.agents.conversation.copies import tagged
 from crewlet.agents.conversation.memory.handover import PROGRAM_SESSION
 from crewlet.agents.trust.exposure import words_of_verdict
 from crewlet.company import Company
@@ -227,7 +228,7 @@ class TurnLessons:
     async def _forget(self, turn: Turn, key: str) -> ToolResult:
         rows = await self._lessons.for_model(turn.seat.handle)
         if (old := next((row.active for row in rows if row.key == key), None)) is None:
-            known = ", ".join(row.key for row in rows if row.active) or "none"
+            known = ", ".join(_as_copy(row, row.key) for row in rows if row.active) or "none"
             return ToolResult(f"There is no lesson {key!r}. Your lessons: {known}.")
         new = replace(self._version(turn, old.text), state="removed", removes=True)
         row, _ = await self._change(turn, key, new)
@@ -324,4 +325,11 @@ def lines_of(rows: Sequence[Lesson]) -> Iterator[str]:
                 one.accepted_by and f"accepted by {one.accepted_by}",
                 one.about and f"about {one.about}",
             ]
-            yield f"- {row.key}: {one.text} ({', '.join(filter(None, remarks))})"
+            line = f"{row.key}: {one.text} ({', '.join(filter(None, remarks))})"
+            yield f"- {_as_copy(row, line)}"
+
+
+def _as_copy(row: Lesson, text: str) -> str:
+    """Tag a text that shows the active version, so that an erasure finds it in a log."""
+    assert row.active is not None
+    return tagged("lesson", row.active.root_at(row.handle) or row.active.turn_id, text)

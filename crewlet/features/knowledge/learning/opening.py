@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable, Sequence
 
 from msgspec import Struct
 
+from crewlet.agents.conversation.copies import untagged
 from crewlet.agents.prompt import Told
 from crewlet.events.bodies import PrefetchSummary
 from crewlet.features.knowledge.learning.events import publish
@@ -43,7 +44,7 @@ class Opening:
 
     async def text(self, turn: Turn) -> str:
         """`told` as one text."""
-        return str(await self.told(turn))
+        return untagged(str(await self.told(turn)))
 
     async def told(self, turn: Turn) -> Told:
         """Return all parts for this turn, and record what they show as an event."""
@@ -60,7 +61,7 @@ class Opening:
                 skills=tuple(id for one in parts for id in one.skills),
                 pages=tuple(id for one in parts for id in one.pages),
                 unreviewed=tuple(id for one in parts for id in one.unreviewed),
-                bytes=len((instructions + text).encode(errors="replace")),
+                bytes=len(untagged(instructions + text).encode(errors="replace")),
                 ms=round((clock.monotonic() - started) * 1000, 1),
             )
             publish(self._host, body, turn)

@@ -12,6 +12,7 @@ from weakref import WeakKeyDictionary
 
 from msgspec import Struct, field
 
+from crewlet.agents.conversation.copies import untagged
 from crewlet.agents.conversation.memory.handover import PROGRAM_HAS_READ
 from crewlet.agents.conversation.rows import Message
 from crewlet.agents.ports import ToolCall
@@ -50,7 +51,7 @@ class Rule(Struct, frozen=True, kw_only=True):
 
     @property
     def digest(self) -> str:
-        return digest(self.text)[:DIGEST_CHARS]
+        return digest(untagged(self.text))[:DIGEST_CHARS]
 
 
 def matches(tool: str, patterns: Sequence[str]) -> bool:
@@ -178,8 +179,8 @@ def _for_model(context: Sequence[Message], rules: list[Rule]) -> tuple[list[Rule
     answer = max((n for n, one in enumerate(context) if one["role"] == "assistant"), default=0)
 
     def lacking(messages: Sequence[Message], wanted: list[Rule]) -> list[Rule]:
-        results = [one["content"] for one in messages if one["role"] == "tool"]
-        return [rule for rule in wanted if not any(rule.text in text for text in results)]
+        results = [untagged(one["content"]) for one in messages if one["role"] == "tool"]
+        return [rule for rule in wanted if not any(untagged(rule.text) in text for text in results)]
 
     unread = lacking(context[:answer], rules)
     return unread, lacking(context[answer:], unread)

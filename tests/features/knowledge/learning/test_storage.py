@@ -21,7 +21,7 @@ from crewlet.features.knowledge.learning.lesson import (
     one_line,
 )
 from crewlet.features.knowledge.learning.lessons import Lessons, erase_memory
-from crewlet.features.knowledge.learning.upgrade import CONVERT_NOTES, Note
+from crewlet.features.knowledge.learning.upgrade.notes import CONVERT_NOTES, Note
 from tests.broker.real import connected
 from tests.upgrade.steps import mark_as_old, run_step
 

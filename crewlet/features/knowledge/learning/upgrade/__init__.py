@@ -1,0 +1,1 @@
+"""The steps of the migration that convert what a seat has learnt."""

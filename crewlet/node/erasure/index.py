@@ -1,0 +1,215 @@
+"""Finds the events and rows that mention a name, without reading all others.
+
+The index follows the broker's own logs, so it misses nothing that they have, whichever node wrote
+it. Before each search it reads what they have gained. One node also does that in the background. An
+entry is only a hint: the caller reads the event or row, which may be gone or another's.
+"""
+
+import asyncio
+from collections import defaultdict
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Sequence
+from contextlib import aclosing
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+from msgspec import structs
+
+from crewlet.broker.coordination.plain_archive import archive_of
+from crewlet.broker.coordination.store import Bucket, Entry
+from crewlet.broker.coordination.sweep import oldest_first
+from crewlet.broker.coordination.unreadable import UnreadableRow
+from crewlet.broker.erasing import Erasing, Extent, FollowsLogs
+from crewlet.broker.port import CompanyBroker
+from crewlet.errors import StoreUnavailable
+from crewlet.framework.erasure import ByEvents, TableIndex
+from crewlet.storage.event_store.scope import mentions_in
+from crewlet.storage.name_index import NameIndex, Ref, number_of
+
+FILE: Final = "erasure-index.db"
+EVENTS: Final = "events"
+
+BATCH: Final = 10_000
+"""So many entries are stored at once."""
+
+ALWAYS: Final = -1
+"""The number of a row that each search must read. A row that only an event accounts for has this
+number less the event's position, so the rows whose events have expired are one range."""
+
+type _Page = tuple[int, list[tuple[int, Ref]]]
+"""The last position that was read, and the new entries."""
+
+type OnPage = Callable[[], Awaitable[None]]
+
+
+class Index:
+    """An index in `folder`, or in memory. Methods raise StoreUnavailable or a BrokerError.
+
+    `read` counts the events and rows that it has read.
+    """
+
+    def __init__(
+        self, broker: CompanyBroker, tables: Iterable[TableIndex[Any]], folder: Path | None = None
+    ) -> None:
+        assert isinstance(broker, Erasing)
+        self.tables = list(tables)
+        self.read = 0
+        self._broker: Erasing = broker
+        self._follows = broker if isinstance(broker, FollowsLogs) else None
+        self._store = archive_of(broker.store)
+        self._file = NameIndex(folder and folder / FILE)
+        self._lock = asyncio.Lock()
+        self._first_event: int | None = None  # None while the file may lack entries
+        by_bucket = defaultdict(list)
+        for one in self.tables:
+            by_bucket[one.table.bucket].append(one)
+        # A log is named after its indexes, so a further one makes it start over.
+        self._logs = {" ".join(one.name for one in own): own for own in by_bucket.values()}
+        self._log_of = {one.name: name for name, own in self._logs.items() for one in own}
+
+    async def close(self) -> None:
+        await self._file.close()
+
+    async def catch_up(self, on_page: OnPage | None = None) -> None:
+        """Add all that the broker had stored when this was called."""
+        async with self._lock:
+            self._first_event = None
+            try:
+                await self._follow_all(on_page)
+            except StoreUnavailable:  # such as after the index was emptied
+                await self._follow_all(on_page)
+
+    async def _follow_all(self, on_page: OnPage | None) -> None:
+        cursors = await self._file.cursors()
+        for name in cursors.keys() - {EVENTS, *self._logs}:
+            await self._file.drop(name)
+        # The events go first, because rows refer to them.
+        events = await self._follow(EVENTS, None, cursors.get(EVENTS), on_page)
+        for name, tables in self._logs.items():
+            await self._follow(name, tables[0].table.bucket, cursors.get(name), on_page)
+        self._first_event = events.first
+
+    async def prune(self) -> None:
+        """Delete entries whose events or rows are gone."""
+        async with self._lock:
+            first_event, self._first_event = self._first_event, None
+            await self._file.drop(EVENTS, first_event or 0)
+            for name, tables in self._logs.items():
+                bucket = tables[0].table.bucket
+                # The end is read first: if the bucket is empty, no row lies before that.
+                end, _ = await self._extent(bucket, Extent())
+                if end.last:
+                    async with aclosing(oldest_first(self._store, bucket)) as entries:
+                        first = await anext(entries, None)
+                    place = self._store.place_of(first.revision) if first else end.last + 1
+                    await self._file.drop(name, place)
+            self._first_event = first_event
+
+    async def events(self, names: Collection[str]) -> set[int]:
+        """Return the positions of the events that may mention one of the names."""
+        return await self._find(EVENTS, map(number_of, names), doubtful=False)
+
+    async def keys(self, index: TableIndex[Any], names: Collection[str]) -> set[str]:
+        """Return the keys of the rows that may have one of the names, or that do not say."""
+        log = self._log_of[index.name]
+        numbers = (number_of(f"{index.name} {name}") for name in names)
+        own = f"{self._logs[log].index(index)} "  # the indexes of a bucket share its log
+        refs = await self._find(log, numbers, doubtful=True)
+        return {ref.removeprefix(own) for ref in refs if ref.startswith(own)}
+
+    async def _find(self, log: str, numbers: Iterable[int], *, doubtful: bool) -> set[Any]:
+        async with self._lock:
+            first_event, self._first_event = self._first_event, None
+            if first_event is None:
+                raise StoreUnavailable("the index of erasures is not complete; try again")
+            found = await self._file.find(log, numbers)
+            if doubtful:
+                found += await self._file.between(log, min(ALWAYS, -first_event), ALWAYS)
+            self._first_event = first_event
+        return {ref for _, ref in found}
+
+    async def _extent(self, bucket: Bucket | None, known: Extent) -> tuple[Extent, bool]:
+        if self._follows is None:
+            return Extent(), True
+        return await self._follows.extent_of(bucket, known)
+
+    async def _follow(
+        self, name: str, bucket: Bucket | None, cursor: bytes | None, on_page: OnPage | None
+    ) -> Extent:
+        known = msgspec.json.decode(cursor, type=Extent) if cursor else Extent()
+        now, is_same_log = await self._extent(bucket, known)
+        if not is_same_log:
+            # Rows refer to the positions of events, so all start over with those.
+            for one in (name,) if bucket else (*self._logs, name):
+                await self._file.drop(one)
+            raise StoreUnavailable("the broker was restored, so an index is built again")
+        if self._follows is not None and now.last == known.last:
+            return now
+        last = known.last
+        entries: list[tuple[int, Ref]] = []
+
+        async def save(through: int) -> None:
+            cursor = msgspec.json.encode(structs.replace(now, last=through))
+            await self._file.add(name, entries, last, cursor)
+            entries.clear()
+
+        pages = self._event_pages(last) if bucket is None else self._row_pages(name, last, now.last)
+        async for last, found in pages:
+            entries += found
+            if len(entries) >= BATCH:
+                await save(min(last, now.last or last))
+            if on_page is not None:
+                await on_page()
+        await save(now.last or last)
+        return now
+
+    async def _event_pages(self, after: int) -> AsyncIterator[_Page]:
+        async for page in self._broker.events_after(after):
+            if page:
+                self.read += len(page)
+                events = ((at, one.names) for at, body in page if (one := mentions_in(body)))
+                yield page[-1][0], [(number_of(n), at) for at, names in events for n in names if n]
+
+    async def _row_pages(self, name: str, after: int, last: int) -> AsyncIterator[_Page]:
+        indexes = self._logs[name]
+        async for page in self._rows_between(indexes[0].table.bucket, after, last):
+            self.read += len(page)
+            entries: list[tuple[int, Ref]] = []
+            by_events: list[tuple[int, str]] = []
+            for number, index in enumerate(indexes):
+                for entry in page:
+                    if entry.gone or (key := index.table.key_in(entry.key)) is None:
+                        continue
+                    ref = f"{number} {index.key_of(key)}"
+                    for one in await self._names_in(index, entry):
+                        if isinstance(one, ByEvents):
+                            by_events.append((number_of(one.name), ref))
+                        elif one:
+                            entries.append((number_of(f"{index.name} {one}"), ref))
+            if by_events:
+                events = await self._file.find(EVENTS, {number for number, _ in by_events})
+                first = dict(sorted(events, reverse=True))
+                entries += [(ALWAYS - first.get(number, 0), ref) for number, ref in by_events]
+            yield self._store.place_of(page[-1].revision), entries
+
+    async def _names_in(self, index: TableIndex[Any], entry: Entry) -> Iterable[str | ByEvents]:
+        try:
+            return await index.names_in(index.table.decode(self._store, entry))
+        except UnreadableRow:
+            return [ByEvents("")]
+
+    async def _rows_between(
+        self, bucket: Bucket, after: int, last: int
+    ) -> AsyncIterator[Sequence[Entry]]:
+        store = self._store
+        if self._follows is not None:
+            async for page in self._follows.rows_between(bucket, after, last):
+                yield page
+        elif bucket.history:
+            while entry := await store.following(bucket, "", after + 1):
+                yield [entry]
+                after = store.place_of(entry.revision)
+        elif new := [
+            one for one in await store.list(bucket) if store.place_of(one.revision) > after
+        ]:
+            yield sorted(new, key=lambda one: one.revision)

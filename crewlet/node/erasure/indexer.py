@@ -1,0 +1,86 @@
+"""Keeps a node's indexes for erasures up to date, so that an erasure has little left to read."""
+
+from collections.abc import Awaitable, Callable, Sequence
+from pathlib import Path
+from typing import Final
+
+from crewlet.broker.erasing import FollowsLogs
+from crewlet.common.chores import Chore
+from crewlet.framework.erasure import Eraser
+from crewlet.node.erasure.index import Index
+from crewlet.node.erasure.work import WorkRows
+from crewlet.node.tasks.host import TaskHost
+from crewlet.storage.event_store.store import EventStore
+
+LOOK_S: Final = 1.0
+LATEST_S: Final = 60.0
+"""It reads once this node's events have paused for LOOK_S, or else after this time."""
+
+PRUNE_S: Final = 3600.0
+
+
+class Indexer:
+    """Only a node with a data `folder` runs the `chore`.
+
+    `with_files` returns the running nodes that have such a folder.
+    """
+
+    def __init__(
+        self,
+        tasks: TaskHost,
+        record: EventStore,
+        erasers: Callable[[], Sequence[Eraser]],
+        with_files: Callable[[], Awaitable[set[str]]],
+        folder: Path | None,
+    ) -> None:
+        self.chore = Chore("erasure-index", self._look, LOOK_S, first_s=2 * LOOK_S)
+        self._tasks = tasks
+        self._record = record
+        self._erasers = erasers
+        self._with_files = with_files
+        self._folder = folder
+        self._index: Index | None = None
+        self._seen = self._indexed = -1  # counts of this node's events
+        self._indexed_s = self._pruned_s = tasks.clock.monotonic()
+
+    def index(self) -> Index:
+        """Return the node's index, or a new one if the broker cannot say what it has gained."""
+        if self._index is not None:
+            return self._index
+        broker = self._tasks.broker
+        tables = [one for eraser in self._erasers() for one in eraser.indexes]
+        tables += WorkRows(broker.store).indexes
+        if not isinstance(broker, FollowsLogs):
+            return Index(broker, tables)
+        self._index = Index(broker, tables, self._folder)
+        return self._index
+
+    async def stop(self) -> None:
+        if self._index is not None:
+            await self._index.close()
+
+    async def leader(self) -> str:
+        """Return the node that follows the broker in the background, and so leads new erasures.
+
+        If all nodes followed it, each would read the turns of the whole fleet.
+        """
+        return min(await self._with_files(), default=self._tasks.node_id)
+
+    async def prune_if_due(self) -> None:
+        now_s = self._tasks.clock.monotonic()
+        if self._index is not None and now_s >= self._pruned_s + PRUNE_S:
+            self._pruned_s = now_s
+            await self._index.prune()
+
+    async def _look(self) -> None:
+        tasks = self._tasks
+        health, now_s = self._record.health(), tasks.clock.monotonic()
+        has_paused = self._indexed != health.written == self._seen
+        self._seen = health.written
+        if health.state == "full" or not (has_paused or now_s >= self._indexed_s + LATEST_S):
+            return
+        self._indexed, self._indexed_s = health.written, now_s
+        await self._record.index_mentions()
+        if isinstance(tasks.broker, FollowsLogs) and await self.leader() == tasks.node_id:
+            await self.index().catch_up()
+        await self.prune_if_due()
